@@ -27,6 +27,8 @@ pub struct TestCluster {
     pub changes: ChangeSet,
     /// The time and the options of the next plan.
     pub context: PlanContext,
+    /// Remembers how long stops have waited at the gate.
+    planner: scheduler::Planner,
     lines: Vec<String>,
 }
 

@@ -23,10 +23,15 @@ impl TestCluster {
     }
 
     pub(crate) fn plan(&mut self) -> String {
-        let planned = plan(&self.cluster, &self.context);
+        let planned = self
+            .planner
+            .plan(&self.cluster, &model::ChangeSet::All, &self.context);
         self.commit(&planned);
         let again = plan(&self.cluster, &self.context).changes;
-        assert!(again.is_empty(), "planning the outcome again: {again:?}");
+        assert!(
+            again.is_empty() || !planned.waits.is_empty(),
+            "planning the outcome again: {again:?}"
+        );
         let changes = planned.changes.iter().map(print_change);
         let pending = planned.pending.iter().map(|unit| self.print_pending(unit));
         let mass_failure = planned
@@ -37,6 +42,7 @@ impl TestCluster {
             .map(|time| format!("replan at {}s\n", time.as_secs()));
         let output: String = changes
             .chain(pending)
+            .chain(planned.waits.iter().map(|it| format!("waiting for {it}\n")))
             .chain(mass_failure)
             .chain(replan_at)
             .collect();

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use agent_plan::{Answer, Failure, Observation, Question, UnitEvent};
 use model::handover::{HandoverState, awaits_fetch, handover_state};
 use model::health::Peers;
-use model::{DesiredState, MachineId};
+use model::{DesiredState, MachineId, Rollout};
 use records::{RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -57,6 +57,7 @@ impl Asker {
             Question::Fetch => self.fetches(&units).await,
             Question::Desired => self.desired_states(&units).await,
             Question::ReadySince => self.ready_times(&units).await,
+            Question::Urgency => self.urgencies(&units).await,
             Question::Peers => self.peers(&units).await,
         };
         let unknown = |error| vec![Answer::Unknown(with_causes(&error)); units.len()];
@@ -129,6 +130,16 @@ impl Asker {
             Answer::ReadySince(times.min())
         };
         Ok(units.iter().map(answer).collect())
+    }
+
+    async fn urgencies(&self, units: &[UnitName]) -> Answers {
+        let services = units.iter().map(Rollout::service);
+        let stored = self.registry.rollouts(services.clone().collect()).await?;
+        let answer = |service| {
+            let rollout = stored.get(&service).and_then(|it| it.rollout.as_ref());
+            Answer::Urgent(rollout.is_some_and(|it| it.urgent && it.is_active()))
+        };
+        Ok(services.map(answer).collect())
     }
 
     async fn desired_states(&self, units: &[UnitName]) -> Answers {

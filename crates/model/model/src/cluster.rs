@@ -87,6 +87,8 @@ pub struct Cluster {
     pub leader: Option<MachineId>,
     /// The units whose files refer to a template that systemd instantiates, by the template.
     pub template_users: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    /// The units that systemd stops together with a unit, by that unit.
+    pub dependents: BTreeMap<UnitName, BTreeSet<UnitName>>,
     /// Units whose unit file is missing, by the hash of the file.
     pub units_missing_file: BTreeMap<Hash, BTreeSet<UnitName>>,
 }
@@ -292,12 +294,23 @@ impl Cluster {
     }
 
     fn set_unit(&mut self, name: &UnitName, unit: Option<Unit>) {
-        for template in self.units.get(name).map_or(Vec::new(), used_templates) {
-            remove_member(&mut self.template_users, &template, name);
+        if let Some(old) = self.units.get(name).and_then(|it| it.requirements.as_ref()) {
+            for used in &old.templates {
+                remove_member(&mut self.template_users, &used.template, name);
+            }
+            for dependency in &old.stops_with {
+                remove_member(&mut self.dependents, dependency, name);
+            }
         }
-        for template in unit.as_ref().map_or(Vec::new(), used_templates) {
-            let users = self.template_users.entry(template).or_default();
-            users.insert(name.clone());
+        if let Some(new) = unit.as_ref().and_then(|it| it.requirements.as_ref()) {
+            for used in &new.templates {
+                let users = self.template_users.entry(used.template.clone());
+                users.or_default().insert(name.clone());
+            }
+            for dependency in &new.stops_with {
+                let dependents = self.dependents.entry(dependency.clone());
+                dependents.or_default().insert(name.clone());
+            }
         }
         set(&mut self.units, name.clone(), unit);
     }
@@ -381,15 +394,6 @@ impl Cluster {
     fn clear_missing_file(&mut self, hash: Hash, unit: &UnitName) {
         remove_member(&mut self.units_missing_file, &hash, unit);
     }
-}
-
-/// The templates that a unit refers to.
-fn used_templates(unit: &Unit) -> Vec<UnitName> {
-    let requirements = unit.requirements.iter();
-    let references = requirements.flat_map(|requirements| &requirements.templates);
-    references
-        .map(|reference| reference.template.clone())
-        .collect()
 }
 
 /// Inserts the value, or removes the key if there is none.

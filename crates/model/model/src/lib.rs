@@ -51,6 +51,7 @@ pub mod failed_checks;
 pub mod fence;
 pub mod files;
 pub mod glob;
+pub mod graph;
 pub mod handover;
 pub mod health;
 mod kind;

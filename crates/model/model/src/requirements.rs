@@ -126,6 +126,8 @@ pub struct Requirements {
     pub has_conditions: bool,
     /// The templates that systemd instantiates for the unit. The machine must have their files.
     pub templates: Vec<TemplateReference>,
+    /// The units whose stop stops this one on its machine. They need not exist.
+    pub stops_with: Vec<unitfile::UnitName>,
 }
 
 impl Requirements {

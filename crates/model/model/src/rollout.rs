@@ -71,6 +71,10 @@ pub struct Rollout {
     /// Whether the rollout stops at its canary, until its deployment is promoted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<Pause>,
+    /// Whether the targets have an earlier value of a credential than their server, and may be unable
+    /// to work. They change as fast as the gate allows, and without `StopDelaySec=`.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub urgent: bool,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that
     /// is based on an earlier one fails.
     #[serde(skip)]
@@ -216,6 +220,18 @@ impl Rollout {
             .filter(|(_, target)| target.state != TargetState::Skipped)
     }
 
+    /// The target that stands for a unit on a machine in an unfinished rollout.
+    pub fn target_on(&self, unit: &UnitName, machine: &MachineId) -> Option<&TargetUpdate> {
+        let find = |machine| {
+            self.targets.get(&TargetId {
+                unit: unit.clone(),
+                machine,
+            })
+        };
+        let target = find(None).or_else(|| find(Some(machine.clone())));
+        target.filter(|it| self.is_active() && it.state != TargetState::Skipped)
+    }
+
     /// The version that a unit has when the rollout has ended; none if the rollout does not change
     /// the unit.
     pub fn next_version(&self, unit: &UnitName) -> Option<Hash> {
@@ -271,6 +287,16 @@ impl Rollout {
             };
             self.targets.insert(id.clone(), continued);
         }
+    }
+}
+
+impl TargetState {
+    /// Whether the target has had its turn, and is yet to become healthy.
+    pub fn is_on_trial(self) -> bool {
+        matches!(
+            self,
+            TargetState::Updating | TargetState::Pending | TargetState::Restoring
+        )
     }
 }
 

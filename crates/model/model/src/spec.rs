@@ -5,7 +5,6 @@ use std::time::Duration;
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
 use crate::credentials::{EnvironmentFile, UsedCredential, environment_files, used_credentials};
-use crate::requirements::stop_dependencies;
 use crate::run::{Stamp, needs_first_run};
 use crate::{Kind, Requirements};
 
@@ -28,8 +27,6 @@ pub struct UnitSpec {
     pub kind: Kind,
     /// The units that systemd starts together with it. They need not exist.
     pub starts: Vec<UnitName>,
-    /// The units whose stop stops it. They need not exist.
-    pub stops_with: Vec<UnitName>,
     /// The units whose starts precede its own (`After=`). They need not exist.
     pub after: Vec<UnitName>,
     /// The options of `[X-Fleet]`.
@@ -84,7 +81,6 @@ impl UnitSpec {
             names: UnitNames::of(name),
             kind: Kind::of(name, file),
             starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
-            stops_with: valid_names(stop_dependencies(name, file)),
             after: valid_names(after.map(|unit| expand_specifiers(unit, name))),
             requirements: Requirements::from_unit_file(name, file),
             environment_files: environment_files(file, &credentials),
@@ -168,7 +164,10 @@ mod tests {
         let spec = spec("[Unit]\nRequires=db@%i.service\nWants=a.service bad\nPartOf=b.target\n");
         let names = |names: &[UnitName]| Vec::from_iter(names.iter().map(UnitName::to_string));
         assert_eq!(names(&spec.starts), ["db@1.service", "a.service"]);
-        assert_eq!(names(&spec.stops_with), ["db@1.service", "b.target"]);
+        assert_eq!(
+            names(&spec.requirements.stops_with),
+            ["db@1.service", "b.target"]
+        );
     }
 
     #[test]

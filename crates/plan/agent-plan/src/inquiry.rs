@@ -28,6 +28,8 @@ pub enum Question {
     Peers,
     /// Since when has it been ready on any machine?
     ReadySince,
+    /// Is its rollout [urgent](model::Rollout::urgent)?
+    Urgency,
 }
 
 /// The answer to a [`Question`].
@@ -45,6 +47,8 @@ pub enum Answer {
     Peers(Peers),
     /// The Unix time since which a copy has been ready; none if no copy is.
     ReadySince(Option<u64>),
+    /// Whether the rollout is urgent.
+    Urgent(bool),
     /// The records have no answer, for this reason.
     Unknown(String),
 }
@@ -58,7 +62,7 @@ impl Question {
         match self {
             Question::OtherCopy | Question::Fetch => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
-            Question::Desired => constant(Duration::from_secs(1)),
+            Question::Desired | Question::Urgency => constant(Duration::from_secs(1)),
             Question::Peers | Question::ReadySince => Pauses {
                 first: Duration::from_secs(1),
                 longest: Duration::from_secs(4),

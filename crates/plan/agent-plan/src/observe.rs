@@ -218,7 +218,7 @@ fn renew_init_containers(state: &mut State, pod: &UnitName, now: Time) {
     let prepares_pod = |spec: &UnitSpec| {
         spec.requirements.is_quadlet
             && spec.kind == Kind::Job { remains: true }
-            && spec.stops_with.contains(pod)
+            && spec.requirements.stops_with.contains(pod)
     };
     for (name, unit) in &mut state.units {
         if unit.order.intent.is_run() && unit.has_failed() && unit.spec().is_some_and(prepares_pod)

@@ -52,7 +52,7 @@ pub(crate) fn with_stop_dependencies<'a>(
         if let Some(spec) = units.get(name).and_then(Unit::spec)
             && found.insert(name)
         {
-            open.extend(&spec.stops_with);
+            open.extend(&spec.requirements.stops_with);
         }
     }
     found

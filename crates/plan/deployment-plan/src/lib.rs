@@ -10,7 +10,7 @@
 //! | `unfinished` | what a request takes over from the deployment that it replaces |
 //! | `data` | which backups a deployment makes first, or returns to |
 //! | `jobs` | which version of a job is due, such as a migration |
-//! | `order`, `graph` | which services change in which order, and which are rolled back together |
+//! | `order` | which services change in which order, and which are rolled back together |
 //! | `predecessors` | which pruned services must stop before a renamed one starts |
 //!
 //! The crate has no clock, no randomness and no I/O.
@@ -18,7 +18,6 @@
 mod compare;
 mod data;
 mod error;
-mod graph;
 mod jobs;
 mod order;
 mod plan;

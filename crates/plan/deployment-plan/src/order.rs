@@ -15,12 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
-use crate::graph::{Graph, component_indices};
 use crate::request::Files;
 use model::credentials::used_credentials;
 use model::deployment::{Action, Content, CredentialAction, DeployedUnit, Group};
+use model::graph::{Graph, component_indices};
 use model::requirements::ties;
-use model::{Kind, Rollout, glob};
+use model::{Kind, Rollout};
 
 /// Units that wait for each other.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -112,8 +112,7 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     }
     content.groups = groups;
     if !atomic {
-        let ties = tied_groups(content, files).components();
-        let ties = component_indices(&ties, content.groups.len());
+        let ties = tied_groups(content, files).islands();
         for (group, tie) in content.groups.iter_mut().zip(ties) {
             group.tie = tie;
         }
@@ -196,31 +195,18 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         .filter(|it| it.action == CredentialAction::Set)
         .map(|it| (it.name.as_str(), None))
         .collect();
-    let mut graph = Graph::new(content.groups.len());
-    let mut patterns: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
+    let versions = updated.values().flat_map(|&(unit, group)| {
+        let hashes = unit.before.iter().map(|it| it.hash).chain([unit.hash]);
+        hashes.filter_map(move |hash| Some((group, &unit.name, &**files.get(&hash)?)))
+    });
+    let group_of = |unit: &str| Some(updated.get(unit)?.1);
+    let mut graph = Graph::of_ties(content.groups.len(), &Vec::from_iter(versions), group_of);
     for &(unit, group) in updated.values() {
         let file = files.get(&unit.hash);
-        let previous = unit.before.as_ref().and_then(|it| files.get(&it.hash));
-        let versions = file.into_iter().chain(previous);
-        for tie in versions.flat_map(|file| ties(&unit.name, file)) {
-            if tie.is_pattern() {
-                patterns.entry(tie.name).or_default().insert(group);
-            } else if let Some((_, other)) = updated.get(tie.name.as_str()) {
-                graph.join(group, *other);
-            }
-        }
         for credential in file.into_iter().flat_map(|file| used_credentials(file)) {
             if let Some(first) = first_users.get_mut(credential.name.as_str()) {
                 graph.join(group, *first.get_or_insert(group));
             }
-        }
-    }
-    for (pattern, mut groups) in patterns {
-        let matches = updated.iter().filter(|it| glob::matches(&pattern, it.0));
-        let matched: BTreeSet<usize> = matches.map(|(_, (_, group))| *group).collect();
-        if let Some(&first) = matched.first() {
-            groups.extend(matched);
-            groups.iter().for_each(|group| graph.join(first, *group));
         }
     }
     graph

@@ -11,6 +11,12 @@ use unitfile::UnitName;
 pub enum Cause<'a> {
     /// An update, a restart or a rollback. The rollout may be ahead of its record.
     Rollout(&'a Rollout),
+    /// A new version without a rollout, as from `start --replace` of one unit.
+    Update,
+    /// The restart of one unit, which has no rollout.
+    Restart,
+    /// The unit may no longer run on its machine, as after a change of metadata or with `Replaces=`.
+    Eviction,
     /// An instance of a renamed template gives its place to its counterpart.
     Rename,
     /// `fleetctl move`, a rebalance, or the return of a unit to its machine.
@@ -30,7 +36,9 @@ impl Cause<'_> {
         match self {
             Cause::Rollout(rollout) if rollout.order.is_some() => "restart",
             Cause::Rollout(rollout) if rollout.phase == RolloutPhase::Restoring => "rollback",
-            Cause::Rollout(_) => "update",
+            Cause::Rollout(_) | Cause::Update => "update",
+            Cause::Restart => "restart",
+            Cause::Eviction => "eviction",
             Cause::Rename => "rename",
             Cause::Move => "move",
             Cause::Drain => "drain",
@@ -49,7 +57,7 @@ impl Cause<'_> {
         let is_reboot_forced = reboots.any(|it| it.force && it.machine() == Some(machine));
         match self {
             Cause::Rollout(rollout) => changes_all_at_once(rollout),
-            Cause::Rename => false,
+            Cause::Update | Cause::Restart | Cause::Eviction | Cause::Rename => false,
             Cause::Move => {
                 let mut requests = units.iter().filter_map(|it| cluster.move_requests.get(*it));
                 requests.any(|request| request.force)

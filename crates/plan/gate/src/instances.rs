@@ -3,18 +3,22 @@
 //! The instances are the launched units of a template, or the copies of a global unit. While a template
 //! is being renamed, those of both names belong to one service.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
 use std::ops::Bound;
 
 use model::deployment::{Content, DeployedUnit, GroupState};
-use model::rollout::{RolloutPhase, TargetId, TargetState};
+use model::rollout::{RolloutPhase, TargetState, TargetUpdate};
 use model::{
     Activity, Cluster, DesiredState, MachineId, Readiness, Rollout, Unit, UnitState, Verb,
 };
 use unitfile::{UnitName, UnitType};
 
 use crate::cause::Cause;
+use crate::dependencies::{dependencies, state};
+
+/// The units that stop on each machine.
+pub(crate) type Stops = BTreeMap<MachineId, BTreeSet<UnitName>>;
 
 /// Returns the readiness that a plan in the making gives to a unit, if it changes it.
 pub(crate) type Planned<'a> = &'a dyn Fn(&UnitName) -> Option<Readiness>;
@@ -33,21 +37,32 @@ pub(crate) struct Instance<'a> {
 pub(crate) struct Instances<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) planned: Planned<'a>,
+    pub(crate) admitted: Option<&'a Stops>,
     pub(crate) cause: Cause<'a>,
 }
 
 impl<'a> Instances<'a> {
     /// Whether the stop takes a ready instance from a service.
     pub(crate) fn is_lost_by_stop(self, name: &UnitName, machine: &MachineId) -> bool {
-        let Some(unit) = self.cluster.units.get(name).filter(|it| is_instance(it)) else {
-            return false;
-        };
-        // the old copy keeps running until the new one is ready
-        let starts_first = matches!(self.cause, Cause::Move | Cause::Drain)
-            && unit.requirements.as_ref().is_some_and(|it| it.start_first);
-        !starts_first
-            && (self.planned)(name).is_none()
-            && self.state(unit, machine).is_some_and(UnitState::is_ready)
+        self.cluster.units.get(name).is_some_and(is_instance)
+            && !self.is_stopped_by_plan(name, machine)
+            && state(self.cluster, name, machine).is_some_and(UnitState::is_ready)
+    }
+
+    /// Whether the old copy of a unit keeps running until the new one is ready.
+    pub(crate) fn starts_first(self, name: &UnitName) -> bool {
+        let requirements = self
+            .cluster
+            .units
+            .get(name)
+            .and_then(|it| it.requirements.as_ref());
+        matches!(self.cause, Cause::Move | Cause::Drain | Cause::Eviction)
+            && requirements.is_some_and(|it| it.start_first)
+    }
+
+    fn is_stopped_by_plan(self, unit: &UnitName, machine: &MachineId) -> bool {
+        let admitted = self.admitted.and_then(|it| it.get(machine));
+        (self.planned)(unit).is_some() || admitted.is_some_and(|it| it.contains(unit))
     }
 
     /// The instances of a unit's service, including the unit.
@@ -107,17 +122,26 @@ impl<'a> Instances<'a> {
             return Readiness::Starting;
         }
         let Some(machine) = cluster.machines.get(id) else {
-            // a reboot is planned before the scheduler has found another machine for the unit
+            // these are planned before the scheduler has found another machine for the unit
             let is_news = !cluster.lost_machines.contains_key(id);
             return match self.cause {
-                Cause::Reboot { .. } if is_news => Readiness::Starting,
+                Cause::Reboot { .. } | Cause::Eviction if is_news => Readiness::Starting,
                 _ => Readiness::Idle,
             };
         };
-        let Some(state) = self.state(unit, id).filter(|_| !machine.leaving) else {
+        let Some(state) = state(cluster, &unit.name, id).filter(|_| !machine.leaving) else {
             return Readiness::Starting;
         };
-        if self.is_changing(unit, id, state) {
+        let is_stopped_with = |(dependency, its): (&UnitName, &UnitState)| {
+            let is_expected = its.occupies_machine() || its.activity().is_transitional();
+            let returns = state.activity() == Activity::DependencyStopped
+                && its.readiness() != Readiness::Down;
+            is_expected && (returns || self.is_changing(dependency, id, its))
+        };
+        if self.is_changing(&unit.name, id, state)
+            || (state.readiness() == Readiness::Down && self.is_due(&unit.name, id))
+            || dependencies(cluster, id, &unit.name).any(is_stopped_with)
+        {
             return Readiness::Starting;
         }
         let is_rescheduled = unit
@@ -132,35 +156,50 @@ impl<'a> Instances<'a> {
         }
     }
 
-    /// Whether a version or a restart is on its way to an instance, or is being judged.
-    fn is_changing(self, unit: &Unit, machine: &MachineId, state: &UnitState) -> bool {
-        let is_global = unit.is_global(false);
-        let id = TargetId {
-            unit: unit.name.clone(),
-            machine: is_global.then(|| machine.clone()),
+    /// Whether a stop is on its way to a unit, or its version is on trial. The unit's record says
+    /// nothing about that: its change may be waiting at the gate.
+    fn is_changing(self, unit: &UnitName, machine: &MachineId, state: &UnitState) -> bool {
+        let Some(assignment) = self
+            .cluster
+            .schedule
+            .get(machine)
+            .and_then(|it| it.get(unit))
+        else {
+            return self.cluster.is_removal_ordered(machine, unit);
         };
-        let rollout = self.rollout(&unit.name);
-        let target = rollout.and_then(|rollout| Some((rollout, rollout.targets.get(&id)?)));
-        let target = target.filter(|(_, target)| target.state != TargetState::Skipped);
-        let mut version = unit.hash;
-        if let Some((rollout, target)) = target {
-            // a rollout begins with the targets that are not ready
-            let is_due = match rollout.phase {
-                RolloutPhase::Restoring => target.current != target.from,
-                _ => target.state == TargetState::Waiting && !rollout.is_paused(),
-            };
-            let is_on_trial = matches!(
-                target.state,
-                TargetState::Updating | TargetState::Pending | TargetState::Restoring
-            );
-            if is_on_trial || (is_due && state.readiness() == Readiness::Down) {
-                return true;
-            }
-            version = target.current;
-        }
-        let mut restarts = unit.order.iter().filter(|it| it.verb == Verb::Restart);
-        (state.hash != version && !state.is_stuck())
+        let is_urgent =
+            matches!(self.cause, Cause::Rollout(it) if it.urgent && it.failure.is_none());
+        let is_on_trial = self
+            .target(unit, machine)
+            .is_some_and(|(_, it)| it.state.is_on_trial());
+        let mut restarts = assignment
+            .order
+            .iter()
+            .filter(|it| it.verb == Verb::Restart);
+        self.is_stopped_by_plan(unit, machine)
+            || (is_on_trial && !is_urgent)
+            || (state.hash != assignment.hash && !state.is_stuck())
             || restarts.any(|order| state.order.serial < order.serial)
+    }
+
+    /// Whether a rollout is yet to change a unit. It begins with the targets that are not ready.
+    fn is_due(self, unit: &UnitName, machine: &MachineId) -> bool {
+        self.target(unit, machine)
+            .is_some_and(|(rollout, target)| match rollout.phase {
+                RolloutPhase::Restoring => target.current != target.from,
+                // it follows another restart, which may be the one that asks
+                RolloutPhase::Requested if rollout.turn > 0 => false,
+                _ => target.state == TargetState::Waiting && !rollout.is_paused(),
+            })
+    }
+
+    fn target(
+        self,
+        unit: &UnitName,
+        machine: &MachineId,
+    ) -> Option<(&'a Rollout, &'a TargetUpdate)> {
+        let rollout = self.rollout(unit)?;
+        Some((rollout, rollout.target_on(unit, machine)?))
     }
 
     /// The unfinished rollout of a unit's service.
@@ -227,10 +266,6 @@ impl<'a> Instances<'a> {
             .flat_map(|it| self.of_service(it))
             .chain(between)
             .collect()
-    }
-
-    fn state(self, unit: &Unit, machine: &MachineId) -> Option<&'a UnitState> {
-        self.cluster.unit_states.get(&unit.name)?.get(machine)
     }
 }
 

@@ -1,8 +1,8 @@
 //! Decides whether a planned stop may happen now.
 //!
-//! Updates, restarts, rollbacks, renames, moves, drains and reboots all ask [`Gate::may_stop`]. It
-//! reads the records of all operations, so an instance that one of them is about to stop does not count
-//! as ready for another. The leader writes each plan before it makes the next one.
+//! Updates, restarts, rollbacks, renames, moves, evictions, drains and reboots all ask
+//! [`Gate::may_stop`]. It reads the records of all operations, so an instance that one of them is about
+//! to stop does not count as ready for another. The leader writes each plan before it makes the next one.
 //!
 //! The gate never lets the last ready instance of a service stop while another one could become ready.
 //! `MinReady=` asks for more. A machine that shuts down and a unit that an operator stops do not ask
@@ -11,16 +11,21 @@
 //! | file | question |
 //! |---|---|
 //! | `cause` | What stops a unit, and has the operator overridden the gate? |
+//! | `dependencies` | Which other units does systemd stop with it? |
 //! | `instances` | Which instances does a service have, and can the service count on them? |
 //! | `jobs` | Which job must end before its machine reboots? |
 //! | `wait` | What does a stop wait for, and for how long? |
+//! | `turns`, `timers` | Which stops has this plan admitted, and which have waited long enough? |
 //!
 //! The crate is pure: no clock, no randomness, no I/O. Its tests are the scenarios named
 //! `last-ready*.txt` of `scheduler` and `operations`.
 
 mod cause;
+mod dependencies;
 mod instances;
 mod jobs;
+mod timers;
+mod turns;
 mod wait;
 
 use std::collections::BTreeSet;
@@ -29,7 +34,9 @@ use model::{Cluster, MachineId, Readiness, Rollout};
 use unitfile::UnitName;
 
 pub use cause::Cause;
-use instances::{Instance, Instances, Planned};
+use instances::{Instance, Instances, Planned, Stops};
+pub use timers::Timers;
+pub use turns::Turns;
 pub use wait::Wait;
 
 /// The records on which stops are decided.
@@ -37,6 +44,7 @@ pub use wait::Wait;
 pub struct Gate<'a> {
     cluster: &'a Cluster,
     planned: Planned<'a>,
+    admitted: Option<&'a Stops>,
 }
 
 impl<'a> Gate<'a> {
@@ -48,10 +56,15 @@ impl<'a> Gate<'a> {
     /// The gate for a plan in the making. `planned` returns the readiness that a unit has after the
     /// plan, if the plan changes it.
     pub fn with_plan(cluster: &'a Cluster, planned: Planned<'a>) -> Self {
-        Gate { cluster, planned }
+        Gate {
+            cluster,
+            planned,
+            admitted: None,
+        }
     }
 
-    /// Decides whether these units of a machine may stop now, all at the same time.
+    /// Decides whether these units of a machine may stop now, all at the same time and together
+    /// with the units that depend on them.
     ///
     /// # Errors
     /// What the stop waits for.
@@ -65,12 +78,14 @@ impl<'a> Gate<'a> {
             let instances = Instances {
                 cluster: self.cluster,
                 planned: self.planned,
+                admitted: self.admitted,
                 cause,
             };
-            let stopping = BTreeSet::from_iter(units.iter().copied());
+            let stopping = dependencies::with_dependents(self.cluster, machine, units);
             let mut services = BTreeSet::new();
-            for &unit in units {
+            for &unit in &stopping {
                 if instances.is_lost_by_stop(unit, machine)
+                    && !(instances.starts_first(unit) && units.contains(&unit))
                     && services.insert(Rollout::service(unit))
                 {
                     let others = instances.beside(unit);

@@ -24,12 +24,12 @@
 //! | `data` | when the set has stopped for a restore, and when a backup or a restore has failed |
 //! | `layout` | which units belong to a group, and which are loaded in advance |
 //! | `forward` | when a group begins, and when it has succeeded |
+//! | `hurry` | which groups begin early, because their server has a new password |
 //! | `canary` | what changes before a pause, and how it continues |
 //! | `handover` | which instance of a renamed template is replaced next |
 //! | `withdraw` | what a failure withdraws, and how it returns |
 //! | `prune` | when units and credentials are removed |
 //! | `converge` | which records and rollouts bring units to a version |
-//! | `observe` | what the machines report about a unit |
 //! | `credentials` | which values a failed rollout withdraws outside of deployments |
 
 mod canary;
@@ -38,8 +38,8 @@ mod credentials;
 mod data;
 mod forward;
 mod handover;
+mod hurry;
 mod layout;
-pub(crate) mod observe;
 mod prune;
 mod run;
 mod withdraw;
@@ -51,8 +51,8 @@ use std::time::Duration;
 use model::Cluster;
 use model::deployment::DeploymentStep;
 
+use crate::observe::{Memory, Observer};
 use layout::Layout;
-use observe::{Memory, Observer};
 use run::Run;
 use scheduler::PlanContext;
 

@@ -11,7 +11,7 @@ use model::requirements::UpdatePolicy;
 use model::{Cluster, DesiredState, Ending, FailedAttempt, MachineId, Unit};
 use scheduler::PlanContext;
 
-use crate::deployment::observe::{Memory, Observer, Verdict};
+use crate::observe::{Memory, Observer, Verdict};
 
 /// How long the record of an operation outlasts it.
 const RETENTION: Duration = Duration::from_secs(86_400);

@@ -31,33 +31,34 @@
 //! A rollout with an order restarts or reloads its targets in the same way (`order`). It has no way back,
 //! and no ties: at the first failure it is `Failed`.
 
-mod condition;
-pub(crate) mod health;
+mod crashes;
 mod order;
 mod placement;
+mod step;
 mod ties;
 mod turn;
 mod update;
+mod withdraw;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::rollout::{RolloutStep, TargetId, TargetState};
+use model::rollout::RolloutStep;
 use model::{Cluster, Rollout};
 use unitfile::UnitName;
 
-use health::HealthMonitor;
+use crate::observe::{Memory, Observer};
+use crashes::Crashes;
 use scheduler::PlanContext;
+use step::Step;
 use ties::{Slot, tied_services};
-use turn::Turns;
 pub use turn::may_change;
-use update::Update;
 
 /// Plans the steps of all rollouts.
 #[derive(Debug, Default)]
 pub struct RolloutPlanner {
-    monitor: HealthMonitor,
-    turns: Turns,
+    memory: Memory,
+    crashes: Crashes,
 }
 
 /// What to write now, and when to plan again.
@@ -72,92 +73,71 @@ pub struct RolloutPlan {
 impl RolloutPlanner {
     /// Plans the next steps.
     pub fn plan(&mut self, cluster: &Cluster, context: &PlanContext) -> RolloutPlan {
-        if cluster.rollouts.is_empty() {
-            return RolloutPlan::default();
-        }
-        self.monitor.retain(|id| is_in_progress(cluster, id));
-        self.turns.begin_plan(context.now);
-        let mut steps = order::plan_orders(cluster, context, &mut self.monitor, &mut self.turns);
+        let mut observer = Observer::new(cluster, context, &mut self.memory);
+        self.crashes.begin_plan(cluster);
+        let mut steps = order::plan_orders(&mut observer, &mut self.crashes);
         for services in tied_services(cluster) {
-            steps.extend(self.plan_together(cluster, context, &services));
+            steps.extend(plan_together(&mut observer, &mut self.crashes, &services));
         }
         let ended = cluster.rollouts.iter().filter(|(_, it)| !it.is_active());
         steps.extend(ended.filter_map(|(service, it)| delete_unused(cluster, service, it)));
         RolloutPlan {
             steps,
-            replan_at: self
-                .monitor
-                .check_at
-                .into_iter()
-                .chain(self.turns.next_limit)
-                .min(),
+            replan_at: observer.finish(),
         }
     }
+}
 
-    /// Plans the next steps of tied services.
-    fn plan_together(
-        &mut self,
-        cluster: &Cluster,
-        context: &PlanContext,
-        services: &[&UnitName],
-    ) -> Vec<RolloutStep> {
-        let mut updates: Vec<Update<'_>> = services
+/// Plans the next steps of tied services.
+fn plan_together(
+    observer: &mut Observer<'_>,
+    crashes: &mut Crashes,
+    services: &[&UnitName],
+) -> Vec<RolloutStep> {
+    let (cluster, now) = (observer.cluster, observer.now());
+    let mut updates: Vec<Step<'_>> = services
+        .iter()
+        .map(|service| Step::new(cluster, now, service, &cluster.rollouts[*service]))
+        .collect();
+    for update in &mut updates {
+        update.observe(observer, crashes);
+    }
+    let failed = updates.iter().find(|update| update.failure().is_some());
+    let failure = failed.and_then(Step::failure).cloned();
+    let is_stored = failed.is_some_and(Step::is_withdrawal_stored);
+    for update in &mut updates {
+        if let Some(failure) = &failure
+            && update.failure().is_none()
+            && !(is_stored && update.is_new())
+        {
+            update.fail_with(failure);
+        }
+    }
+    // The gate reads the records of the other services. If those lagged, it would admit only a part of
+    // a slot.
+    let is_recorded = services.len() == 1
+        || updates
             .iter()
-            .map(|service| Update::new(cluster, context, service, &cluster.rollouts[*service]))
-            .collect();
-        for update in &mut updates {
-            update.observe(&mut self.monitor);
+            .all(|it| it.rollout.targets == it.previous.targets);
+    let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
+    for update in &mut updates {
+        // a request that came after the failure waits until the others have returned
+        if (failure.is_none() && is_recorded) || update.failure().is_some() {
+            update.advance(&mut slots, observer);
         }
-        let failed = updates.iter().find(|update| update.failure().is_some());
-        let failure = failed.and_then(Update::failure).cloned();
-        let is_stored = failed.is_some_and(Update::is_withdrawal_stored);
-        for update in &mut updates {
-            if let Some(failure) = &failure
-                && update.failure().is_none()
-                && !(is_stored && update.is_new())
-            {
-                update.withdraw_with(failure);
-            }
-        }
-        let mut slots: BTreeSet<Slot> =
-            updates.iter().flat_map(Update::slots_in_progress).collect();
-        for update in &mut updates {
-            // a request that came after the failure waits until the others have returned
-            if failure.is_none() || update.failure().is_some() {
-                update.advance(&mut slots, &mut self.turns);
-            }
-        }
-        let may_end = match failure {
-            // a later leader must know that all of them return
-            Some(_) => updates.iter().all(|update| {
-                services.len() == 1 || update.is_withdrawal_stored() || update.is_new()
-            }),
-            // a paused rollout may wait for the end of one that is tied to it
-            None => updates.iter().all(|it| it.is_updated() || it.is_paused()),
-        };
-        if may_end {
-            updates.iter_mut().for_each(Update::finish);
-        }
-        updates.into_iter().filter_map(Update::into_step).collect()
     }
-}
-
-fn is_in_progress(cluster: &Cluster, id: &TargetId) -> bool {
-    let rollout = cluster.rollouts.get(&Rollout::service(&id.unit));
-    let target = rollout
-        .filter(|rollout| rollout.is_active())
-        .and_then(|rollout| rollout.targets.get(id));
-    target.is_some_and(|target| {
-        is_being_checked(target.state) || target.state == TargetState::Updated
-    })
-}
-
-/// Whether a target in this state is to become healthy.
-fn is_being_checked(state: TargetState) -> bool {
-    matches!(
-        state,
-        TargetState::Updating | TargetState::Pending | TargetState::Restoring
-    )
+    let may_end = match failure {
+        // a later leader must know that all of them return
+        Some(_) => updates
+            .iter()
+            .all(|update| services.len() == 1 || update.is_withdrawal_stored() || update.is_new()),
+        // a paused rollout may wait for the end of one that is tied to it
+        None => updates.iter().all(|it| it.is_updated() || it.is_paused()),
+    };
+    if may_end {
+        updates.iter_mut().for_each(Step::finish);
+    }
+    updates.into_iter().filter_map(Step::into_step).collect()
 }
 
 /// Deletes a finished rollout when none of its units exists any more.

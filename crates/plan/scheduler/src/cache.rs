@@ -3,7 +3,8 @@
 //! A plan for 100,000 units takes about a second when it starts from nothing. The cache keeps the
 //! snapshot and the placements, and works out from the changed records what the next plan has to look
 //! at ([`Work`]): usually one unit and one machine, which takes a tenth of a millisecond. No other
-//! file knows about earlier plans, and planning from nothing gives the same result.
+//! file knows about earlier plans, and planning from nothing gives the same result, except that the
+//! waits at the gate begin again.
 //!
 //! Each plan checks again, from the records alone, the units of every machine that may differ from
 //! the previous plan:
@@ -13,6 +14,7 @@
 //! - a unit there asks for something else, or appears or disappears and another unit's `MachineOf=all:`
 //!   or `Replaces=` concerns it;
 //! - a unit there waits for a volume;
+//! - the stop of a unit there waits at the gate;
 //! - the machine is lost or leaving.
 //!
 //! A machine that may accept more than before is offered to all pending and global units.
@@ -20,12 +22,13 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use gate::Turns;
 use model::{ChangeSet, ChangedItem};
 use model::{Cluster, MachineId};
 use unitfile::UnitName;
 
 use crate::PlanContext;
-use crate::pass::{Outcome, Pass, Work};
+use crate::pass::{Outcome, Pass, Waits, Work};
 use crate::placements::Placements;
 use crate::snapshot::{Departures, MachineKey, MachineSet, Snapshot, UnitChange, UnitKey};
 
@@ -34,6 +37,8 @@ use crate::snapshot::{Departures, MachineKey, MachineSet, Snapshot, UnitChange, 
 pub(crate) struct Cache {
     pub(crate) snapshot: Snapshot,
     pub(crate) placements: Placements,
+    pub(crate) turns: Turns,
+    pub(crate) waits: Waits,
     work: Work,
     /// Everything is loaded for the first time, so that no relation between units needs a look.
     loading: bool,
@@ -45,15 +50,18 @@ pub(crate) struct Cache {
 
 impl Cache {
     /// Takes in the changes since the previous pass and starts the next one.
-    pub(crate) fn start(
-        &mut self,
-        cluster: &Cluster,
+    pub(crate) fn start<'a>(
+        &'a mut self,
+        cluster: &'a Cluster,
         changes: &ChangeSet,
         context: &PlanContext,
-    ) -> Pass<'_> {
+    ) -> Pass<'a> {
         let changed_units = match changes {
             ChangeSet::All => {
-                *self = Cache::default();
+                *self = Cache {
+                    turns: std::mem::take(&mut self.turns),
+                    ..Cache::default()
+                };
                 self.load(cluster)
             }
             ChangeSet::Items(items) => self.update(cluster, items),
@@ -82,7 +90,9 @@ impl Cache {
         work.machines.retain(|&machine| machines.contains(machine));
         work.reopened_machines
             .retain(|&machine| machines.contains(machine));
-        Pass::new(&self.snapshot, std::mem::take(&mut self.placements), work)
+        self.turns.begin_plan(context.now);
+        let placements = std::mem::take(&mut self.placements);
+        Pass::new(cluster, &self.snapshot, &mut self.turns, placements, work)
     }
 
     /// Loads the whole cluster. Returns its units.
@@ -317,6 +327,10 @@ impl Cache {
     /// Keeps the placements of a pass. Returns the pending units.
     pub(crate) fn finish(&mut self, outcome: Outcome) -> Arc<Vec<UnitName>> {
         self.placements = outcome.placements;
+        self.waits = outcome.waits;
+        self.work
+            .machines
+            .extend(self.waits.keys().map(|(machine, _)| machine));
         self.work.changed_machines = outcome.unconfirmed_machines;
         self.work.unit_files = outcome.retained_files;
         for &unit in &outcome.changed_units {

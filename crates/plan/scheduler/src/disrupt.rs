@@ -20,7 +20,7 @@ mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gate::{Cause, Gate, Wait};
+use gate::{Cause, Gate, Turns, Wait};
 use model::pending_reason;
 use model::{Cluster, MachineId, Readiness, Refusal};
 use unitfile::UnitName;
@@ -43,13 +43,13 @@ enum Destination {
 
 impl Pass<'_> {
     /// Moves units for each of the six causes.
-    pub(crate) fn disrupt(&mut self, cluster: &Cluster) {
-        self.apply_move_requests(cluster);
+    pub(crate) fn disrupt(&mut self) {
+        self.apply_move_requests();
         self.move_unwritable_units();
         self.move_disconnected_units();
         self.move_failing_units();
         self.move_skipped_units();
-        self.drain_machines(cluster);
+        self.drain_machines();
         self.place_displaced_units();
     }
 
@@ -80,7 +80,7 @@ impl Pass<'_> {
 
     /// A request waits while another instance starts. It is dropped if the others are down: the
     /// unit must not move at some unexpected time later.
-    fn apply_move_requests(&mut self, cluster: &Cluster) {
+    fn apply_move_requests(&mut self) {
         let requested = self.snapshot.move_requests.keys().copied();
         for unit in self.snapshot.units.sorted_by_name(requested) {
             let destination = &self.snapshot.move_requests[&unit];
@@ -90,7 +90,10 @@ impl Pass<'_> {
                 && !self.snapshot.units[unit].is_global()
             {
                 let group = self.view().affinity_group_of(unit, from);
-                match self.view().may_stop(cluster, &group, from, Cause::Move) {
+                match self
+                    .view()
+                    .may_stop(self.cluster, self.turns, &group, from, Cause::Move)
+                {
                     Ok(()) => {
                         self.relocate(
                             &group,
@@ -178,7 +181,7 @@ impl Pass<'_> {
         }
     }
 
-    fn drain_machines(&mut self, cluster: &Cluster) {
+    fn drain_machines(&mut self) {
         let members: Vec<MachineKey> = self.snapshot.machines.members().collect();
         for machine in members {
             let cordon = self.snapshot.machines[machine].cordon();
@@ -189,18 +192,12 @@ impl Pass<'_> {
             let max = usize::try_from(max).unwrap_or(usize::MAX);
             let budget = max.saturating_sub(self.snapshot.count_moving_units(machine));
             let reason = Refusal::Cordoned(cordon.reason.clone());
-            self.drain_machine(cluster, machine, budget, &reason);
+            self.drain_machine(machine, budget, &reason);
         }
     }
 
     /// Moves units until `budget` of them are on their way. The last group may exceed it.
-    fn drain_machine(
-        &mut self,
-        cluster: &Cluster,
-        machine: MachineKey,
-        budget: usize,
-        reason: &Refusal,
-    ) {
+    fn drain_machine(&mut self, machine: MachineKey, budget: usize, reason: &Refusal) {
         let mut remaining = budget;
         for group in self.view().affinity_groups(machine) {
             if remaining == 0 {
@@ -210,7 +207,7 @@ impl Pass<'_> {
             if !is_sticky
                 && self
                     .view()
-                    .may_stop(cluster, &group, machine, Cause::Drain)
+                    .may_stop(self.cluster, self.turns, &group, machine, Cause::Drain)
                     .is_ok()
                 && self.relocate(&group, machine, Destination::Best, reason)
             {
@@ -277,6 +274,7 @@ impl View<'_> {
     pub(crate) fn may_stop(
         self,
         cluster: &Cluster,
+        turns: &Turns,
         group: &[UnitKey],
         machine: MachineKey,
         cause: Cause<'_>,
@@ -294,7 +292,9 @@ impl View<'_> {
         };
         let names = Vec::from_iter(group.iter().map(|&unit| &units[unit].name));
         let machine = &self.snapshot.machines[machine].id;
-        Gate::with_plan(cluster, &planned).may_stop(machine, &names, cause)
+        turns
+            .inform(Gate::with_plan(cluster, &planned))
+            .may_stop(machine, &names, cause)
     }
 
     /// See [`Explainer::is_rescheduling`](crate::Explainer::is_rescheduling).

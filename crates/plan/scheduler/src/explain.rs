@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use gate::{Cause, Wait};
+use gate::{Cause, Turns, Wait};
 use model::ChangeSet;
 use model::{Cluster, MachineId, Refusal};
 use unitfile::UnitName;
@@ -31,8 +31,11 @@ impl Explainer {
 
     /// Takes in the records of `cluster` that changed since the previous update.
     pub fn update(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) {
+        // only the leader knows how long a stop has waited
+        self.cache.turns = Turns::default();
         let mut pass = self.cache.start(cluster, changes, context);
         pass.retain();
+        pass.admit_restarts();
         let outcome = pass.finish();
         self.cache.finish(outcome);
     }
@@ -64,6 +67,15 @@ impl Explainer {
         machine.map_or_else(BTreeMap::new, |machine| self.view().drain_blocked(machine))
     }
 
+    /// What the eviction or the restart of a unit waits for, or that of a unit which it replaces.
+    pub fn stop_wait(&self, unit: &UnitName) -> Option<&(Cause<'static>, Wait)> {
+        let snapshot = &self.cache.snapshot;
+        let unit = find_unit(snapshot, unit)?;
+        let mut waits = self.cache.waits.iter();
+        let found = waits.find(|&(&(_, it), _)| it == unit || snapshot.replaces(unit, it));
+        found.map(|(_, wait)| wait)
+    }
+
     /// The units that a drain could take off a machine, and that wait at the gate.
     pub fn drain_waits(&self, cluster: &Cluster, machine: &MachineId) -> BTreeMap<UnitName, Wait> {
         let (view, mut waits) = (self.view(), BTreeMap::new());
@@ -71,7 +83,8 @@ impl Explainer {
             return waits;
         };
         for group in view.affinity_groups(machine) {
-            if let Err(wait) = view.may_stop(cluster, &group, machine, Cause::Drain)
+            if let Err(wait) =
+                view.may_stop(cluster, &self.cache.turns, &group, machine, Cause::Drain)
                 && view.drain_blocker(&group, machine).is_none()
             {
                 let names = group.iter().map(|&it| view.snapshot.units[it].name.clone());

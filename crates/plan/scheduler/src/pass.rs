@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::{MachineId, Refusal};
+use gate::{Cause, Turns, Wait};
+use model::{Cluster, MachineId, Refusal};
 use unitfile::Hash;
 
 use crate::equivalence::EquivalenceClass;
@@ -11,8 +12,12 @@ use crate::placements::Placements;
 use crate::queue::PlacementQueue;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 
+/// The evictions and restarts that wait at the gate.
+pub(crate) type Waits = BTreeMap<(MachineKey, UnitKey), (Cause<'static>, Wait)>;
+
 /// The state that the stages share.
 pub(crate) struct Pass<'a> {
+    pub(crate) cluster: &'a Cluster,
     pub(crate) snapshot: &'a Snapshot,
     pub(crate) placements: Placements,
     pub(crate) work: Work,
@@ -22,6 +27,10 @@ pub(crate) struct Pass<'a> {
     pub(crate) evictions: BTreeMap<(UnitKey, MachineKey), Refusal>,
     /// Units that were moved because of problems on their machines, and the machines they left.
     pub(crate) rescheduled: Vec<(UnitKey, MachineKey)>,
+    pub(crate) turns: &'a mut Turns,
+    pub(crate) waits: Waits,
+    /// Whether to plan the state after all evictions and restarts.
+    pub(crate) ignores_gate: bool,
     /// Units whose requested move waits at the gate.
     pub(crate) postponed_moves: BTreeSet<UnitKey>,
     /// Machines that units have left since their followers were checked.
@@ -53,6 +62,7 @@ pub(crate) struct Work {
 
 /// What remains of a pass for the next one.
 pub(crate) struct Outcome {
+    pub(crate) waits: Waits,
     pub(crate) placements: Placements,
     /// Machines whose units were checked.
     pub(crate) checked_machines: Vec<MachineKey>,
@@ -65,9 +75,19 @@ pub(crate) struct Outcome {
 }
 
 impl<'a> Pass<'a> {
-    pub(crate) fn new(snapshot: &'a Snapshot, placements: Placements, work: Work) -> Self {
+    pub(crate) fn new(
+        cluster: &'a Cluster,
+        snapshot: &'a Snapshot,
+        turns: &'a mut Turns,
+        placements: Placements,
+        work: Work,
+    ) -> Self {
         Pass {
+            cluster,
             snapshot,
+            turns,
+            waits: Waits::new(),
+            ignores_gate: false,
             placements,
             work,
             checked_machines: Vec::new(),
@@ -82,6 +102,7 @@ impl<'a> Pass<'a> {
 
     pub(crate) fn finish(self) -> Outcome {
         Outcome {
+            waits: self.waits,
             placements: self.placements,
             checked_machines: self.checked_machines,
             changed_units: self.work.units,
@@ -109,6 +130,7 @@ impl<'a> Pass<'a> {
     /// Takes a unit off a machine that it may not stay on.
     pub(crate) fn evict(&mut self, unit: UnitKey, machine: MachineKey, reason: Refusal) {
         self.withdraw(unit, machine);
+        self.waits.remove(&(machine, unit));
         self.evictions.entry((unit, machine)).or_insert(reason);
         self.vacated_machines.insert(machine);
     }
@@ -152,9 +174,10 @@ impl<'a> Pass<'a> {
             .flat_map(|&pattern| self.view().matching_units_on(pattern, machine))
             .collect();
         for loser in self.snapshot.units.sorted_by_name(matching) {
-            if self.snapshot.replaces(winner, loser) {
-                let winner = self.snapshot.units[winner].name.clone();
-                self.evict(loser, machine, Refusal::Replaced(winner));
+            let reason = Refusal::Replaced(self.snapshot.units[winner].name.clone());
+            if self.snapshot.replaces(winner, loser) && self.admit_eviction(loser, machine, &reason)
+            {
+                self.evict(loser, machine, reason);
             }
         }
     }

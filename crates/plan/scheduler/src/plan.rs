@@ -10,7 +10,7 @@ use unitfile::UnitName;
 /// What a plan depends on besides the records.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PlanContext {
-    /// The time since the Unix epoch by the planner's clock. Only lost machines depend on it.
+    /// The time since the Unix epoch by the planner's clock.
     pub now: Duration,
     /// When more than this percentage of the machines, and at least two, are lost together, their
     /// units stay assigned to them. 100 disables the protection.
@@ -43,4 +43,6 @@ pub struct Plan {
     pub replan_at: Option<Duration>,
     /// Whether the mass-failure protection keeps units on lost machines.
     pub mass_failure: bool,
+    /// What evictions and restarts wait for at the gate, in the words that follow "waiting for".
+    pub waits: BTreeSet<String>,
 }

@@ -18,6 +18,8 @@ use crate::{Plan, PlanContext};
 #[derive(Default)]
 pub struct Planner {
     cache: Cache,
+    /// Whether to plan the state after all evictions and restarts.
+    pub(crate) ignores_gate: bool,
 }
 
 impl Planner {
@@ -25,11 +27,19 @@ impl Planner {
     /// plan. The result is the same as that of [`plan`](crate::plan()).
     pub fn plan(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) -> Plan {
         let mut pass = self.cache.start(cluster, changes, context);
+        pass.ignores_gate = self.ignores_gate;
         pass.retain();
         pass.place_pending();
-        pass.disrupt(cluster);
+        pass.disrupt();
+        pass.admit_restarts();
         let changes = pass.diff(cluster);
         let replan_at = next_deadline(pass.snapshot, &pass.placements);
+        let replan_at = replan_at.into_iter().chain(pass.turns.next_limit()).min();
+        let waits = pass
+            .waits
+            .values()
+            .map(|(_, wait)| wait.to_string())
+            .collect();
         let mass_failure = pass.snapshot.departures.mass_failure;
         let outcome = pass.finish();
         Plan {
@@ -37,6 +47,7 @@ impl Planner {
             pending: self.cache.finish(outcome),
             replan_at,
             mass_failure,
+            waits,
         }
     }
 

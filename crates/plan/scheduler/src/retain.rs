@@ -91,11 +91,11 @@ impl Pass<'_> {
             }
         } else {
             match self.view().check_stay(unit, machine) {
-                Ok(()) => self.place(unit, machine),
-                Err(refusal) => {
+                Err(refusal) if self.admit_eviction(unit, machine, &refusal) => {
                     self.work.units.insert(unit);
                     self.evictions.insert((unit, machine), refusal);
                 }
+                _ => self.place(unit, machine),
             }
         }
     }
@@ -125,7 +125,9 @@ impl Pass<'_> {
                 if !self.placements.is_on(unit, machine) {
                     continue;
                 }
-                if let Err(refusal) = self.view().check_peers(unit, machine, &[]) {
+                if let Err(refusal) = self.view().check_peers(unit, machine, &[])
+                    && self.admit_eviction(unit, machine, &refusal)
+                {
                     self.evict(unit, machine, refusal);
                     evicted_any = true;
                 }

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use model::FileRecord;
+use model::{ChangeSet, FileRecord};
 use model::{Cluster, Cordon, DesiredState, Machine, MachineId, RecordChange, UnitRecord};
 use unitfile::{UnitFile, UnitName};
 
-use crate::{Plan, PlanContext, plan};
+use crate::{Plan, PlanContext, Planner};
 
 /// A change to simulate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,9 @@ pub fn simulate(
             simulated.apply(change);
         }
     }
-    let plan = plan(&simulated, context);
+    let mut planner = Planner::default();
+    planner.ignores_gate = true;
+    let plan = planner.plan(&simulated, &ChangeSet::All, context);
     (simulated, plan)
 }
 

@@ -42,6 +42,7 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         order: None,
         turn: 0,
         pause: None,
+        urgent: false,
         targets: BTreeMap::from([(target, TargetUpdate::new(from, to))]),
         revision: 0,
         unknown_fields: UnknownFields::default(),

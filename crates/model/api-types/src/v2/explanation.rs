@@ -48,7 +48,8 @@ pub struct Explanation {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StopWait {
-    /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `drain` or `reboot`.
+    /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `eviction`,
+    /// `drain` or `reboot`.
     pub cause: String,
     /// `instance-starting`, `instance-down`, `too-few-ready` or `job-running`.
     pub kind: String,

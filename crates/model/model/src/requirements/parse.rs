@@ -90,6 +90,7 @@ impl Requirements {
             is_job: is_job(section.file),
             has_conditions: has_conditions(section.file),
             templates: templates(section),
+            stops_with: super::ties::stops_with(section),
         }
     }
 }

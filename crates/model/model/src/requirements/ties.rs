@@ -39,6 +39,14 @@ pub fn stop_dependencies(unit: &UnitName, file: &UnitFile) -> Vec<String> {
         .collect()
 }
 
+pub(super) fn stops_with(section: &Section<'_>) -> Vec<UnitName> {
+    let names = section
+        .unit
+        .iter()
+        .flat_map(|unit| stop_dependencies(unit, section.file));
+    names.flat_map(|name| UnitName::parse(&name)).collect()
+}
+
 /// Returns the names of the mount units for a path and for each directory above it, escaped as
 /// `systemd-escape --path` does.
 fn mounts_for(path: &str) -> Vec<String> {

@@ -29,6 +29,7 @@ impl Rollout {
             order: None,
             turn: 0,
             pause: None,
+            urgent: false,
             revision: 0,
             unknown_fields: UnknownFields::default(),
         }

@@ -71,15 +71,7 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
         Some((Answer::OtherCopy(None), _)) => Gate::Open,
         Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
         Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
-        Some((
-            Answer::Handover(_)
-            | Answer::AwaitsFetch(_)
-            | Answer::Desired(_)
-            | Answer::Peers(_)
-            | Answer::ReadySince(_),
-            _,
-        ))
-        | None => Gate::Undecided,
+        _ => Gate::Undecided,
     }
 }
 

@@ -39,7 +39,19 @@ pub(super) fn stop_wait(
     {
         return Some(wait);
     }
-    servers.withdraw(draft, name)
+    let wait = servers.withdraw(draft, name);
+    wait.filter(|_| !is_locked_out(draft, name, unit))
+}
+
+/// Whether the unit needs a new credential to reach its server. Its clients gain nothing by a delay.
+fn is_locked_out(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+    let versions = unit.spec().zip(unit.next_version.as_ref());
+    versions
+        .is_some_and(|(old, new)| !old.after.is_empty() && old.credentials != new.spec.credentials)
+        && matches!(
+            draft.ask(name, Question::Urgency),
+            Some((Answer::Urgent(true), _))
+        )
 }
 
 /// Returns why the unit's work on this machine is not over.

@@ -111,6 +111,7 @@ impl Player {
             ("desired", [state]) => {
                 answer(Question::Desired, Answer::Desired(state.parse().unwrap()))
             }
+            ("urgent", []) => answer(Question::Urgency, Answer::Urgent(true)),
             ("ready-since", [time]) => {
                 answer(Question::ReadySince, Answer::ReadySince(time.parse().ok()))
             }

@@ -7,8 +7,8 @@ use model::rollout::{TargetId, TargetState, TargetUpdate, joins_rollout, needs_r
 use model::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
-use super::observe::failure;
 use super::run::Run;
+use crate::observe::failure;
 
 /// How many records one step writes. The leader schedules between two steps.
 const MAX_WRITES: usize = 2_000;

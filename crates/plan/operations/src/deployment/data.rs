@@ -6,8 +6,8 @@ use model::protocol::DATA_STEPS;
 use model::rollout::RolloutPhase;
 use model::{Rollout, UnitRecord};
 
-use super::observe::failure;
 use super::run::Run;
+use crate::observe::failure;
 
 impl Run<'_, '_> {
     /// Advances the first step that has not passed. Returns whether there was none.

@@ -11,8 +11,8 @@ use model::{DesiredState, Kind, MachineId, Rollout};
 use unitfile::{UnitName, UnitType};
 
 use super::converge::{Direction, Goal, first_target};
-use super::observe::{Verdict, failure};
 use super::run::Run;
+use crate::observe::{Verdict, failure};
 
 /// How many pruned services a deployment stops for second attempts. The record of the set names them.
 const MAX_DISPLACED: usize = 200;
@@ -47,14 +47,17 @@ impl<'a> Run<'a, '_> {
     /// Takes each group as far as it can go now. Returns those that have failed.
     pub(super) fn advance_groups(&mut self) -> Vec<Setback> {
         let groups = 0..self.deployment.groups.len();
-        groups.filter_map(|it| self.advance(it).err()).collect()
+        let ready = self.groups_to_overtake();
+        groups
+            .filter_map(|it| self.advance(it, &ready).err())
+            .collect()
     }
 
-    fn advance(&mut self, group: usize) -> Result<(), Setback> {
+    fn advance(&mut self, group: usize, ready: &BTreeSet<usize>) -> Result<(), Setback> {
         loop {
             let state = self.deployment.groups[group];
             let next = match state {
-                GroupState::Waiting => self.wait(group),
+                GroupState::Waiting => self.wait(group, ready),
                 GroupState::TakingOver
                     if self.hand_over_instances(group)? && self.take_over(group) =>
                 {
@@ -72,17 +75,22 @@ impl<'a> Run<'a, '_> {
         }
     }
 
-    fn wait(&self, group: usize) -> GroupState {
-        let after = self.layout.content.groups[group].after.iter();
-        let mut earlier = after.map(|earlier| self.deployment.groups[*earlier]);
-        let has_passed = |state| {
+    /// `ready`: the groups that others may overtake.
+    fn wait(&self, group: usize, ready: &BTreeSet<usize>) -> GroupState {
+        let mut after = self.layout.content.groups[group].after.iter();
+        let mut earlier = after
+            .clone()
+            .map(|earlier| self.deployment.groups[*earlier]);
+        let has_passed = |earlier: &usize| {
+            let state = self.deployment.groups[*earlier];
             state == GroupState::Succeeded
+                || (ready.contains(earlier) && self.may_overtake(group, *earlier))
                 || (state == GroupState::Paused && self.deployment.canary)
         };
         let has_canary_failed = self.deployment.canary && !self.deployment.failures.is_empty();
-        if has_canary_failed || earlier.clone().any(GroupState::is_unsuccessful) {
+        if has_canary_failed || earlier.any(GroupState::is_unsuccessful) {
             GroupState::Skipped
-        } else if !self.is_held(group) && earlier.all(has_passed) {
+        } else if !self.is_held(group) && after.all(has_passed) {
             GroupState::TakingOver
         } else {
             GroupState::Waiting

@@ -2,15 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gate::{Cause, Gate};
+use gate::Cause;
 use model::deployment::DeployedUnit;
 use model::requirements::UpdatePolicy;
-use model::{DesiredState, Readiness, Requirements, Rollout};
-use unitfile::UnitName;
+use model::{DesiredState, Requirements, Rollout};
 
 use super::forward::Setback;
-use super::observe::Verdict;
 use super::run::Run;
+use crate::observe::Verdict;
 
 /// A new instance, and the pruned one whose place it takes.
 struct Pair<'a> {
@@ -28,11 +27,10 @@ impl<'a> Run<'a, '_> {
         pairs.sort_by_cached_key(|it| (self.is_launched(it.old), self.is_ready(it.old)));
         let at_a_time = pairs.first().map_or(1, |it| it.policy.parallelism as usize);
         let is_all_at_once = at_a_time >= pairs.len().max(2);
-        let mut stopping = BTreeSet::new();
         for batch in pairs.chunks(at_a_time) {
             let mut is_complete = true;
             for pair in batch {
-                if !is_all_at_once && !self.admit(pair.old, &mut stopping) {
+                if !is_all_at_once && !self.admit(pair.old) {
                     is_complete = false;
                     continue;
                 }
@@ -63,7 +61,7 @@ impl<'a> Run<'a, '_> {
         pairs.sort_by_cached_key(|it| self.is_ready(it.new));
         let mut is_complete = true;
         for Pair { old, new, .. } in pairs {
-            if self.is_ready(new) && !(is_complete && self.admit(new, &mut BTreeSet::new())) {
+            if self.is_ready(new) && !(is_complete && self.admit(new)) {
                 return false;
             }
             is_complete &= self.destroy(&new.name) && self.restart_predecessor(old);
@@ -71,21 +69,9 @@ impl<'a> Run<'a, '_> {
         is_complete
     }
 
-    /// Asks the gate whether an instance may stop, and adds it to those that this step stops. The
-    /// deployment continues when a wait has reached its limit.
-    fn admit(&mut self, unit: &DeployedUnit, stopping: &mut BTreeSet<UnitName>) -> bool {
-        let name = &unit.name;
-        let Some(machine) = self.cluster.targets.get(name) else {
-            return true;
-        };
-        let planned = |it: &UnitName| stopping.contains(it).then_some(Readiness::Starting);
-        let gate = Gate::with_plan(self.cluster, &planned);
-        let wait = gate.may_stop(machine, &[name], Cause::Rename).err();
-        let is_admitted = wait.is_none_or(|wait| self.observer.has_waited_at_gate(name, &wait));
-        if is_admitted {
-            stopping.insert(name.clone());
-        }
-        is_admitted
+    fn admit(&mut self, unit: &DeployedUnit) -> bool {
+        let machine = self.cluster.targets.get(&unit.name);
+        machine.is_none_or(|it| self.observer.admit(it, &unit.name, Cause::Rename))
     }
 
     fn is_launched(&self, unit: &DeployedUnit) -> bool {

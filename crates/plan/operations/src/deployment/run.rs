@@ -12,7 +12,7 @@ use model::event::{Event, EventKind, MAX_REASON_LENGTH};
 use model::{Cluster, DesiredState};
 
 use super::layout::Layout;
-use super::observe::Observer;
+use crate::observe::Observer;
 
 pub(super) struct Run<'a, 'c> {
     pub(super) cluster: &'a Cluster,

@@ -10,8 +10,8 @@ use unitfile::UnitName;
 
 use super::converge::{Direction, Goal, has_target};
 use super::forward::Setback;
-use super::observe::Verdict;
 use super::run::Run;
+use crate::observe::Verdict;
 
 impl<'a> Run<'a, '_> {
     /// Records the failure of a group, and begins to withdraw it with those that are tied to it.

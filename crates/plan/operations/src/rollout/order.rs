@@ -1,26 +1,18 @@
 //! The restart or reload of one service: which targets get the order in the next step.
 
-use std::collections::BTreeMap;
-
 use model::activity::CLEAN_EXIT;
-use model::event::{Event, EventKind};
 use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, VersionChange};
-use model::{Cluster, Order, Readiness, Rollout, Verb};
-use unitfile::UnitName;
+use model::{Order, Readiness, Verb};
 
-use super::condition::{has_machine, is_launched, is_up};
-use super::health::{Health, HealthMonitor};
-use super::turn::{Turns, readiness};
-use super::update::MAX_CHANGES;
-use scheduler::PlanContext;
+use super::crashes::Crashes;
+use super::step::{MAX_CHANGES, Step};
+use super::turn::{admit, readiness};
+use crate::observe::condition::{has_machine, is_launched, is_up};
+use crate::observe::{Observer, Verdict};
 
 /// Plans the next step of each unfinished rollout that has an order.
-pub(super) fn plan_orders(
-    cluster: &Cluster,
-    context: &PlanContext,
-    monitor: &mut HealthMonitor,
-    turns: &mut Turns,
-) -> Vec<RolloutStep> {
+pub(super) fn plan_orders(observer: &mut Observer<'_>, crashes: &mut Crashes) -> Vec<RolloutStep> {
+    let cluster = observer.cluster;
     let mut rollouts = Vec::from_iter(cluster.rollouts.iter().filter_map(|(service, rollout)| {
         let is_open = rollout.phase != RolloutPhase::Succeeded;
         Some((service, rollout, rollout.order.filter(|_| is_open)?))
@@ -32,72 +24,37 @@ pub(super) fn plan_orders(
         let failure = request.first().and_then(|(_, it, _)| it.failure.as_ref());
         let due = request.iter().take(failure.map_or(1, |_| usize::MAX));
         for &(service, previous, order) in due.filter(|(_, it, _)| it.is_active()) {
-            let mut step = OrderStep {
-                cluster,
-                service,
-                order,
-                rollout: previous.clone(),
-                versions: BTreeMap::new(),
-                events: Vec::new(),
-            };
+            let mut step = Step::new(cluster, observer.now(), service, previous);
             match failure {
-                Some(failure) => step.cancel(failure),
-                None => step.advance(context, monitor, turns),
+                Some(failure) => step.fail_with(failure),
+                None => step.advance_order(order, observer, crashes),
             }
-            steps.extend((step.rollout != *previous).then(|| RolloutStep {
-                service: service.clone(),
-                revision: previous.revision,
-                rollout: Some(step.rollout),
-                versions: step.versions,
-                events: step.events,
-            }));
+            steps.extend(step.into_step());
         }
     }
     steps
 }
 
-/// One step in the making.
-struct OrderStep<'a> {
-    cluster: &'a Cluster,
-    service: &'a UnitName,
-    order: Order,
-    rollout: Rollout,
-    versions: BTreeMap<UnitName, VersionChange>,
-    events: Vec<Event>,
-}
-
-impl OrderStep<'_> {
-    fn advance(&mut self, context: &PlanContext, monitor: &mut HealthMonitor, turns: &mut Turns) {
-        if self.rollout.phase == RolloutPhase::Requested {
-            self.rollout.phase = RolloutPhase::Running;
-            let reason = match (self.order.verb, &*self.rollout.author) {
-                (verb, "") => verb.to_string(),
-                (verb, author) => format!("{verb} requested by {author}"),
-            };
-            self.report(EventKind::RolloutStarted, reason);
-        }
-        if let Some(failure) = self.judge_targets(context, monitor) {
+impl Step<'_> {
+    fn advance_order(&mut self, order: Order, observer: &mut Observer<'_>, crashes: &mut Crashes) {
+        self.begin();
+        if let Some(failure) = self.judge_order(order, observer, crashes) {
             return self.fail(failure);
         }
-        self.order_next_targets(turns);
-        if self.count(TargetState::Waiting) + self.count(TargetState::Updating) == 0 {
-            self.rollout.phase = RolloutPhase::Succeeded;
-            let (done, participle) = (self.count(TargetState::Updated), self.participle());
-            let reason = match self.count(TargetState::Pending) {
-                0 => format!("{done} {participle}"),
-                pending => format!("{done} {participle}, {pending} pending"),
-            };
-            self.report(EventKind::RolloutFinished, reason);
+        self.order_next_targets(order, observer);
+        if self.count_units(TargetState::Waiting) + self.count_units(TargetState::Updating) == 0 {
+            self.succeed();
         }
     }
 
     /// Finds out which targets are healthy. Returns the first one that has failed.
-    fn judge_targets(
+    fn judge_order(
         &mut self,
-        context: &PlanContext,
-        monitor: &mut HealthMonitor,
+        order: Order,
+        observer: &mut Observer<'_>,
+        crashes: &mut Crashes,
     ) -> Option<RolloutFailure> {
-        let (cluster, order, now) = (self.cluster, self.order, context.now);
+        let (cluster, now) = (self.cluster, self.now);
         let settle_time = self.rollout.settle_time;
         let mut failure = None;
         for (id, target) in &mut self.rollout.targets {
@@ -109,17 +66,17 @@ impl OrderStep<'_> {
                     target.state = TargetState::Skipped;
                 }
                 TargetState::Updating => {
-                    match monitor.judge_order(cluster, (id, target), order, settle_time, now) {
-                        Health::Unsettled => {}
-                        Health::Healthy => target.state = TargetState::Updated,
-                        Health::Absent => target.state = TargetState::Pending,
-                        Health::Failed(reason) => failure = failure.or(Some(reason)),
+                    match observer.judge_target(id, target, Some(order), settle_time) {
+                        Verdict::Unsettled => {}
+                        Verdict::Healthy => target.state = TargetState::Updated,
+                        Verdict::Pending(_) => target.state = TargetState::Pending,
+                        Verdict::Failed(reason) => failure = failure.or(Some(reason)),
                     }
                 }
                 _ => {}
             }
             if target.state == TargetState::Updated && !is_changed {
-                let crash = monitor.new_crash(cluster, id, now);
+                let crash = crashes.find(cluster, id, now);
                 failure = failure.or(crash.filter(|it| it.reason != CLEAN_EXIT));
             }
         }
@@ -129,11 +86,9 @@ impl OrderStep<'_> {
     /// Gives the order to as many targets as may be changed at a time, first to those that lose nothing.
     ///
     /// A target on a lost machine gets none: after a mass failure, all would restart at the same time.
-    fn order_next_targets(&mut self, turns: &mut Turns) {
-        let (cluster, order) = (self.cluster, self.order);
-        let limit = usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX);
-        let free = limit.saturating_sub(self.count(TargetState::Updating));
-        let mut free = free.min(MAX_CHANGES);
+    fn order_next_targets(&mut self, order: Order, observer: &mut Observer<'_>) {
+        let (cluster, busy) = (self.cluster, self.count_units(TargetState::Updating));
+        let mut free = self.max_updates().saturating_sub(busy).min(MAX_CHANGES);
         let targets = self.rollout.targets.iter();
         let waiting = targets.filter(|(_, target)| target.state == TargetState::Waiting);
         let mut waiting = Vec::from_iter(waiting.map(|(id, target)| (id.clone(), target.from)));
@@ -145,7 +100,7 @@ impl OrderStep<'_> {
                 TargetState::Pending
             } else if order.verb == Verb::Reload && !is_up(cluster, &id) {
                 TargetState::Skipped
-            } else if turns.admit(cluster, &self.rollout, &id) {
+            } else if admit(observer, &self.rollout, &id) {
                 free -= 1;
                 // the machine of a global unit gets the order from the rollout's record
                 if id.machine.is_none() {
@@ -156,41 +111,7 @@ impl OrderStep<'_> {
             } else {
                 continue;
             };
-            self.rollout
-                .targets
-                .entry(id)
-                .and_modify(|it| it.state = state);
+            self.set_state(&id, state);
         }
-    }
-
-    fn fail(&mut self, failure: RolloutFailure) {
-        let (reason, participle) = (&failure.reason, self.participle());
-        let event = Event::new(EventKind::RolloutFailed)
-            .for_unit(&failure.unit)
-            .with_reason(format!("{reason}; no further unit is {participle}"));
-        let machine = failure.machine.clone();
-        self.events.push(Event { machine, ..event });
-        (self.rollout.phase, self.rollout.failure) = (RolloutPhase::Failed, Some(failure));
-    }
-
-    /// Ends a rollout that comes after one that has failed.
-    fn cancel(&mut self, failure: &RolloutFailure) {
-        let reason = format!("not {}: {} has failed", self.participle(), failure.unit);
-        self.report(EventKind::RolloutFailed, reason);
-        (self.rollout.phase, self.rollout.failure) = (RolloutPhase::Failed, Some(failure.clone()));
-    }
-
-    fn report(&mut self, kind: EventKind, reason: String) {
-        let event = Event::new(kind).for_unit(self.service);
-        self.events.push(event.with_reason(reason));
-    }
-
-    fn participle(&self) -> &'static str {
-        self.order.verb.participle()
-    }
-
-    fn count(&self, state: TargetState) -> usize {
-        let targets = self.rollout.targets.values();
-        targets.filter(|target| target.state == state).count()
     }
 }

@@ -1,14 +1,11 @@
 //! Whose turn it is in a rollout: the order of the targets, and their passage through the gate.
 
-use std::collections::BTreeMap;
-use std::time::Duration;
-
 use gate::{Cause, Gate, Wait};
 use model::rollout::{RolloutPhase, TargetId};
-use model::{Cluster, Readiness, Rollout, UnitState, UpdateAction, Verb};
-use unitfile::UnitName;
+use model::{Cluster, MachineId, Readiness, Requirements, Rollout, UnitState, UpdateAction, Verb};
 
-use super::condition::{machine_of, state_of};
+use crate::observe::Observer;
+use crate::observe::condition::{machine_of, state_of};
 
 /// The readiness of a target. A rollout begins with the targets that lose least.
 pub(super) fn readiness(cluster: &Cluster, id: &TargetId) -> Readiness {
@@ -20,15 +17,27 @@ pub(super) fn readiness(cluster: &Cluster, id: &TargetId) -> Readiness {
 /// # Errors
 /// What the target waits for.
 pub fn may_change(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Result<(), Wait> {
-    match machine_of(cluster, id) {
-        Some(machine) if is_stopped_by(cluster, rollout, id) != Some(false) => {
-            Gate::new(cluster).may_stop(machine, &[&id.unit], Cause::Rollout(rollout))
-        }
-        _ => Ok(()),
-    }
+    place_of_stop(cluster, rollout, id).map_or(Ok(()), |machine| {
+        Gate::new(cluster).may_stop(machine, &[&id.unit], Cause::Rollout(rollout))
+    })
 }
 
-/// Whether its next change restarts a target; none if that is unknown.
+/// Whether a target changes now. A rollout must end with one version, so it continues when a wait has
+/// reached its limit.
+pub(super) fn admit(observer: &mut Observer<'_>, rollout: &Rollout, id: &TargetId) -> bool {
+    let machine = place_of_stop(observer.cluster, rollout, id);
+    machine.is_none_or(|it| observer.admit(it, &id.unit, Cause::Rollout(rollout)))
+}
+
+fn place_of_stop<'a>(
+    cluster: &'a Cluster,
+    rollout: &Rollout,
+    id: &'a TargetId,
+) -> Option<&'a MachineId> {
+    machine_of(cluster, id).filter(|_| is_stopped_by(cluster, rollout, id) != Some(false))
+}
+
+/// Whether its next change restarts a target, or may move it; none if that is unknown.
 fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Option<bool> {
     if let Some(order) = rollout.order {
         return Some(order.verb == Verb::Restart);
@@ -40,39 +49,13 @@ fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Option<
     };
     let present = state_of(cluster, id)?.hash;
     let (old, new) = (cluster.files.get(&present)?, cluster.files.get(&next)?);
-    Some(present != next && UpdateAction::between(&old.file, &new.file) == UpdateAction::Restart)
-}
-
-/// Remembers since when each rollout has been waiting at the gate. A new leader starts counting again.
-#[derive(Debug, Default)]
-pub(super) struct Turns {
-    /// The waits of the previous plan, by service.
-    earlier: BTreeMap<UnitName, Duration>,
-    waits: BTreeMap<UnitName, Duration>,
-    now: Duration,
-    /// When the first wait of this plan reaches its limit.
-    pub(super) next_limit: Option<Duration>,
-}
-
-impl Turns {
-    pub(super) fn begin_plan(&mut self, now: Duration) {
-        (self.earlier, self.now) = (std::mem::take(&mut self.waits), now);
-        self.next_limit = None;
-    }
-
-    /// Whether a target may change now. A rollout must end with one version, so it continues when a
-    /// wait has reached its limit.
-    pub(super) fn admit(&mut self, cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> bool {
-        let Err(wait) = may_change(cluster, rollout, id) else {
-            return true;
-        };
-        let service = Rollout::service(&id.unit);
-        let since = self.earlier.get(&service).copied().unwrap_or(self.now);
-        let limit = since.saturating_add(wait.limit());
-        if self.now < limit {
-            self.waits.insert(service, since);
-            self.next_limit = self.next_limit.into_iter().chain([limit]).min();
-        }
-        limit <= self.now
-    }
+    let place = |file| {
+        let it = Requirements::from_unit_file(&id.unit, file);
+        let metadata = (it.selector.metadata, it.selector.constraints);
+        (it.machine_id, metadata, it.peers, it.conflicts)
+    };
+    Some(
+        UpdateAction::between(&old.file, &new.file) == UpdateAction::Restart
+            || place(&old.file) != place(&new.file),
+    )
 }

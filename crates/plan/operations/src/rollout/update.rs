@@ -1,103 +1,61 @@
 //! The update of one service: which targets get another version in the next step.
 
-mod withdraw;
-
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use model::event::{Event, EventKind};
+use model::Readiness;
 use model::rollout::{
-    Pause, RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate,
-    VersionChange,
+    Pause, RolloutFailure, RolloutPhase, TargetId, TargetState, TargetUpdate, VersionChange,
 };
-use model::{Cluster, Readiness, Rollout, UnknownFields, Version};
+use scheduler::{Retention, retention};
 use unitfile::{Hash, UnitName};
 
-use super::condition::{has_machine, is_activated, is_launched, is_loaded, is_pending, machine_of};
-use super::health::{Health, HealthMonitor};
-use super::is_being_checked;
+use super::crashes::Crashes;
 use super::placement::placement_failure;
+use super::step::{MAX_CHANGES, Step};
 use super::ties::Slot;
-use super::turn::{Turns, readiness};
-use scheduler::{PlanContext, Retention, retention};
+use super::turn::{admit, readiness};
+use crate::observe::condition::{
+    has_machine, is_activated, is_launched, is_loaded, is_pending, machine_of, state_of,
+};
+use crate::observe::{Observer, Verdict, failure};
+use crate::urgency::is_locked_out;
 
-/// How many units one step changes. A transaction has a limited size.
-pub(super) const MAX_CHANGES: usize = 50;
-
-/// One step of a rollout in the making.
-pub(super) struct Update<'a> {
-    cluster: &'a Cluster,
-    context: &'a PlanContext,
-    service: &'a UnitName,
-    previous: &'a Rollout,
-    rollout: Rollout,
-    /// Pending targets for which the end of the rollout does not wait any longer.
-    long_pending: BTreeSet<TargetId>,
-    versions: BTreeMap<UnitName, VersionChange>,
-    events: Vec<Event>,
-}
-
-impl<'a> Update<'a> {
-    pub(super) fn new(
-        cluster: &'a Cluster,
-        context: &'a PlanContext,
-        service: &'a UnitName,
-        rollout: &'a Rollout,
-    ) -> Self {
-        Update {
-            cluster,
-            context,
-            service,
-            previous: rollout,
-            rollout: rollout.clone(),
-            long_pending: BTreeSet::new(),
-            versions: BTreeMap::new(),
-            events: Vec::new(),
-        }
-    }
-
+impl Step<'_> {
     /// Finds out what has changed since the previous step. A target that has failed ends the update.
-    pub(super) fn observe(&mut self, monitor: &mut HealthMonitor) {
+    pub(super) fn observe(&mut self, observer: &mut Observer<'_>, crashes: &mut Crashes) {
         self.skip_changed_units();
         self.follow_machines();
-        self.judge_targets(monitor);
+        self.judge_targets(observer, crashes);
     }
 
     /// Changes the next targets. `slots` are those that are being changed in tied services as well.
-    pub(super) fn advance(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
+    pub(super) fn advance(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
         match self.rollout.phase {
             _ if self.rollout.is_paused() => {
                 self.begin();
-                self.update_canary(slots, turns);
+                self.update_canary(slots, observer);
             }
             RolloutPhase::Requested | RolloutPhase::Running => {
                 self.begin();
-                self.update_next_targets(slots, turns);
+                self.rollout.urgent |= self.is_locked_out();
+                self.update_next_targets(slots, observer);
                 self.update_lost_targets();
             }
-            RolloutPhase::Restoring => self.restore_next_targets(turns),
+            RolloutPhase::Restoring => self.restore_next_targets(observer),
             RolloutPhase::Succeeded | RolloutPhase::Failed => {}
         }
     }
 
     /// Ends the rollout if nothing is left to do.
     pub(super) fn finish(&mut self) {
-        match self.rollout.phase {
-            RolloutPhase::Running if self.is_updated() => self.succeed(),
+        let phase = self.rollout.phase;
+        match phase {
+            RolloutPhase::Running if self.is_updated() && self.record_global_versions() => {
+                self.succeed()
+            }
             RolloutPhase::Restoring => self.finish_if_restored(),
             _ => {}
         }
-    }
-
-    /// Returns what to write; none if nothing has changed.
-    pub(super) fn into_step(self) -> Option<RolloutStep> {
-        (self.rollout != *self.previous).then(|| RolloutStep {
-            service: self.service.clone(),
-            revision: self.previous.revision,
-            rollout: Some(self.rollout),
-            versions: self.versions,
-            events: self.events,
-        })
     }
 
     /// Why the new version is withdrawn; none if it is not.
@@ -128,17 +86,6 @@ impl<'a> Update<'a> {
         targets
             .filter(move |(_, target)| in_progress.contains(&target.state))
             .map(|(id, _)| Slot::of(id))
-    }
-
-    fn begin(&mut self) {
-        if self.rollout.phase == RolloutPhase::Requested {
-            self.rollout.phase = RolloutPhase::Running;
-            let reason = match &*self.rollout.author {
-                "" => String::new(),
-                author => format!("requested by {author}"),
-            };
-            self.report(EventKind::RolloutStarted, reason);
-        }
     }
 
     /// Leaves units alone that another client has replaced or destroyed.
@@ -187,29 +134,29 @@ impl<'a> Update<'a> {
     }
 
     /// Finds out which targets are healthy. The first one that has failed ends the update.
-    fn judge_targets(&mut self, monitor: &mut HealthMonitor) {
+    fn judge_targets(&mut self, observer: &mut Observer<'_>, crashes: &mut Crashes) {
         let mut failure = self.missing_file();
-        let (cluster, context) = (self.cluster, self.context);
+        let cluster = self.cluster;
         let settle_time = self.rollout.settle_time;
         for (id, target) in &mut self.rollout.targets {
-            if !is_being_checked(target.state) {
+            if !target.state.is_on_trial() {
                 continue;
             }
-            let health = monitor.judge(cluster, id, target, settle_time, context.now);
+            let health = observer.judge_target(id, target, None, settle_time);
             target.state = match (target.state, health) {
-                (_, Health::Unsettled) => continue,
+                (_, Verdict::Unsettled) => continue,
                 // the others get the previous version back even if this target fails with it, too
                 (TargetState::Restoring, _) => TargetState::Restored,
-                (_, Health::Healthy) => TargetState::Updated,
-                (_, Health::Failed(reason)) => {
+                (_, Verdict::Healthy) => TargetState::Updated,
+                (_, Verdict::Failed(reason)) => {
                     failure.get_or_insert(reason);
                     continue;
                 }
-                (TargetState::Pending, Health::Absent) => {
+                (TargetState::Pending, Verdict::Pending(_)) => {
                     self.long_pending.insert(id.clone());
                     continue;
                 }
-                (_, Health::Absent) => match placement_failure(cluster, context, id, target.from) {
+                (_, Verdict::Pending(_)) => match placement_failure(observer, id, target.from) {
                     Some(reason) => {
                         failure.get_or_insert(reason);
                         continue;
@@ -220,13 +167,15 @@ impl<'a> Update<'a> {
         }
         let targets = self.rollout.targets.iter();
         for (id, target) in targets.filter(|(_, target)| target.state == TargetState::Updated) {
-            let crash = monitor.later_crash(cluster, id, target, context.now);
+            let is_of_update = target.from != target.to
+                && state_of(cluster, id).is_some_and(|it| it.hash == target.to);
+            let crash = crashes.find(cluster, id, self.now).filter(|_| is_of_update);
             failure = failure.or(crash);
         }
         if let Some(failure) = failure
             && self.rollout.phase != RolloutPhase::Restoring
         {
-            self.withdraw(failure);
+            self.fail(failure);
         }
     }
 
@@ -236,11 +185,18 @@ impl<'a> Update<'a> {
         let (id, _) = targets.find(|(_, target)| {
             target.state == TargetState::Waiting && !self.cluster.files.contains_key(&target.to)
         })?;
-        Some(RolloutFailure {
-            unit: id.unit.clone(),
-            machine: None,
-            reason: "the new unit file is missing in the cluster's store".to_owned(),
-        })
+        let reason = "the new unit file is missing in the cluster's store";
+        Some(failure(&id.unit, reason))
+    }
+
+    /// Whether the server of the targets has a new value of their credential already.
+    fn is_locked_out(&self) -> bool {
+        let first = self
+            .rollout
+            .targets
+            .iter()
+            .find(|(id, _)| !id.unit.is_template());
+        first.is_some_and(|(id, it)| is_locked_out(self.cluster, &id.unit, it.from, it.to))
     }
 
     /// The targets that have not had their turn. Those come first that lose nothing: they are not
@@ -257,7 +213,7 @@ impl<'a> Update<'a> {
     }
 
     /// Gives the new version to one running target, unless one has had its turn.
-    fn update_canary(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
+    fn update_canary(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
         let (cluster, targets) = (self.cluster, &self.rollout.targets);
         let has_canary = self.is_paused()
             || targets.iter().any(|(id, target)| {
@@ -274,15 +230,22 @@ impl<'a> Update<'a> {
             runs && has_machine(cluster, id) && targets[id].current != targets[id].to
         });
         // the canary of a replaced deployment gives way, so that no third version runs
-        let canary = candidates
+        if candidates
+            .iter()
+            .any(|id| targets[id].current != targets[id].from)
+        {
+            candidates.retain(|id| targets[id].current != targets[id].from);
+        }
+        let has_candidate = !candidates.is_empty();
+        match candidates
             .into_iter()
-            .min_by_key(|id| targets[id].current == targets[id].from);
-        match canary {
-            Some(id) if turns.admit(cluster, &self.rollout, &id) => {
+            .find(|id| admit(observer, &self.rollout, id))
+        {
+            Some(id) => {
                 slots.insert(Slot::of(&id));
                 self.set_version(&id, self.rollout.targets[&id].to, TargetState::Updating);
             }
-            None if self.targets_in(TargetState::Updating).is_empty() => {
+            None if !has_candidate && self.targets_in(TargetState::Updating).is_empty() => {
                 self.rollout.pause = Some(Pause::Reached);
             }
             _ => {}
@@ -290,7 +253,7 @@ impl<'a> Update<'a> {
     }
 
     /// Gives the new version to as many targets as may be updated at a time.
-    fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>, turns: &mut Turns) {
+    fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
         let waiting = self.waiting_targets(slots);
         let mut updating = self.targets_in(TargetState::Updating).len();
         let is_on_trial = self.has_activated_target_to_judge();
@@ -308,7 +271,7 @@ impl<'a> Update<'a> {
             } else if has_machine(self.cluster, &id)
                 && updating < self.max_updates()
                 && (slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates())
-                && turns.admit(self.cluster, &self.rollout, &id)
+                && admit(observer, &self.rollout, &id)
             {
                 updating += 1;
                 slots.insert(Slot::of(&id));
@@ -354,7 +317,7 @@ impl<'a> Update<'a> {
         };
         // without a record, the scheduler has not decided yet whether this is a mass failure
         let is_recorded = self.cluster.lost_machines.contains_key(machine);
-        let retention = retention(self.cluster, id.unit.as_str(), machine, self.context.now);
+        let retention = retention(self.cluster, id.unit.as_str(), machine, self.now);
         is_recorded && !matches!(retention, Some(Retention::MassFailure(_)))
     }
 
@@ -365,22 +328,6 @@ impl<'a> Update<'a> {
             state => matches!(state, TargetState::Updated | TargetState::Skipped),
         };
         self.rollout.targets.iter().all(is_done)
-    }
-
-    fn succeed(&mut self) {
-        if !self.record_global_versions() {
-            return;
-        }
-        self.rollout.phase = RolloutPhase::Succeeded;
-        let updated = self.count_units(TargetState::Updated);
-        let pending = match self.count_units(TargetState::Pending) {
-            0 => String::new(),
-            pending => format!(", {pending} pending"),
-        };
-        self.report(
-            EventKind::RolloutFinished,
-            format!("{updated} updated{pending}"),
-        );
     }
 
     /// Writes the new version to the records of global units, whose machines all have it. Returns
@@ -405,70 +352,5 @@ impl<'a> Update<'a> {
                 .insert(unit, VersionChange::Replace { from, to });
         }
         is_last_step
-    }
-
-    fn report(&mut self, kind: EventKind, reason: String) {
-        let event = Event::new(kind).for_unit(self.service);
-        self.events.push(event.with_reason(reason));
-    }
-
-    fn targets_in(&self, state: TargetState) -> Vec<TargetId> {
-        let targets = self.rollout.targets.iter();
-        targets
-            .filter(|(_, target)| target.state == state)
-            .map(|(id, _)| id.clone())
-            .collect()
-    }
-
-    /// The number of targets in this state without templates.
-    fn count_units(&self, state: TargetState) -> usize {
-        let targets = self.targets_in(state).into_iter();
-        targets.filter(|id| !id.unit.is_template()).count()
-    }
-
-    fn max_updates(&self) -> usize {
-        usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX)
-    }
-
-    fn set_state(&mut self, id: &TargetId, state: TargetState) {
-        if let Some(target) = self.rollout.targets.get_mut(id) {
-            target.state = state;
-        }
-    }
-
-    /// Gives a target another version, unless the step is full.
-    fn set_version(&mut self, id: &TargetId, version: Hash, state: TargetState) {
-        let new_version = self.new_version(version);
-        let Some(target) = self.rollout.targets.get_mut(id) else {
-            return;
-        };
-        let from = std::mem::replace(&mut target.current, version);
-        if id.machine.is_some() || from == version {
-            target.state = state;
-            return;
-        }
-        if self.versions.len() >= MAX_CHANGES {
-            target.current = from;
-            return;
-        }
-        target.state = state;
-        let change = if version == target.from {
-            VersionChange::Restore { from, to: version }
-        } else {
-            VersionChange::Replace {
-                from,
-                to: new_version,
-            }
-        };
-        self.versions.insert(id.unit.clone(), change);
-    }
-
-    fn new_version(&self, hash: Hash) -> Version {
-        Version {
-            hash,
-            time: self.rollout.time,
-            author: Arc::clone(&self.rollout.author),
-            unknown_fields: UnknownFields::default(),
-        }
     }
 }

@@ -20,6 +20,11 @@ impl Pass<'_> {
         for file in cluster.rollouts.values().flat_map(Rollout::unit_files) {
             candidates.remove(&file);
         }
+        for &(machine, unit) in self.waits.keys() {
+            if let Some(kept) = self.snapshot.units[unit].assignment(machine) {
+                candidates.remove(&kept.hash);
+            }
+        }
         self.remove_used(&mut candidates);
         // a machine's copy of a lost unit may be written back, with its file
         let orphaned = cluster.orphans().map(|(_, _, state)| state.hash);

@@ -152,7 +152,7 @@ impl<'a> UnitDiff<'a> {
                 unit: self.unit.name.clone(),
                 from: self.id(from),
                 to: self.id(to),
-                assignment: self.pass.assignment(self.key, to)?,
+                assignment: self.pass.admitted_assignment(self.key, to)?,
                 reason: self.eviction_reason(from),
                 order_removal: self.needs_removal_order(from),
             }),
@@ -165,7 +165,7 @@ impl<'a> UnitDiff<'a> {
     /// The assignment that a machine needs, unless the records have it.
     fn assign(&self, machine: MachineKey) -> Option<Change> {
         let global = self.unit.is_global();
-        let assignment = self.pass.assignment(self.key, machine)?;
+        let assignment = self.pass.admitted_assignment(self.key, machine)?;
         let has_target = global || self.unit.target == Some(machine);
         let is_recorded = has_target && self.unit.assignment(machine) == Some(&assignment);
         (!is_recorded).then(|| Change::Assign {

@@ -7,6 +7,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::graph::{Graph, component_indices, reachable};
+
 use super::{PatternKey, Snapshot, UnitKey};
 
 /// The component of each unit that takes part in replacing.
@@ -43,50 +45,19 @@ impl Snapshot {
         }
     }
 
-    /// The strongly connected components of all units that replacing units may evict, by Gabow's
-    /// algorithm. It is iterative, since a chain may be as long as there are units.
+    /// The strongly connected components of all units that replacing units may evict.
     pub(super) fn find_replacement_components(&self) -> Components {
-        let mut numbers: BTreeMap<Node, usize> = BTreeMap::new();
-        let mut components: BTreeMap<Node, usize> = BTreeMap::new();
-        // nodes without a component, and the first node of each group that may become one
-        let (mut unassigned, mut roots) = (Vec::new(), Vec::new());
-        for &replacer in &self.replacing_units {
-            if numbers.contains_key(&Node::Unit(replacer)) {
-                continue;
-            }
-            let mut path = vec![(Node::Unit(replacer), None)];
-            while let Some((node, successors)) = path.last_mut() {
-                let node = *node;
-                let successors = successors.get_or_insert_with(|| {
-                    numbers.insert(node, numbers.len());
-                    unassigned.push(node);
-                    roots.push(node);
-                    self.evicted_by(node).into_iter()
-                });
-                match successors.next() {
-                    Some(next) if !numbers.contains_key(&next) => path.push((next, None)),
-                    Some(next) if !components.contains_key(&next) => {
-                        while roots
-                            .last()
-                            .is_some_and(|root| numbers[root] > numbers[&next])
-                        {
-                            roots.pop();
-                        }
-                    }
-                    Some(_) => {}
-                    None => {
-                        path.pop();
-                        if roots.pop_if(|root| *root == node).is_some() {
-                            let start = unassigned.iter().rposition(|open| *open == node);
-                            let members = unassigned.drain(start.unwrap_or(0)..);
-                            components.extend(members.map(|member| (member, numbers[&node])));
-                        }
-                    }
-                }
-            }
-        }
-        components
-            .into_iter()
+        let replacers = self.replacing_units.iter().copied().map(Node::Unit);
+        let nodes = Vec::from_iter(reachable(replacers, |node| self.evicted_by(node)));
+        let edges = nodes.iter().map(|&node| {
+            let evicted = self.evicted_by(node).into_iter();
+            evicted.flat_map(|it| nodes.binary_search(&it)).collect()
+        });
+        let graph = Graph {
+            edges: edges.collect(),
+        };
+        let components = component_indices(&graph.components(), nodes.len());
+        std::iter::zip(nodes, components)
             .filter_map(|(node, component)| match node {
                 Node::Unit(unit) => Some((unit, component)),
                 _ => None,
@@ -158,16 +129,7 @@ impl Snapshot {
         start: UnitKey,
         successors: impl Fn(Node) -> Vec<Node>,
     ) -> BTreeSet<UnitKey> {
-        let mut reached = BTreeSet::new();
-        let mut open = vec![Node::Unit(start)];
-        while let Some(node) = open.pop() {
-            open.extend(
-                successors(node)
-                    .into_iter()
-                    .filter(|&next| reached.insert(next)),
-            );
-        }
-        reached
+        reachable(successors(Node::Unit(start)), successors)
             .into_iter()
             .filter_map(|node| match node {
                 Node::Unit(unit) => Some(unit),

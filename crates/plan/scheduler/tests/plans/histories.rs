@@ -117,13 +117,19 @@ proptest! {
 /// Plays the lines of each round, plans, and carries out the plan.
 fn check_plans(mut test: TestCluster, rounds: Vec<Vec<String>>) -> Result<(), TestCaseError> {
     let mut planner = Planner::default();
+    // it keeps only the times of the waits at the gate
+    let mut fresh = Planner::default();
+    fresh.plan(&test.cluster, &ChangeSet::All, &test.context);
     planner.plan(&test.cluster, &ChangeSet::All, &test.context);
     test.changes = ChangeSet::default();
     for round in rounds {
         round.iter().for_each(|line| drop(test.line(line)));
         let changes = std::mem::take(&mut test.changes);
         let planned = planner.plan(&test.cluster, &changes, &test.context);
-        prop_assert_eq!(&planned, &plan(&test.cluster, &test.context));
+        prop_assert_eq!(
+            &planned,
+            &fresh.plan(&test.cluster, &ChangeSet::All, &test.context)
+        );
         test.commit(&planned);
     }
     Ok(())

@@ -19,6 +19,11 @@ pub(super) fn of_unit(
 ) -> Option<StopWait> {
     of_rollout(cluster, unit)
         .or_else(|| of_rename(cluster, unit))
+        .or_else(|| {
+            explainer
+                .stop_wait(unit)
+                .map(|(cause, wait)| describe(*cause, wait))
+        })
         .or_else(|| of_relocation(cluster, explainer, unit))
         .or_else(|| of_reboot(cluster, unit))
 }

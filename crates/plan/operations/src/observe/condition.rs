@@ -2,15 +2,15 @@
 
 use model::activity::CLEAN_EXIT;
 use model::address::UnitAddress;
-use model::rollout::{TargetId, TargetUpdate};
+use model::rollout::{RolloutFailure, TargetId, TargetUpdate};
 use model::{
     Activity, Cluster, DesiredState, Ending, Kind, MachineId, Order, Refusal, UnitState, Verb,
 };
 use unitfile::{Hash, UnitName};
 
 /// What the records say about a target.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Condition {
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Condition {
     /// The target is not to run, or has finished successfully.
     Done,
     /// The machine has not carried out the assignment yet, or the unit is starting.
@@ -27,7 +27,7 @@ pub(super) enum Condition {
 
 impl Condition {
     /// The condition of a target that has got the version `target.current`, or an order.
-    pub(super) fn of(
+    pub(crate) fn of(
         cluster: &Cluster,
         id: &TargetId,
         target: &TargetUpdate,
@@ -160,23 +160,23 @@ fn address_without_network<'a>(cluster: &'a Cluster, id: &TargetId) -> Option<&'
 }
 
 /// Whether no machine runs a target, nor is to run it.
-pub(super) fn is_pending(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn is_pending(cluster: &Cluster, id: &TargetId) -> bool {
     machine_of(cluster, id).is_none()
 }
 
 /// Whether a target has a machine that can run it now.
-pub(super) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn has_machine(cluster: &Cluster, id: &TargetId) -> bool {
     let machine = machine_of(cluster, id);
     machine.is_some_and(|id| cluster.machines.contains_key(id))
 }
 
 /// Whether systemd reports a target as running.
-pub(super) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn is_up(cluster: &Cluster, id: &TargetId) -> bool {
     state_of(cluster, id).is_some_and(UnitState::occupies_machine)
 }
 
 /// The state of a target on the machine to which it is assigned.
-pub(super) fn state_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a UnitState> {
+pub(crate) fn state_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a UnitState> {
     cluster
         .unit_states
         .get(&id.unit)?
@@ -184,29 +184,38 @@ pub(super) fn state_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a
 }
 
 /// Whether a target is on a machine without being started by the cluster.
-pub(super) fn is_loaded(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn is_loaded(cluster: &Cluster, id: &TargetId) -> bool {
     let unit = cluster.units.get(&id.unit);
     unit.is_some_and(|unit| unit.desired == DesiredState::Loaded)
 }
 
 /// Whether a target runs because another unit has started it, such as its socket.
-pub(super) fn is_activated(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn is_activated(cluster: &Cluster, id: &TargetId) -> bool {
     is_loaded(cluster, id) && is_up(cluster, id)
 }
 
 /// Whether a target is to run.
-pub(super) fn is_launched(cluster: &Cluster, id: &TargetId) -> bool {
+pub(crate) fn is_launched(cluster: &Cluster, id: &TargetId) -> bool {
     let unit = cluster.units.get(&id.unit);
     unit.is_some_and(|unit| unit.desired == DesiredState::Launched)
 }
 
 /// The machine to which a target is assigned. It may be lost.
-pub(super) fn machine_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a MachineId> {
+pub(crate) fn machine_of<'a>(cluster: &'a Cluster, id: &'a TargetId) -> Option<&'a MachineId> {
     let Some(machine) = &id.machine else {
         return cluster.targets.get(&id.unit);
     };
     let assignments = cluster.schedule.get(machine)?;
     assignments.contains_key(&id.unit).then_some(machine)
+}
+
+/// The failure of a target on its machine.
+pub(crate) fn failure_of(cluster: &Cluster, id: &TargetId, reason: String) -> RolloutFailure {
+    RolloutFailure {
+        unit: id.unit.clone(),
+        machine: machine_of(cluster, id).cloned(),
+        reason,
+    }
 }
 
 /// Whether a unit with this file may end by itself.

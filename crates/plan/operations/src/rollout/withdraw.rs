@@ -1,41 +1,18 @@
 //! Returns the targets of a failed update to their previous version.
 
 use model::Readiness;
-use model::event::{Event, EventKind};
-use model::rollout::{RolloutFailure, RolloutPhase, TargetState, TargetUpdate};
+use model::event::EventKind;
+use model::rollout::{RolloutPhase, TargetState, TargetUpdate};
 
-use super::Update;
-use crate::rollout::condition::{has_machine, is_activated, is_launched};
-use crate::rollout::turn::{Turns, readiness};
+use super::step::Step;
+use super::turn::{admit, readiness};
+use crate::observe::Observer;
+use crate::observe::condition::{has_machine, is_activated, is_launched};
 
-impl Update<'_> {
-    /// Withdraws the new version together with that of a tied service, which has failed.
-    pub(in crate::rollout) fn withdraw_with(&mut self, failure: &RolloutFailure) {
-        let (unit, reason) = (&failure.unit, &failure.reason);
-        let reason = format!("{unit}: {reason}; the previous version is restored");
-        self.report(EventKind::RolloutFailed, reason);
-        self.rollout.failure = Some(failure.clone());
-        self.rollout.phase = RolloutPhase::Restoring;
-    }
-
-    pub(super) fn withdraw(&mut self, failure: RolloutFailure) {
-        let event = Event::new(EventKind::RolloutFailed)
-            .for_unit(&failure.unit)
-            .with_reason(format!(
-                "{}; the previous version is restored",
-                failure.reason
-            ));
-        self.events.push(Event {
-            machine: failure.machine.clone(),
-            ..event
-        });
-        self.rollout.failure = Some(failure);
-        self.rollout.phase = RolloutPhase::Restoring;
-    }
-
+impl Step<'_> {
     /// Gives the previous version back: first to the targets that got the new one last, then to those
     /// that are not ready.
-    pub(super) fn restore_next_targets(&mut self, turns: &mut Turns) {
+    pub(super) fn restore_next_targets(&mut self, observer: &mut Observer<'_>) {
         let mut restoring = self.targets_in(TargetState::Restoring).len();
         let order = [
             TargetState::Updating,
@@ -64,7 +41,7 @@ impl Update<'_> {
             {
                 self.set_version(&id, from, TargetState::Restored);
             } else if state == TargetState::Updating || restoring < self.max_updates() {
-                if turns.admit(self.cluster, &self.rollout, &id) {
+                if admit(observer, &self.rollout, &id) {
                     restoring += 1;
                     self.set_version(&id, from, TargetState::Restoring);
                 } else if state == TargetState::Updating {

@@ -1,15 +1,18 @@
-//! What the machines report about the units of a deployment.
+//! What the machines report about units, and for how long. All planners of this crate judge by it.
+
+pub(crate) mod condition;
+mod health;
 
 use std::cell::OnceCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use gate::{Cause, Gate, Timers, Turns};
 use model::deployment::Failure;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason};
-use unitfile::UnitName;
+use unitfile::{Hash, UnitName};
 
-use crate::rollout::health::{Health, HealthMonitor};
+use condition::Condition;
 use scheduler::{Explainer, PlanContext};
 
 /// How long a unit may be pending until it fails its deployment.
@@ -21,23 +24,25 @@ const HOLDER_LIMIT: Duration = Duration::from_secs(30);
 /// How long units have been in their present condition. A new leader starts counting again.
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
-    monitor: HealthMonitor,
-    /// The units that the latest plan has judged.
-    judged: BTreeSet<UnitName>,
-    /// Since when the planner has been waiting for each unit.
-    waits: BTreeMap<(UnitName, Wait), Duration>,
+    waits: Timers<(UnitName, Wait)>,
+    /// For each attempt, the time in its present condition; without a condition, the time for which a
+    /// machine has been working on it.
+    attempts: Timers<(Attempt, Option<Condition>)>,
+    turns: Turns,
 }
+
+/// A target with its version, and the serial number of its order.
+type Attempt = (TargetId, Hash, Option<u64>);
 
 /// What the planner waits for, up to a limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Wait {
     Machine,
     EndOfJob,
-    Gate,
     Holder,
 }
 
-/// The result of a version that a unit got without a rollout.
+/// The result of a version or an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// It is not known yet.
@@ -51,10 +56,8 @@ pub(crate) enum Verdict {
 /// Looks at units during one plan.
 pub(crate) struct Observer<'c> {
     pub(crate) cluster: &'c Cluster,
-    context: &'c PlanContext,
+    pub(crate) context: &'c PlanContext,
     memory: &'c mut Memory,
-    earlier_waits: BTreeMap<(UnitName, Wait), Duration>,
-    replan_at: Option<Duration>,
     explainer: OnceCell<Explainer>,
 }
 
@@ -64,21 +67,29 @@ impl<'c> Observer<'c> {
         context: &'c PlanContext,
         memory: &'c mut Memory,
     ) -> Self {
-        let judged = std::mem::take(&mut memory.judged);
-        memory.monitor.retain(|id| judged.contains(&id.unit));
+        memory.waits.begin_plan(context.now);
+        memory.attempts.begin_plan(context.now);
+        memory.turns.begin_plan(context.now);
         Observer {
             cluster,
             context,
-            earlier_waits: std::mem::take(&mut memory.waits),
             memory,
-            replan_at: None,
             explainer: OnceCell::new(),
         }
     }
 
     /// Returns when an answer changes although no record does.
     pub(crate) fn finish(self) -> Option<Duration> {
-        let times = [self.replan_at, self.memory.monitor.check_at];
+        let Memory {
+            waits,
+            attempts,
+            turns,
+        } = self.memory;
+        let times = [
+            waits.next_limit(),
+            attempts.next_limit(),
+            turns.next_limit(),
+        ];
         times.into_iter().flatten().min()
     }
 
@@ -146,22 +157,17 @@ impl<'c> Observer<'c> {
         if state.is_some_and(|state| is_of_earlier_attempt(unit, state)) {
             return Verdict::Unsettled;
         }
-        self.memory.judged.insert(unit.name.clone());
-        let (cluster, now) = (self.cluster, self.context.now);
         let target = TargetUpdate::new(unit.hash, unit.hash);
-        let monitor = &mut self.memory.monitor;
-        let health = monitor.judge(cluster, id, &target, settle_time, now);
+        let verdict = self.judge_target(id, &target, None, settle_time);
         let may_move = state.is_some_and(|it| it.activity().may_be_rescheduled());
-        match health {
-            Health::Unsettled => Verdict::Unsettled,
+        match (verdict, state.and_then(|state| state.ending.as_ref())) {
+            (Verdict::Unsettled, _) => Verdict::Unsettled,
             // the outcome is that on the next machine
             _ if may_move && self.is_rescheduling(id, machine) => Verdict::Unsettled,
-            Health::Healthy => Verdict::Healthy,
-            Health::Failed(failure) => Verdict::Failed(failure),
-            Health::Absent => match state.and_then(|state| state.ending.as_ref()) {
-                Some(ending) => Verdict::Failed(on_machine(&ending.explanation())),
-                None => Verdict::Pending(on_machine("its machine is lost")),
-            },
+            (Verdict::Pending(_), Some(ending)) => {
+                Verdict::Failed(on_machine(&ending.explanation()))
+            }
+            (verdict, _) => verdict,
         }
     }
 
@@ -170,7 +176,7 @@ impl<'c> Observer<'c> {
     }
 
     /// Whether the machines of a unit have its version, or have reported why not.
-    pub(super) fn has_reported(&self, unit: &Unit) -> bool {
+    pub(crate) fn has_reported(&self, unit: &Unit) -> bool {
         let mut machines = self.machines_of(unit).into_iter();
         machines.all(|machine| self.has_reported_on(unit, machine))
     }
@@ -189,20 +195,20 @@ impl<'c> Observer<'c> {
     }
 
     /// Whether a machine runs a unit, or has not noticed yet that the unit is no longer launched.
-    pub(super) fn may_run(&self, unit: &UnitName) -> bool {
+    pub(crate) fn may_run(&self, unit: &UnitName) -> bool {
         let is_launched = |state: &UnitState| state.current_state == DesiredState::Launched;
         self.states(unit)
             .any(|(_, state)| state.occupies_machine() || is_launched(state))
     }
 
     /// Whether the machines have removed a destroyed unit, or have stopped it and cannot do more.
-    pub(super) fn is_removed(&self, unit: &UnitName) -> bool {
+    pub(crate) fn is_removed(&self, unit: &UnitName) -> bool {
         self.states(unit)
             .all(|(_, state)| !state.occupies_machine() && !state.problem.is_empty())
     }
 
     /// Whether a unit is in a run that must end first. `by_timer`: a timer starts the unit.
-    pub(super) fn awaits_job(&mut self, unit: &Unit, by_timer: bool) -> bool {
+    pub(crate) fn awaits_job(&mut self, unit: &Unit, by_timer: bool) -> bool {
         let Some(record) = self.cluster.files.get(&unit.hash) else {
             return false;
         };
@@ -215,18 +221,22 @@ impl<'c> Observer<'c> {
         is_running && !self.has_waited(&unit.name, Wait::EndOfJob, limit)
     }
 
-    /// Whether the stop of a unit has waited at the gate for as long as it may.
-    pub(super) fn has_waited_at_gate(&mut self, unit: &UnitName, wait: &gate::Wait) -> bool {
-        self.has_waited(unit, Wait::Gate, wait.limit())
+    /// Whether this plan may stop a unit: the gate agrees, or the stop has waited for as long as it may.
+    pub(crate) fn admit(&mut self, machine: &MachineId, unit: &UnitName, cause: Cause<'_>) -> bool {
+        let gate = Gate::new(self.cluster);
+        self.memory
+            .turns
+            .admit(gate, machine, &[unit], cause)
+            .is_ok()
     }
 
     /// Whether the volumes of a unit have been without a holder for longer than a failover takes.
-    pub(super) fn has_waited_for_holder(&mut self, unit: &UnitName) -> bool {
+    pub(crate) fn has_waited_for_holder(&mut self, unit: &UnitName) -> bool {
         self.has_waited(unit, Wait::Holder, HOLDER_LIMIT)
     }
 
     /// The states of a unit on the machines that are not lost.
-    pub(super) fn states(
+    pub(crate) fn states(
         &self,
         unit: &UnitName,
     ) -> impl Iterator<Item = (&'c MachineId, &'c UnitState)> + use<'c> {
@@ -254,17 +264,10 @@ impl<'c> Observer<'c> {
 
     /// Whether each plan for the time `limit` has waited for this.
     fn has_waited(&mut self, unit: &UnitName, wait: Wait, limit: Duration) -> bool {
-        let (key, now) = ((unit.clone(), wait), self.now());
-        let since = self.earlier_waits.get(&key).copied().unwrap_or(now);
-        self.memory.waits.insert(key, since);
-        match since.checked_add(limit) {
-            Some(ends_at) if ends_at <= now => return true,
-            ends_at => self.replan_at = self.replan_at.into_iter().chain(ends_at).min(),
-        }
-        false
+        self.memory.waits.has_reached((unit.clone(), wait), limit)
     }
 
-    fn explainer(&self) -> &Explainer {
+    pub(crate) fn explainer(&self) -> &Explainer {
         self.explainer
             .get_or_init(|| Explainer::new(self.cluster, self.context))
     }
@@ -281,7 +284,7 @@ fn is_of_earlier_attempt(unit: &Unit, state: &UnitState) -> bool {
 }
 
 /// A failure that is not that of one machine.
-pub(super) fn failure(unit: &UnitName, reason: impl Into<String>) -> Failure {
+pub(crate) fn failure(unit: &UnitName, reason: impl Into<String>) -> Failure {
     Failure {
         unit: unit.clone(),
         machine: None,

@@ -1,0 +1,47 @@
+//! Which units systemd stops together, because of `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` or
+//! `RequiresMountsFor=`. These options act within one machine.
+
+use std::collections::BTreeSet;
+
+use model::graph::reachable;
+use model::{Cluster, MachineId, UnitState};
+use unitfile::UnitName;
+
+/// These units, and those that stop with them.
+pub(crate) fn with_dependents<'a>(
+    cluster: &'a Cluster,
+    machine: &MachineId,
+    units: &[&'a UnitName],
+) -> BTreeSet<&'a UnitName> {
+    let is_up =
+        |unit: &UnitName| state(cluster, unit, machine).is_some_and(UnitState::occupies_machine);
+    reachable(units.iter().copied(), |unit| {
+        let dependents = cluster.dependents.get(unit).filter(|_| is_up(unit));
+        dependents.into_iter().flatten().filter(|it| is_up(it))
+    })
+}
+
+/// The other units whose stop stops a unit, with their states.
+pub(crate) fn dependencies<'a>(
+    cluster: &'a Cluster,
+    machine: &'a MachineId,
+    unit: &'a UnitName,
+) -> impl Iterator<Item = (&'a UnitName, &'a UnitState)> {
+    let all = reachable([unit], |unit| {
+        let requirements = cluster
+            .units
+            .get(unit)
+            .and_then(|it| it.requirements.as_ref());
+        requirements.into_iter().flat_map(|it| &it.stops_with)
+    });
+    let others = all.into_iter().filter(move |it| *it != unit);
+    others.filter_map(|it| Some((it, state(cluster, it, machine)?)))
+}
+
+pub(crate) fn state<'a>(
+    cluster: &'a Cluster,
+    unit: &UnitName,
+    machine: &MachineId,
+) -> Option<&'a UnitState> {
+    cluster.unit_states.get(unit)?.get(machine)
+}

@@ -1,0 +1,53 @@
+//! How long a planner has been waiting.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// A timer runs for as long as each plan asks for it. A new leader starts counting again.
+#[derive(Debug)]
+pub struct Timers<K> {
+    earlier: BTreeMap<K, Duration>,
+    running: BTreeMap<K, Duration>,
+    now: Duration,
+    next_limit: Option<Duration>,
+}
+
+impl<K> Default for Timers<K> {
+    fn default() -> Self {
+        Timers {
+            earlier: BTreeMap::new(),
+            running: BTreeMap::new(),
+            now: Duration::ZERO,
+            next_limit: None,
+        }
+    }
+}
+
+impl<K: Ord> Timers<K> {
+    /// Forgets the timers that the previous plan has not asked for.
+    pub fn begin_plan(&mut self, now: Duration) {
+        self.earlier = std::mem::take(&mut self.running);
+        (self.now, self.next_limit) = (now, None);
+    }
+
+    /// Starts a timer, or keeps it running. Returns when it started.
+    pub fn run(&mut self, key: K) -> Duration {
+        let since = self.earlier.get(&key).copied().unwrap_or(self.now);
+        self.running.insert(key, since);
+        since
+    }
+
+    /// Runs a timer, and returns whether it has reached a limit.
+    pub fn has_reached(&mut self, key: K, limit: Duration) -> bool {
+        match self.run(key).checked_add(limit) {
+            Some(end) if end <= self.now => return true,
+            end => self.next_limit = self.next_limit.into_iter().chain(end).min(),
+        }
+        false
+    }
+
+    /// When the next timer of this plan reaches its limit.
+    pub fn next_limit(&self) -> Option<Duration> {
+        self.next_limit
+    }
+}

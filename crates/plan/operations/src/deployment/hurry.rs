@@ -1,0 +1,69 @@
+//! While clients are [locked out](crate::urgency), a group begins as soon as those before it are ready.
+//!
+//! The earlier groups settle meanwhile. The credential ties all of them, so a failure returns them
+//! together.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use model::deployment::{CredentialAction, DeployedUnit, GroupState};
+
+use super::run::Run;
+use crate::observe::Verdict;
+use crate::urgency::is_locked_out;
+
+/// Time for a service without a health check to open its port.
+const START_TIME: Duration = Duration::from_secs(1);
+
+impl Run<'_, '_> {
+    /// The groups that are ready and have not settled, and whose ties have waiting clients.
+    pub(super) fn groups_to_overtake(&mut self) -> BTreeSet<usize> {
+        let (layout, content) = (self.layout, &self.layout.content);
+        let has_new_value = content
+            .credentials
+            .iter()
+            .any(|it| it.action == CredentialAction::Set);
+        if self.deployment.canary || !has_new_value {
+            return BTreeSet::new();
+        }
+        let states = &self.deployment.groups;
+        let groups_in = |state| (0..states.len()).filter(move |it| states[*it] == state);
+        let is_client = |unit: &DeployedUnit| {
+            unit.before
+                .iter()
+                .any(|it| is_locked_out(self.cluster, &unit.name, it.hash, unit.hash))
+        };
+        let clients = groups_in(GroupState::Waiting).filter(|it| layout.units(*it).any(is_client));
+        let ties = BTreeSet::from_iter(clients.map(|it| content.groups[it].tie));
+        let mut groups = BTreeSet::from_iter(groups_in(GroupState::Checking));
+        groups.retain(|it| {
+            ties.contains(&content.groups[*it].tie)
+                && layout
+                    .units(*it)
+                    .filter(|unit| !self.has_started(unit))
+                    .count()
+                    == 0
+        });
+        groups
+    }
+
+    /// Whether a failure of the `earlier` group would undo all that `group` changes.
+    pub(super) fn may_overtake(&self, group: usize, earlier: usize) -> bool {
+        let groups = &self.layout.content.groups;
+        groups[group].tie == groups[earlier].tie || self.layout.units(group).next().is_none()
+    }
+
+    fn has_started(&mut self, planned: &DeployedUnit) -> bool {
+        let unit = self.cluster.units.get(&planned.name);
+        unit.filter(|it| it.hash == planned.hash)
+            .is_some_and(|unit| {
+                let has_check = unit.requirements.iter().any(|it| it.health_check.is_some());
+                let time = if has_check {
+                    Duration::ZERO
+                } else {
+                    START_TIME
+                };
+                self.observer.judge(unit, time) == Verdict::Healthy
+            })
+    }
+}

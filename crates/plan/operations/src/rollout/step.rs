@@ -1,0 +1,192 @@
+//! One step of a rollout in the making. `update`, `withdraw` and `order` decide what it changes.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use model::event::{Event, EventKind};
+use model::rollout::{
+    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, VersionChange,
+};
+use model::{Cluster, Rollout, UnknownFields, Version};
+use unitfile::{Hash, UnitName};
+
+/// How many units one step changes. A transaction has a limited size.
+pub(super) const MAX_CHANGES: usize = 50;
+
+/// One step of a rollout in the making.
+pub(super) struct Step<'a> {
+    pub(super) cluster: &'a Cluster,
+    pub(super) now: Duration,
+    pub(super) service: &'a UnitName,
+    pub(super) previous: &'a Rollout,
+    pub(super) rollout: Rollout,
+    /// Pending targets for which the end of the rollout does not wait any longer.
+    pub(super) long_pending: BTreeSet<TargetId>,
+    pub(super) versions: BTreeMap<UnitName, VersionChange>,
+    pub(super) events: Vec<Event>,
+}
+
+impl<'a> Step<'a> {
+    pub(super) fn new(
+        cluster: &'a Cluster,
+        now: Duration,
+        service: &'a UnitName,
+        rollout: &'a Rollout,
+    ) -> Self {
+        Step {
+            cluster,
+            now,
+            service,
+            previous: rollout,
+            rollout: rollout.clone(),
+            long_pending: BTreeSet::new(),
+            versions: BTreeMap::new(),
+            events: Vec::new(),
+        }
+    }
+
+    /// Returns what to write; none if nothing has changed.
+    pub(super) fn into_step(self) -> Option<RolloutStep> {
+        (self.rollout != *self.previous).then(|| RolloutStep {
+            service: self.service.clone(),
+            revision: self.previous.revision,
+            rollout: Some(self.rollout),
+            versions: self.versions,
+            events: self.events,
+        })
+    }
+
+    pub(super) fn begin(&mut self) {
+        if self.rollout.phase == RolloutPhase::Requested {
+            self.rollout.phase = RolloutPhase::Running;
+            let verb = self.rollout.order.map_or("", |it| it.verb.as_str());
+            let reason = match &*self.rollout.author {
+                "" => verb.to_owned(),
+                author => format!("{verb} requested by {author}")
+                    .trim_start()
+                    .to_owned(),
+            };
+            self.report(EventKind::RolloutStarted, reason);
+        }
+    }
+
+    pub(super) fn succeed(&mut self) {
+        self.rollout.phase = RolloutPhase::Succeeded;
+        let done = self.count_units(TargetState::Updated);
+        let participle = self
+            .rollout
+            .order
+            .map_or("updated", |it| it.verb.participle());
+        let reason = match self.count_units(TargetState::Pending) {
+            0 => format!("{done} {participle}"),
+            pending => format!("{done} {participle}, {pending} pending"),
+        };
+        self.report(EventKind::RolloutFinished, reason);
+    }
+
+    /// Gives the rollout up because one of its targets has failed.
+    pub(super) fn fail(&mut self, failure: RolloutFailure) {
+        let reason = match self.rollout.order {
+            Some(it) => format!(
+                "{}; no further unit is {}",
+                failure.reason,
+                it.verb.participle()
+            ),
+            None => format!("{}; the previous version is restored", failure.reason),
+        };
+        let event = Event::new(EventKind::RolloutFailed).for_unit(&failure.unit);
+        self.events.push(Event {
+            machine: failure.machine.clone(),
+            ..event.with_reason(reason)
+        });
+        self.give_up(failure);
+    }
+
+    /// Gives the rollout up together with that of another service, which has failed.
+    pub(super) fn fail_with(&mut self, failure: &RolloutFailure) {
+        let RolloutFailure { unit, reason, .. } = failure;
+        let reason = match self.rollout.order {
+            Some(it) => format!("not {}: {unit} has failed", it.verb.participle()),
+            None => format!("{unit}: {reason}; the previous version is restored"),
+        };
+        self.report(EventKind::RolloutFailed, reason);
+        self.give_up(failure.clone());
+    }
+
+    fn give_up(&mut self, failure: RolloutFailure) {
+        self.rollout.failure = Some(failure);
+        self.rollout.phase = match self.rollout.order {
+            Some(_) => RolloutPhase::Failed,
+            None => RolloutPhase::Restoring,
+        };
+    }
+
+    pub(super) fn report(&mut self, kind: EventKind, reason: String) {
+        let event = Event::new(kind).for_unit(self.service);
+        self.events.push(event.with_reason(reason));
+    }
+
+    pub(super) fn targets_in(&self, state: TargetState) -> Vec<TargetId> {
+        let targets = self.rollout.targets.iter();
+        targets
+            .filter(|(_, target)| target.state == state)
+            .map(|(id, _)| id.clone())
+            .collect()
+    }
+
+    /// The number of targets in this state without templates.
+    pub(super) fn count_units(&self, state: TargetState) -> usize {
+        let targets = self.targets_in(state).into_iter();
+        targets.filter(|id| !id.unit.is_template()).count()
+    }
+
+    pub(super) fn max_updates(&self) -> usize {
+        if self.rollout.urgent && self.rollout.failure.is_none() {
+            return usize::MAX;
+        }
+        usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX)
+    }
+
+    pub(super) fn set_state(&mut self, id: &TargetId, state: TargetState) {
+        if let Some(target) = self.rollout.targets.get_mut(id) {
+            target.state = state;
+        }
+    }
+
+    /// Gives a target another version, unless the step is full.
+    pub(super) fn set_version(&mut self, id: &TargetId, version: Hash, state: TargetState) {
+        let new_version = self.new_version(version);
+        let Some(target) = self.rollout.targets.get_mut(id) else {
+            return;
+        };
+        let from = std::mem::replace(&mut target.current, version);
+        if id.machine.is_some() || from == version {
+            target.state = state;
+            return;
+        }
+        if self.versions.len() >= MAX_CHANGES {
+            target.current = from;
+            return;
+        }
+        target.state = state;
+        let change = if version == target.from {
+            VersionChange::Restore { from, to: version }
+        } else {
+            VersionChange::Replace {
+                from,
+                to: new_version,
+            }
+        };
+        self.versions.insert(id.unit.clone(), change);
+    }
+
+    pub(super) fn new_version(&self, hash: Hash) -> Version {
+        Version {
+            hash,
+            time: self.rollout.time,
+            author: Arc::clone(&self.rollout.author),
+            unknown_fields: UnknownFields::default(),
+        }
+    }
+}

@@ -1,0 +1,160 @@
+//! The stage `admit`: stops that follow from a changed record wait for their turn at the gate.
+//!
+//! A machine stops a unit only because of its schedule, so this covers every request and every client.
+//! A unit that waits keeps its machine and its assignment. Rollouts, moves and drains have asked the
+//! gate before.
+
+use gate::{Cause, Gate, Wait};
+use model::graph::reachable;
+use model::{Assignment, DesiredState, Readiness, Refusal, Rollout, UnitState, UpdateAction, Verb};
+use unitfile::UnitName;
+
+use crate::pass::Pass;
+use crate::snapshot::{MachineKey, UnitKey};
+
+impl Pass<'_> {
+    /// Holds back the new versions and the restarts that the gate does not admit yet.
+    pub(crate) fn admit_restarts(&mut self) {
+        let mut restarts = Vec::new();
+        for &unit in &self.work.units {
+            for machine in self.placements.machines_of(unit) {
+                restarts.extend(
+                    self.restart_cause(unit, machine)
+                        .map(|cause| (unit, machine, cause)),
+                );
+            }
+        }
+        let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
+        // those that are not ready lose nothing, and the others then wait for them
+        restarts.sort_by_cached_key(|&(unit, machine, _)| {
+            let (name, id) = (&units[unit].name, &machines[machine].id);
+            let state = self.cluster.unit_states.get(name).and_then(|it| it.get(id));
+            (state.is_some_and(UnitState::is_ready), name, id)
+        });
+        for (unit, machine, cause) in restarts {
+            self.admit(unit, machine, cause);
+        }
+    }
+
+    /// Whether a unit leaves a machine now that it may not stay on. A unit waits only for a rule of the
+    /// operator, not if the machine is unable to run it.
+    pub(crate) fn admit_eviction(
+        &mut self,
+        unit: UnitKey,
+        machine: MachineKey,
+        reason: &Refusal,
+    ) -> bool {
+        let is_planned = matches!(
+            reason,
+            Refusal::MachineIdMismatch(_)
+                | Refusal::MissingMetadata(_)
+                | Refusal::ConstraintUnmet(_)
+                | Refusal::Conflict(_)
+                | Refusal::Replaced(_)
+                | Refusal::MissingPeer(_)
+        );
+        !is_planned || self.admit(unit, machine, Cause::Eviction)
+    }
+
+    /// What a machine should do for a unit that is placed there, as far as the gate has admitted it.
+    pub(crate) fn admitted_assignment(
+        &self,
+        unit: UnitKey,
+        machine: MachineKey,
+    ) -> Option<Assignment> {
+        let present = self.snapshot.units[unit].assignment(machine);
+        if self.waits.contains_key(&(machine, unit)) {
+            return present.cloned();
+        }
+        let mut next = self.assignment(unit, machine)?;
+        // it may need the port or the memory of a unit that it replaces
+        let mut waiting = self.waits.range((machine, 0)..=(machine, UnitKey::MAX));
+        if waiting.any(|(&(_, other), _)| self.snapshot.replaces(unit, other))
+            && present.is_none_or(|it| it.desired != DesiredState::Launched)
+        {
+            next.desired = DesiredState::Loaded;
+        }
+        Some(next)
+    }
+
+    fn restart_cause(&self, unit: UnitKey, machine: MachineKey) -> Option<Cause<'static>> {
+        let present = self.snapshot.units[unit].assignment(machine)?;
+        let next = self.admitted_assignment(unit, machine)?;
+        if next.order != present.order && next.order.is_some_and(|it| it.verb == Verb::Restart) {
+            return Some(Cause::Restart);
+        }
+        let file = |hash| Some(&*self.cluster.files.get(&hash)?.file);
+        let restarts = next.hash != present.hash
+            && UpdateAction::between(file(present.hash)?, file(next.hash)?)
+                == UpdateAction::Restart;
+        restarts.then_some(Cause::Update)
+    }
+
+    fn admit(&mut self, unit: UnitKey, machine: MachineKey, cause: Cause<'static>) -> bool {
+        let wait = self.wait_at_gate(unit, machine, cause);
+        let is_admitted = wait.is_none();
+        self.waits
+            .extend(wait.map(|wait| ((machine, unit), (cause, wait))));
+        is_admitted
+    }
+
+    fn wait_at_gate(
+        &mut self,
+        unit: UnitKey,
+        machine: MachineKey,
+        cause: Cause<'_>,
+    ) -> Option<Wait> {
+        let (snapshot, units, host) = (
+            self.snapshot,
+            &self.snapshot.units,
+            &self.snapshot.machines[machine],
+        );
+        let (present, next) = (
+            units[unit].assignment(machine)?,
+            self.assignment(unit, machine)?,
+        );
+        let rollout = self
+            .cluster
+            .rollouts
+            .get(&Rollout::service(&units[unit].name));
+        let has_had_turn = rollout.is_some_and(|rollout| {
+            let target = rollout.target_on(&units[unit].name, &host.id);
+            let is_its_change = match rollout.order {
+                Some(_) => next.order != present.order,
+                None => next.hash != present.hash,
+            };
+            is_its_change && target.is_some_and(|it| it.state.is_on_trial())
+        });
+        let is_stopped = next.desired < present.desired;
+        if self.ignores_gate || has_had_turn || is_stopped || !host.is_member() || host.is_leaving()
+        {
+            return None;
+        }
+        let group = match cause {
+            Cause::Eviction => reachable([unit], |unit| {
+                let others = host.recorded_units.iter().copied();
+                others
+                    .filter(move |&it| snapshot.follows(it, unit))
+                    .chain(snapshot.sharers(unit))
+            }),
+            _ => [unit].into(),
+        };
+        // a unit without a machine may be one that `retain` has not come to yet
+        let moved = |name: &UnitName| {
+            let unit = units
+                .find(name.as_str())
+                .filter(|&it| !units[it].is_global())?;
+            let machine = self.placements.machine_of(unit)?;
+            (units[unit].target != Some(machine)).then_some(Readiness::Starting)
+        };
+        let names = Vec::from_iter(group.into_iter().map(|it| &units[it].name));
+        self.turns
+            .admit(
+                Gate::with_plan(self.cluster, &moved),
+                &host.id,
+                &names,
+                cause,
+            )
+            .err()
+    }
+}

@@ -48,6 +48,7 @@ pub(crate) struct SimMachine {
     systemd: FakeSystemd,
     /// How many runs of each unit have ended.
     ended_runs: BTreeMap<UnitName, u32>,
+    history: Vec<EndedInvocation>,
     /// The invocations that ended in power losses.
     ended_by_power_loss: Vec<EndedInvocation>,
     /// Whether fleetd is restarted when it is not running, as systemd does.
@@ -104,6 +105,7 @@ impl SimMachine {
             addresses,
             systemd,
             ended_runs: BTreeMap::new(),
+            history: Vec::new(),
             ended_by_power_loss: Vec::new(),
             fleetd_enabled: false,
             fleetd: None,
@@ -261,10 +263,16 @@ impl SimMachine {
         let mut ended = std::mem::take(&mut self.ended_by_power_loss);
         ended.append(&mut self.systemd().take_ended());
         ended.retain(|run| !units::belongs_to_fleetd(&run.unit));
+        self.history.extend_from_slice(&ended);
         for run in &ended {
             *self.ended_runs.entry(run.unit.clone()).or_default() += 1;
         }
         ended
+    }
+
+    /// The invocations that were [taken](Self::take_ended_invocations).
+    pub(crate) fn history(&self) -> &[EndedInvocation] {
+        &self.history
     }
 
     /// How many runs of each unit were [taken](Self::take_ended_invocations).

@@ -1,9 +1,7 @@
-//! Updates, rollbacks, restarts, moves, drains, reboots and faults hit one small service at the same
-//! time. [`LastReady`] is checked after each write.
+//! Updates, rollbacks, restarts, moves, evictions, drains, reboots and faults hit one small service and
+//! the unit that it requires, all at the same time. [`LastReady`] checks what systemd does.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -11,7 +9,7 @@ use fleetd::daemon::Shutdown;
 use model::maintenance::Reboot;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{Cluster, Cordon, DesiredState, MachineId, Order, Rollout, UnitRecord, Verb};
-use records::{Mirror, Precondition, Registry, UnitWrite};
+use records::{MetadataChange, Precondition, Registry, UnitWrite};
 use testkit::Rng;
 use tokio::time::{Instant, sleep};
 use unitfile::{UnitFile, UnitName};
@@ -22,13 +20,14 @@ use crate::invariants::LastReady;
 use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT};
 use crate::stats::Stats;
 use crate::trace::Trace;
-use crate::units::Catalog;
+use crate::units::{Catalog, STORE_AGENT, STORE_START};
 
 const SERVICE: &str = "store@.service";
 const TTL: Duration = Duration::from_secs(5);
-const DURATION: Duration = Duration::from_secs(480);
+const MAX_PAUSE_MILLIS: u64 = 12_000;
+const DURATION: Duration = Duration::from_secs(360);
 
-/// The store stays up, so that the check sees each write when it happens.
+/// The faults of one machine.
 const FAULTS: [FaultKind; 7] = [
     FaultKind::Disconnect,
     FaultKind::SlowNetwork,
@@ -42,8 +41,18 @@ const FAULTS: [FaultKind; 7] = [
 /// What an operator asks for.
 #[derive(Debug)]
 enum Request {
-    Release { fails: bool },
+    Release {
+        fails: bool,
+    },
     Restart,
+    /// A new version of the unit that the instances require.
+    ReleaseAgent,
+    /// A new version of all instances without a rollout, as through API v1.
+    Replace,
+    /// Takes the label that the instances need from this machine, and gives it to all others.
+    Unlabel(MachineId),
+    /// Starts a unit with `Replaces=` on this machine, or destroys it.
+    Displace(MachineId),
     Move(UnitName, MachineId),
     Drain(MachineId),
     Uncordon(MachineId),
@@ -61,23 +70,24 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
     let mut cluster = Box::pin(SimCluster::new(rng.fork(), trace.clone(), layout)).await?;
     let channel = cluster.store.reliable_channel();
     let registry = Registry::from_channel(channel, KEY_PREFIX, REQUEST_TIMEOUT).await?;
-    let stops = Arc::new(AtomicU64::new(0));
-    let check = tokio::spawn(check(
-        registry.mirror().await,
-        trace.clone(),
-        Arc::clone(&stops),
-    ));
+    let mut invariant = LastReady::default();
     cluster.wait_until_converged().await;
+    label_all_but(&registry, cluster.records(), None).await?;
+    launch(&registry, STORE_AGENT.parse()?, &agent_file(0)?, None).await?;
     let instances = create_instances(&registry, rng.range(2..=3)).await?;
     let machines = Vec::from_iter(cluster.machines.keys().cloned());
     let (end, mut serial) = (Instant::now() + DURATION, 0);
     while Instant::now() < end && trace.violation().is_none() {
-        sleep(rng.millis(0..=12_000)).await;
+        sleep(rng.millis(0..=MAX_PAUSE_MILLIS)).await;
         cluster.end_expired_faults().await?;
         cluster.check_invariants().await;
+        match invariant.check(&cluster.machines) {
+            Ok(stops) => stats.planned_stops += stops,
+            Err(violation) => trace.record_violation(violation),
+        }
         reboot_when_told(&mut cluster).await?;
         let machine = rng.pick(&machines);
-        let request = match rng.range(0..=11) {
+        let request = match rng.range(0..=15) {
             0 | 1 => Request::Release {
                 fails: rng.percent(50),
             },
@@ -86,9 +96,18 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
             4 | 5 => Request::Drain(machine),
             6..=9 => Request::Uncordon(machine),
             10 => Request::Reboot(machine),
+            11 => Request::ReleaseAgent,
+            12 => Request::Replace,
+            13 => Request::Unlabel(machine),
+            14 => Request::Displace(machine),
             _ => {
                 let (kind, until) = (rng.pick(&FAULTS), Instant::now() + rng.millis(0..=20_000));
                 stats.count_fault(&kind.name());
+                // a fault ends with the first step after its time
+                invariant.note_fault(
+                    machine.clone(),
+                    until + Duration::from_millis(MAX_PAUSE_MILLIS),
+                );
                 cluster.inject(Fault { kind, machine }, until).await?;
                 continue;
             }
@@ -97,8 +116,6 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
         serial += 1;
         request.send(&registry, cluster.records(), serial).await?;
     }
-    check.abort();
-    stats.planned_stops += stops.load(Ordering::Relaxed);
     for machine in cluster.machines.values_mut() {
         machine.stop_fleetd(Shutdown::KeepUnits).await;
     }
@@ -106,42 +123,68 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
     Ok(())
 }
 
-async fn check(mut mirror: Mirror, trace: Trace, stops: Arc<AtomicU64>) {
-    let mut invariant = LastReady::default();
-    loop {
-        match invariant.check(mirror.cluster(), SERVICE) {
-            Ok(count) => drop(stops.fetch_add(count, Ordering::Relaxed)),
-            Err(violation) => return trace.record_violation(violation),
-        }
-        mirror.changed().await;
-    }
+async fn label_all_but(
+    registry: &Registry,
+    records: &Cluster,
+    except: Option<&MachineId>,
+) -> Result<()> {
+    let changes = records.machines.keys().map(|machine| MetadataChange {
+        machine: machine.clone(),
+        key: "store".to_owned(),
+        value: (Some(machine) != except).then(|| "yes".to_owned()),
+    });
+    Ok(registry.change_metadata(&Vec::from_iter(changes)).await?)
+}
+
+/// Launches a unit with a file, whether or not it exists.
+async fn launch(
+    registry: &Registry,
+    name: UnitName,
+    file: &UnitFile,
+    machine: Option<MachineId>,
+) -> Result<()> {
+    let snapshot = registry.unit_snapshot(std::slice::from_ref(&name)).await?;
+    let revision = snapshot.revisions.get(&name).copied();
+    let write = UnitWrite {
+        name,
+        record: UnitRecord::new(file.hash(), DesiredState::Launched),
+        file: Some(file),
+        precondition: revision.map_or(Precondition::Absent, Precondition::Revision),
+        machine,
+    };
+    registry.put_units(&[write]).await?;
+    Ok(())
 }
 
 async fn create_instances(registry: &Registry, count: u64) -> Result<Vec<UnitName>> {
     let file = unit_file(0, false)?;
     let names = (1..=count).map(|it| UnitName::parse(&SERVICE.replace('@', &format!("@{it}"))));
     let names: Vec<UnitName> = names.collect::<Result<_, _>>()?;
-    let writes = names.iter().map(|name| UnitWrite {
-        name: name.clone(),
-        record: UnitRecord::new(file.hash(), DesiredState::Launched),
-        file: Some(&file),
-        precondition: Precondition::Absent,
-        machine: None,
-    });
-    registry.put_units(&Vec::from_iter(writes)).await?;
+    for name in &names {
+        launch(registry, name.clone(), &file, None).await?;
+    }
     Ok(names)
 }
 
-/// A version starts slowly, so that other requests find it on its way.
 fn unit_file(version: u64, fails: bool) -> Result<UnitFile> {
     let command = if fails {
         "/bin/false"
     } else {
         "/bin/sleep infinity"
     };
+    let start = STORE_START.as_secs();
     let text = format!(
-        "[Service]\nEnvironment=VERSION={version}\nExecStartPre=/bin/sleep 10\nExecStart={command}\n\
-         [X-Fleet]\nUpdateSettleSec=3\n"
+        "[Unit]\nRequires={STORE_AGENT}\nAfter={STORE_AGENT}\n\
+         [Service]\nEnvironment=VERSION={version}\nExecStartPre=/bin/sleep {start}\nExecStart={command}\n\
+         [X-Fleet]\nUpdateSettleSec=3\nMachineMetadata=store=yes\n"
+    );
+    Ok(UnitFile::parse(text.as_bytes())?)
+}
+
+fn agent_file(version: u64) -> Result<UnitFile> {
+    let text = format!(
+        "[Service]\nEnvironment=VERSION={version}\nExecStart=/bin/sleep infinity\n\
+         [X-Fleet]\nGlobal=yes\nUpdateSettleSec=1\n"
     );
     Ok(UnitFile::parse(text.as_bytes())?)
 }
@@ -167,17 +210,43 @@ async fn reboot_when_told(cluster: &mut SimCluster) -> Result<()> {
 impl Request {
     /// Writes what the API would write. A request that the API would refuse writes nothing.
     async fn send(self, registry: &Registry, records: &Cluster, serial: u64) -> Result<()> {
-        let service = UnitName::parse(SERVICE)?;
+        let service = UnitName::parse(match self {
+            Request::ReleaseAgent => STORE_AGENT,
+            _ => SERVICE,
+        })?;
         let previous = records.rollouts.get(&service);
         let revision = previous.map_or(0, |it| it.revision);
         let mut rollout = Rollout::new(serial.to_string().into(), "".into(), serial);
         let instances = records
             .units
             .values()
-            .filter(|it| it.name.instance().is_some());
+            .filter(|it| Rollout::service(&it.name) == service);
         match self {
-            Request::Release { fails } => {
-                let file = unit_file(serial, fails)?;
+            Request::Replace => {
+                for unit in instances {
+                    launch(
+                        registry,
+                        unit.name.clone(),
+                        &unit_file(serial, false)?,
+                        None,
+                    )
+                    .await?;
+                }
+            }
+            Request::Unlabel(machine) => label_all_but(registry, records, Some(&machine)).await?,
+            Request::Displace(machine) => {
+                let name = UnitName::parse("big.service")?;
+                let text =
+                    b"[Service]\nExecStart=/bin/sleep infinity\n[X-Fleet]\nReplaces=store@*\n";
+                if !registry.destroy_unit(&name).await? {
+                    launch(registry, name, &UnitFile::parse(text)?, Some(machine)).await?;
+                }
+            }
+            Request::Release { .. } | Request::ReleaseAgent => {
+                let file = match self {
+                    Request::Release { fails } => unit_file(serial, fails)?,
+                    _ => agent_file(serial)?,
+                };
                 for unit in instances {
                     rollout.add_update(records, unit, (file.hash(), Some(&file)), previous);
                 }

@@ -1,6 +1,7 @@
 //! The units of the workload. The beginning of a unit's name and its type decide its kind.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use testkit::Rng;
 use unitfile::{UnitFile, UnitName, UnitType};
@@ -11,6 +12,11 @@ pub(crate) const TEMPLATE: &str = "alert@.service";
 pub(crate) const DATA_FILE: &str = "data";
 /// The network of all machines, and of the addresses of units.
 pub(crate) const NETWORK: &str = "192.0.2.0/24";
+
+/// The global unit that the instances of the [store](is_store) require.
+pub(crate) const STORE_AGENT: &str = "global1.service";
+/// How long their start takes, so that other requests find them on their way.
+pub(crate) const STORE_START: Duration = Duration::from_secs(10);
 
 /// How a unit depends on others, and others on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,6 +148,11 @@ pub(crate) fn database_of(name: &str) -> String {
     format!("db{}.service", number(name))
 }
 
+/// Whether the unit is an instance of the service that `planned_stops` changes.
+pub(crate) fn is_store(name: &str) -> bool {
+    name.starts_with("store@")
+}
+
 /// Whether the unit is global.
 pub(crate) fn is_global(name: &str) -> bool {
     has_option(name, "Global=")
@@ -155,7 +166,10 @@ pub(crate) fn is_fenced(name: &str) -> bool {
 /// Whether the unit may stop although its own records are unchanged: with its machine's lease, with
 /// a unit that it depends on, for the start of its socket, or by itself.
 pub(crate) fn may_stop_anytime(name: &str) -> bool {
-    is_fenced(name) || has_socket(name) || matches!(role(name), Role::Dependent | Role::Job)
+    is_fenced(name)
+        || is_store(name)
+        || has_socket(name)
+        || matches!(role(name), Role::Dependent | Role::Job)
 }
 
 /// Whether the unit is stopped when its socket starts.

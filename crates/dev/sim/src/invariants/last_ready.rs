@@ -1,123 +1,138 @@
 //! Invariant: no planned stop takes the last ready instance of a service while another one is on its way.
 //!
-//! The check compares the records after each write, and uses no code of the gate. A leader decides on
-//! records that may be late, so only its own writes and what has lasted for [`LAG`] count against it.
+//! The check reads only when systemd has started and stopped units. It knows neither the records nor
+//! the reason for a stop: each stop counts as planned unless a fault has hit a machine of the service.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
-use model::rollout::TargetState;
-use model::{Activity, Cluster, MachineId, Order, Rollout, Unit};
+use model::MachineId;
 use tokio::time::Instant;
-use unitfile::{Hash, UnitName};
+use unitfile::UnitName;
 
-/// Longer than a lease, after which a leader that sees no changes is deposed.
-const LAG: Duration = Duration::from_secs(6);
+use crate::machine::SimMachine;
+use crate::units::{STORE_AGENT, STORE_START, is_store};
 
-/// The instances of one service.
+/// Events this close count as simultaneous. It also covers the clocks that run wrong.
+const MOMENT: Duration = Duration::from_secs(1);
+
+/// How long after a stop the next run has begun.
+const RESTART: Duration = Duration::from_secs(3);
+
+/// How long after a fault a machine has caught up with its schedule.
+const RECOVERY: Duration = Duration::from_secs(20);
+
+/// The faults so far, and up to when the stops were checked.
 #[derive(Debug, Default)]
-pub(crate) struct LastReady(BTreeMap<UnitName, Instance>);
-
-#[derive(Debug)]
-struct Instance {
-    assignment: (Option<MachineId>, Hash, Option<Order>),
-    status: Status,
-    since: Instant,
-    /// Whether a planned stop has led to the status.
-    was_stopped: bool,
+pub(crate) struct LastReady {
+    faults: Vec<(MachineId, Range<Instant>)>,
+    checked_until: Option<Instant>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Status {
-    Ready,
-    OnItsWay,
-    /// It has failed, or its machine is gone.
-    Out,
+#[derive(Debug)]
+struct Run<'a> {
+    unit: UnitName,
+    machine: &'a MachineId,
+    start: Instant,
+    end: Instant,
+}
+
+impl Run<'_> {
+    fn became_ready(&self) -> bool {
+        self.end > self.start + STORE_START + MOMENT
+    }
+
+    fn is_ready_after(&self, time: Instant) -> bool {
+        self.start + STORE_START < time + MOMENT && time + MOMENT < self.end
+    }
+
+    fn ends_with(&self, other: &Run<'_>) -> bool {
+        self.end < other.end + MOMENT && other.end < self.end + MOMENT
+    }
 }
 
 impl LastReady {
-    /// Takes in the next state of the records. Returns the number of planned stops in it.
-    pub(crate) fn check(&mut self, records: &Cluster, service: &str) -> Result<u64, String> {
-        let (now, mut stopped) = (Instant::now(), Vec::new());
-        let units = records.units.values();
-        for unit in units.filter(|it| Rollout::service(&it.name).as_str() == service) {
-            let machine = records.targets.get(&unit.name);
-            let mut next = Instance {
-                assignment: (machine.cloned(), unit.hash, unit.order),
-                status: machine.map_or(Status::Out, |it| status(records, unit, it)),
-                since: now,
-                was_stopped: false,
-            };
-            match self.0.get(&unit.name) {
-                Some(last) if last.status == next.status => {
-                    (next.since, next.was_stopped) = (last.since, last.was_stopped);
-                }
-                Some(last) if last.status == Status::Ready && is_planned(records, last, &next) => {
-                    next.was_stopped = true;
-                    stopped.push((&unit.name, now - last.since > LAG));
-                }
-                _ => {}
-            }
-            self.0.insert(unit.name.clone(), next);
-        }
-        let is_known = |it: &Instance| it.was_stopped || now - it.since > LAG;
-        let is_out = |it: &Instance| it.status != Status::Ready && is_known(it);
-        for (unit, _) in stopped.iter().filter(|(_, was_known)| *was_known) {
-            // a reboot takes the instances of its machine together
-            let machine = &self.0[*unit].assignment.0;
-            let is_rebooted = machine.iter().any(|it| is_rebooting(records, it));
-            let mut others = self.0.iter().filter(|(name, other)| {
-                name != unit && !(is_rebooted && other.assignment.0 == *machine)
-            });
-            if self.0.values().all(is_out) && others.any(|(_, it)| it.status == Status::OnItsWay) {
+    pub(crate) fn note_fault(&mut self, machine: MachineId, until: Instant) {
+        self.faults
+            .push((machine, Instant::now()..until + RECOVERY));
+    }
+
+    /// Checks the planned stops of ready instances since the previous call. Returns their number.
+    pub(crate) fn check(
+        &mut self,
+        machines: &BTreeMap<MachineId, SimMachine>,
+    ) -> Result<u64, String> {
+        let (now, all) = (Instant::now(), machines.values().flat_map(runs));
+        let (runs, others): (Vec<_>, Vec<_>) = all.partition(|it| is_store(it.unit.as_str()));
+        let since = self.checked_until.replace(now);
+        let is_new = |it: &Run<'_>| since <= Some(it.end + RESTART) && it.end + RESTART < now;
+        let stops = runs
+            .iter()
+            .filter(|it| is_new(it) && it.became_ready() && !self.is_disturbed(&runs, it.end));
+        let mut count = 0;
+        for stop in stops {
+            count += 1;
+            // the instances of one machine cannot take turns when the unit that they require stops
+            let mut agents = others.iter().filter(|it| it.unit.as_str() == STORE_AGENT);
+            let stops_all = agents.any(|it| it.machine == stop.machine && it.ends_with(stop));
+            let beside = runs
+                .iter()
+                .filter(|it| it.unit != stop.unit && !(stops_all && it.machine == stop.machine));
+            if !runs.iter().any(|it| it.is_ready_after(stop.end))
+                && let Some(other) = on_its_way(&Vec::from_iter(beside), stop)
+            {
                 return Err(format!(
-                    "a planned stop has taken {unit}, the last ready instance: {:?}",
-                    self.0
+                    "systemd on {} stopped {}, the last ready instance, {:?} ago, while {other} was on its way",
+                    stop.machine,
+                    stop.unit,
+                    now - stop.end
                 ));
             }
         }
-        Ok(stopped.len() as u64)
+        Ok(count)
+    }
+
+    fn is_disturbed(&self, runs: &[Run<'_>], time: Instant) -> bool {
+        let mut faults = self
+            .faults
+            .iter()
+            .filter(|(_, period)| period.start < time + MOMENT && time < period.end);
+        faults.any(|(machine, period)| {
+            runs.iter()
+                .any(|it| it.machine == machine && it.start < time && period.start <= it.end)
+        })
     }
 }
 
-fn status(records: &Cluster, unit: &Unit, machine: &MachineId) -> Status {
-    if is_rebooting(records, machine) {
-        return Status::OnItsWay;
-    }
-    if !is_present(records, machine) {
-        return Status::Out;
-    }
-    let state = records
-        .unit_states
-        .get(&unit.name)
-        .and_then(|it| it.get(machine));
-    let state = state.filter(|state| {
-        state.hash == unit.hash && unit.order.is_none_or(|it| it.serial <= state.order.serial)
-    });
-    let rollout = records.rollouts.get(&Rollout::service(&unit.name));
-    let mut targets = rollout.into_iter().flat_map(|it| it.targets_of(&unit.name));
-    let is_on_trial = targets.any(|(_, target)| target.state == TargetState::Updating);
-    match state.map(model::UnitState::activity) {
-        Some(Activity::Running) => Status::Ready,
-        Some(Activity::Failed | Activity::Exited | Activity::Stopped) if !is_on_trial => {
-            Status::Out
-        }
-        _ => Status::OnItsWay,
-    }
+/// An instance that was starting at the time of a stop, or that restarted at the same time.
+fn on_its_way<'a>(runs: &[&'a Run<'_>], stop: &Run<'_>) -> Option<&'a UnitName> {
+    let was_stopped = |unit: &UnitName| {
+        runs.iter()
+            .any(|it| it.unit == *unit && it.became_ready() && it.ends_with(stop))
+    };
+    let mut next = runs
+        .iter()
+        .filter(|it| it.start < stop.end + RESTART && stop.end + MOMENT < it.end);
+    next.find(|it| it.start + MOMENT < stop.end || was_stopped(&it.unit))
+        .map(|it| &it.unit)
 }
 
-/// Whether an instance got another machine, version or order, or a reboot, while its machine is fine.
-fn is_planned(records: &Cluster, last: &Instance, next: &Instance) -> bool {
-    last.assignment.0.iter().any(|machine| {
-        is_present(records, machine)
-            && (last.assignment != next.assignment || is_rebooting(records, machine))
+fn runs(machine: &SimMachine) -> impl Iterator<Item = Run<'_>> {
+    let ended = machine
+        .history()
+        .iter()
+        .map(|it| (it.unit.clone(), it.invocation, it.ended_at));
+    let running = machine
+        .running()
+        .into_iter()
+        .map(|(unit, it)| (unit, it, Instant::now()));
+    ended.chain(running).filter_map(|(unit, invocation, end)| {
+        Some(Run {
+            unit,
+            machine: &machine.id,
+            start: invocation.started_at?,
+            end,
+        })
     })
-}
-
-fn is_present(records: &Cluster, machine: &MachineId) -> bool {
-    records.machines.get(machine).is_some_and(|it| !it.leaving)
-}
-
-fn is_rebooting(records: &Cluster, machine: &MachineId) -> bool {
-    records.reboot.iter().any(|it| it.takes_down(machine))
 }

@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use address::{AddressFiles, Report, boot_time};
+use fake_systemd::Notifier;
 use model::MachineId;
 use model::address::address_of_service;
-use systemd::Notifier;
 use tokio::time::{Instant, sleep};
 
 use crate::trace::Trace;

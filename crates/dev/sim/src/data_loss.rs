@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use fake_systemd::Invocation;
 use model::{DesiredState, MachineId, UnitRecord};
 use records::{Precondition, Registry, UnitWrite};
 use store::MemoryLog;
-use systemd::Invocation;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 

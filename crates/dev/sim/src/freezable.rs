@@ -5,9 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use fake_systemd::FakeSystemd;
 use model::Ending;
 use model::run::Run;
-use systemd::{ChangeQueue, FakeSystemd, Job, JobResult, Status, Systemd, SystemdError};
+use systemd::{ChangeQueue, Job, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use unitfile::UnitName;

@@ -8,13 +8,14 @@ use std::time::Duration;
 use address::AddressFiles;
 use agent::{CredentialResult, CredentialSource};
 use anyhow::{Context as _, Result};
+use fake_systemd::{EndedInvocation, FakeSystemd, Invocation};
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use model::credentials::UsedCredential;
 use model::{Machine, MachineId, Protocols};
 use records::Registry;
-use systemd::{Bus, EndedInvocation, FakeSystemd, Invocation, Tools};
+use systemd::{Bus, Tools};
 use tokio::time::Instant;
 use unitfile::UnitName;
 

@@ -4,7 +4,7 @@
 //!
 //! - [`DbusSystemd`] calls the manager over D-Bus (org.freedesktop.systemd1(5)). It reconnects by
 //!   itself.
-//! - [`FakeSystemd`] follows the same rules in memory, for tests and simulations.
+//! - `FakeSystemd` of the crate `fake-systemd` follows the same rules in memory, for tests.
 //!
 //! `tests/conformance` runs one suite against both, and compares them on generated sequences of
 //! operations.
@@ -51,7 +51,6 @@ mod ending;
 mod error;
 mod execution;
 mod failed_dependency;
-mod fake;
 mod install;
 mod job;
 mod journal;
@@ -73,7 +72,6 @@ pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use error::SystemdError;
 pub use execution::Execution;
-pub use fake::{EndedInvocation, FakeSystemd, Invocation, Notifier};
 pub use job::{Job, JobResult};
 pub use lease_timer::{LEASE_END_SERVICE, LEASE_TARGET};
 pub use model::Status;

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use fake_systemd::EndedInvocation;
 use model::MachineId;
-use systemd::EndedInvocation;
 use tokio::time::Instant;
 
 use crate::machine::SimMachine;
@@ -92,7 +92,7 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use std::time::Duration;
 
-    use systemd::Invocation;
+    use fake_systemd::Invocation;
     use unitfile::UnitName;
 
     use super::*;

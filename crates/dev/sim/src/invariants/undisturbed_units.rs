@@ -4,8 +4,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use fake_systemd::Invocation;
 use model::MachineId;
-use systemd::Invocation;
 use unitfile::{Hash, UnitName};
 
 use crate::machine::SimMachine;

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use agent::Directories;
 use anyhow::{Context as _, Result, bail, ensure};
+use fake_systemd::FakeSystemd;
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
 use model::rollout::RolloutPhase;
 use model::{Activity, Cluster, DesiredState, Machine, MachineId, Protocols, Rollout, UnitRecord};
 use records::{Channel, Mirror, Precondition, Registry, UnitWrite};
-use systemd::{Bus, FakeSystemd, Tools};
+use systemd::{Bus, Tools};
 use tempfile::TempDir;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};

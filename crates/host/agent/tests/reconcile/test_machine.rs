@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent::{Agent, Directories};
+use fake_systemd::FakeSystemd;
 use model::Change;
 use model::EvictionReason;
 use model::{Assignment, DesiredState, Machine, MachineId, UnitRecord, UnitState};
 use records::{ClaimOutcome, Leadership, Membership, Mirror, Precondition, Registry, UnitWrite};
 use store::Store;
-use systemd::FakeSystemd;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use unitfile::{UnitFile, UnitName};

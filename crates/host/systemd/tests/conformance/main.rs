@@ -9,8 +9,9 @@ mod sequences;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use fake_systemd::FakeSystemd;
 use model::Ending;
-use systemd::{Bus, DbusSystemd, FakeSystemd, JobResult, Status, Systemd};
+use systemd::{Bus, DbusSystemd, JobResult, Status, Systemd};
 use unitfile::UnitName;
 
 const TIMEOUT: Duration = Duration::from_secs(30);

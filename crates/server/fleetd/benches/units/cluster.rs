@@ -5,10 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use agent::{Agent, Directories};
+use fake_systemd::FakeSystemd;
 use model::{DesiredState, Machine, MachineId, UnitRecord};
 use records::{Membership, Precondition, Registry, UnitWrite};
 use store::Store;
-use systemd::FakeSystemd;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

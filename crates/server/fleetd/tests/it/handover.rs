@@ -3,8 +3,9 @@
 
 use std::time::Duration;
 
+use fake_systemd::FakeSystemd;
 use fleetd::daemon::Shutdown;
-use systemd::{FakeSystemd, Systemd as _};
+use systemd::Systemd as _;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 

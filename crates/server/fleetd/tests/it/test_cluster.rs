@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use agent::Directories;
+use fake_systemd::FakeSystemd;
 use fleetd::config::Config;
 use fleetd::daemon::{ClusterParts, Daemon, Parts, Shutdown};
 use fleetd::sockets;
@@ -13,7 +14,7 @@ use members::{OwnAddress, ThisMember};
 use model::{Cluster, DesiredState, Machine, MachineId};
 use records::{Mirror, Registry};
 use store::Store;
-use systemd::{FakeSystemd, Tools};
+use systemd::Tools;
 use tempfile::TempDir;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};

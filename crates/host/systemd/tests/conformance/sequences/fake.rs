@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
+use fake_systemd::FakeSystemd;
 use futures_util::FutureExt;
-use systemd::{FakeSystemd, Systemd};
+use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::generate::{Operation, Sequence};

@@ -5,42 +5,42 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
+use systemd::{ChangeQueue, Status};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::definition::{Definition, Dependency};
-use super::disk::{Disk, LoadState, Loaded};
-use super::events::{Event, Notifier, Program};
-use super::jobs::JobQueue;
-use super::unit::{EndedInvocation, Invocation, RateLimit, State, Unit};
-use crate::{ChangeQueue, Status};
+use crate::definition::{Definition, Dependency};
+use crate::disk::{Disk, LoadState, Loaded};
+use crate::events::{Event, Notifier, Program};
+use crate::jobs::JobQueue;
+use crate::unit::{EndedInvocation, Invocation, RateLimit, State, Unit};
 
 #[derive(Debug)]
-pub(super) struct Manager {
-    pub(super) this: Weak<Mutex<Manager>>,
-    pub(super) disk: Disk,
-    pub(super) units: BTreeMap<UnitName, Unit>,
+pub(crate) struct Manager {
+    pub(crate) this: Weak<Mutex<Manager>>,
+    pub(crate) disk: Disk,
+    pub(crate) units: BTreeMap<UnitName, Unit>,
     /// The dependencies of the units in memory, by the unit that they name.
     dependents: BTreeMap<UnitName, Vec<(Dependency, UnitName)>>,
-    pub(super) jobs: JobQueue,
-    pub(super) events: VecDeque<(Notifier, Event)>,
-    pub(super) changes: Arc<ChangeQueue>,
-    pub(super) notify_program: Option<Program>,
+    pub(crate) jobs: JobQueue,
+    pub(crate) events: VecDeque<(Notifier, Event)>,
+    pub(crate) changes: Arc<ChangeQueue>,
+    pub(crate) notify_program: Option<Program>,
     /// The length of a second by the machine's clock.
-    pub(super) clock_scale: f64,
+    pub(crate) clock_scale: f64,
     /// How long the processes of a unit take for what should take no time.
-    pub(super) latency: fn(&UnitName) -> Duration,
-    pub(super) unreachable: bool,
+    pub(crate) latency: fn(&UnitName) -> Duration,
+    pub(crate) unreachable: bool,
     /// The calls that were carried out, such as `start web.service`.
-    pub(super) calls: Vec<String>,
+    pub(crate) calls: Vec<String>,
     /// When the lease target is stopped; none if no timer is armed.
-    pub(super) lease_expires_at: Option<Instant>,
-    pub(super) ended_invocations: Vec<EndedInvocation>,
+    pub(crate) lease_expires_at: Option<Instant>,
+    pub(crate) ended_invocations: Vec<EndedInvocation>,
     last_id: u64,
 }
 
 impl Manager {
-    pub(super) fn new(directory: &Path, this: Weak<Mutex<Manager>>) -> Manager {
+    pub(crate) fn new(directory: &Path, this: Weak<Mutex<Manager>>) -> Manager {
         Manager {
             this,
             disk: Disk::new(directory),
@@ -61,13 +61,13 @@ impl Manager {
     }
 
     /// Does everything that takes no time. As in systemd, jobs run when nothing else is left to do.
-    pub(super) fn dispatch(&mut self) {
+    pub(crate) fn dispatch(&mut self) {
         while self.stop_unsupported_units() || self.handle_event() || self.run_jobs() {}
         self.collect_garbage();
     }
 
     /// Returns a unit, and loads it if it is not in memory.
-    pub(super) fn unit(&mut self, name: &UnitName) -> &mut Unit {
+    pub(crate) fn unit(&mut self, name: &UnitName) -> &mut Unit {
         if !self.units.contains_key(name) {
             self.load(name);
         }
@@ -75,7 +75,7 @@ impl Manager {
     }
 
     /// Loads a unit that a client names. systemd looks again for a file that it has not found.
-    pub(super) fn look_up(&mut self, name: &UnitName) -> LoadState {
+    pub(crate) fn look_up(&mut self, name: &UnitName) -> LoadState {
         let known = self.units.get(name).map(|unit| unit.loaded.state);
         if known.unwrap_or_default() == LoadState::NotFound {
             self.load(name);
@@ -83,26 +83,26 @@ impl Manager {
         self.unit(name).loaded.state
     }
 
-    pub(super) fn state(&self, name: &UnitName) -> State {
+    pub(crate) fn state(&self, name: &UnitName) -> State {
         self.units.get(name).map_or(State::Dead, |unit| unit.state)
     }
 
-    pub(super) fn definition(&mut self, name: &UnitName) -> Arc<Definition> {
+    pub(crate) fn definition(&mut self, name: &UnitName) -> Arc<Definition> {
         Arc::clone(&self.unit(name).loaded.definition)
     }
 
     /// Returns the units on which `name` has one of these kinds of dependency.
-    pub(super) fn dependencies(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
+    pub(crate) fn dependencies(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
         let unit = self.units.get(name);
         of_kinds(unit.map(|it| &it.loaded.definition.dependencies), kinds)
     }
 
     /// Returns the units that have one of these kinds of dependency on `name`.
-    pub(super) fn dependents(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
+    pub(crate) fn dependents(&self, name: &UnitName, kinds: &[Dependency]) -> Vec<UnitName> {
         of_kinds(self.dependents.get(name), kinds)
     }
 
-    pub(super) fn status(&mut self, name: &UnitName) -> Status {
+    pub(crate) fn status(&mut self, name: &UnitName) -> Status {
         let load = if self.units.contains_key(name) {
             self.look_up(name)
         } else {
@@ -118,7 +118,7 @@ impl Manager {
     }
 
     /// Changes the state of a unit, and lets its job, its dependents and its triggers react.
-    pub(super) fn set_state(&mut self, name: &UnitName, new: State) {
+    pub(crate) fn set_state(&mut self, name: &UnitName, new: State) {
         let (unit, now) = (self.unit(name), Some(Instant::now()));
         let old = std::mem::replace(&mut unit.state, new);
         if old.active_state() != new.active_state() {
@@ -146,7 +146,7 @@ impl Manager {
         self.notify_triggers(name);
     }
 
-    pub(super) fn begin_invocation(&mut self, name: &UnitName) {
+    pub(crate) fn begin_invocation(&mut self, name: &UnitName) {
         let invocation = Invocation {
             id: self.next_id(),
             started_at: Some(Instant::now()),
@@ -155,7 +155,7 @@ impl Manager {
         unit.invocation = Some((invocation, Arc::clone(&unit.loaded.text)));
     }
 
-    pub(super) fn end_invocation(&mut self, name: &UnitName) {
+    pub(crate) fn end_invocation(&mut self, name: &UnitName) {
         if let Some((invocation, _)) = self.unit(name).invocation.take() {
             self.ended_invocations.push(EndedInvocation {
                 unit: name.clone(),
@@ -166,7 +166,7 @@ impl Manager {
     }
 
     /// `ResetFailedUnit`
-    pub(super) fn reset_failed(&mut self, name: &UnitName) {
+    pub(crate) fn reset_failed(&mut self, name: &UnitName) {
         let Some(unit) = self.units.get_mut(name) else {
             return;
         };
@@ -176,7 +176,7 @@ impl Manager {
         }
     }
 
-    pub(super) fn reload(&mut self) {
+    pub(crate) fn reload(&mut self) {
         for name in Vec::from_iter(self.units.keys().cloned()) {
             self.load(&name);
             self.jobs.wake(&name);
@@ -187,7 +187,7 @@ impl Manager {
         self.changes.push_all();
     }
 
-    pub(super) fn next_id(&mut self) -> u64 {
+    pub(crate) fn next_id(&mut self) -> u64 {
         self.last_id += 1;
         self.last_id
     }
@@ -216,7 +216,7 @@ impl Manager {
     }
 
     /// Forgets the units that are inactive, and that no other unit in memory names.
-    pub(super) fn collect_garbage(&mut self) {
+    pub(crate) fn collect_garbage(&mut self) {
         let is_idle = |(name, unit): &(&UnitName, &Unit)| {
             let is_forgotten = unit.state == State::Failed && unit.loaded.definition.forget_failure;
             (unit.state == State::Dead || is_forgotten)

@@ -8,18 +8,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
-use super::definition::Dependency::Triggers;
-use super::disk::LoadState;
-use super::events::Event;
-use super::jobs::JobType;
-use super::manager::Manager;
-use super::unit::{Failure, State};
+use crate::definition::Dependency::Triggers;
+use crate::disk::LoadState;
+use crate::events::Event;
+use crate::jobs::JobType;
+use crate::manager::Manager;
+use crate::unit::{Failure, State};
 
 /// `TriggerLimitIntervalSec=`
 const LIMIT_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Manager {
-    pub(super) fn start_trigger(&mut self, name: &UnitName) {
+    pub(crate) fn start_trigger(&mut self, name: &UnitName) {
         let Some(unit) = self.triggered_unit(name) else {
             return self.fail_job(name, "failed");
         };
@@ -36,7 +36,7 @@ impl Manager {
     }
 
     /// Starts the unit of a trigger whose connection, time or file is there.
-    pub(super) fn trigger(&mut self, name: &UnitName) {
+    pub(crate) fn trigger(&mut self, name: &UnitName) {
         if self.jobs.get(name) == Some(JobType::Stop) {
             self.unit(name).has_connection = false;
             return;
@@ -63,7 +63,7 @@ impl Manager {
     }
 
     /// Lets the triggers of a unit follow its state and its job.
-    pub(super) fn notify_triggers(&mut self, unit: &UnitName) {
+    pub(crate) fn notify_triggers(&mut self, unit: &UnitName) {
         for name in self.dependents(unit, &[Triggers]) {
             let (state, of_unit) = (self.state(&name), self.state(unit));
             let is_running = state == State::Running;
@@ -86,7 +86,7 @@ impl Manager {
     }
 
     /// Lets a trigger wait for its connection, time or file, which may be there already.
-    pub(super) fn wait_for_trigger(&mut self, name: &UnitName) {
+    pub(crate) fn wait_for_trigger(&mut self, name: &UnitName) {
         let settings = &self.definition(name).trigger;
         let unit = self.triggered_unit(name);
         let is_unit_up = unit.is_some_and(|unit| !self.state(&unit).is_down());
@@ -129,7 +129,7 @@ impl Manager {
         self.set_state(name, State::Failed);
     }
 
-    pub(super) fn triggered_unit(&self, name: &UnitName) -> Option<UnitName> {
+    pub(crate) fn triggered_unit(&self, name: &UnitName) -> Option<UnitName> {
         self.dependencies(name, &[Triggers]).pop()
     }
 }

@@ -7,21 +7,21 @@ use std::sync::Arc;
 
 use unitfile::UnitName;
 
-use super::definition::Definition;
+use crate::definition::Definition;
 
 /// A unit's files at the time when they were read.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Loaded {
-    pub(super) state: LoadState,
-    pub(super) definition: Arc<Definition>,
+pub(crate) struct Loaded {
+    pub(crate) state: LoadState,
+    pub(crate) definition: Arc<Definition>,
     /// The unit file; empty if there is none.
-    pub(super) text: Arc<str>,
+    pub(crate) text: Arc<str>,
     drop_ins: Vec<(PathBuf, String)>,
 }
 
 /// `LoadState`
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum LoadState {
+pub(crate) enum LoadState {
     Loaded,
     BadSetting,
     #[default]
@@ -29,7 +29,7 @@ pub(super) enum LoadState {
 }
 
 impl LoadState {
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             LoadState::Loaded => "loaded",
             LoadState::BadSetting => "bad-setting",
@@ -39,19 +39,19 @@ impl LoadState {
 }
 
 #[derive(Debug)]
-pub(super) struct Disk {
+pub(crate) struct Disk {
     /// The directories of the administrator, of the run time and of packages. The first one wins.
-    pub(super) unit_path: [PathBuf; 3],
+    pub(crate) unit_path: [PathBuf; 3],
     /// Links of `[Install]` sections.
-    pub(super) links: BTreeSet<PathBuf>,
+    pub(crate) links: BTreeSet<PathBuf>,
     /// Linked unit files from outside of the unit path.
-    pub(super) linked_files: Vec<PathBuf>,
+    pub(crate) linked_files: Vec<PathBuf>,
     /// The latest definition of each unit with the text that it was parsed from.
     parsed: BTreeMap<UnitName, (String, Option<Arc<Definition>>)>,
 }
 
 impl Disk {
-    pub(super) fn new(directory: &Path) -> Disk {
+    pub(crate) fn new(directory: &Path) -> Disk {
         Disk {
             unit_path: [
                 directory.to_owned(),
@@ -64,7 +64,7 @@ impl Disk {
         }
     }
 
-    pub(super) fn load(&mut self, name: &UnitName) -> Loaded {
+    pub(crate) fn load(&mut self, name: &UnitName) -> Loaded {
         let Some(text) = self.unit_file(name) else {
             return Loaded::default();
         };
@@ -89,14 +89,14 @@ impl Disk {
 
     /// Whether a file has changed since it was loaded. systemd may overlook a new drop-in, so the
     /// fake always does.
-    pub(super) fn has_changed(&self, name: &UnitName, loaded: &Loaded) -> bool {
+    pub(crate) fn has_changed(&self, name: &UnitName, loaded: &Loaded) -> bool {
         let differs = |(path, text): &(PathBuf, String)| read(path).as_ref() != Some(text);
         loaded.state != LoadState::NotFound
             && (self.unit_file(name).as_deref() != Some(&loaded.text)
                 || loaded.drop_ins.iter().any(differs))
     }
 
-    pub(super) fn remove_links(&mut self, names: &[UnitName]) {
+    pub(crate) fn remove_links(&mut self, names: &[UnitName]) {
         let is_removed = |path: &Path| names.iter().any(|name| path.ends_with(name.as_str()));
         self.links.retain(|link| !is_removed(link));
         self.linked_files.retain(|file| !is_removed(file));

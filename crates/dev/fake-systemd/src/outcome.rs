@@ -6,17 +6,17 @@ use model::Ending;
 use model::run::{Run, RunResult};
 use unitfile::UnitName;
 
-use super::definition::ServiceType;
-use super::dependencies::STOPS_WITH;
-use super::manager::Manager;
-use super::unit::{Failure, State};
+use crate::definition::ServiceType;
+use crate::dependencies::STOPS_WITH;
+use crate::manager::Manager;
+use crate::unit::{Failure, State};
 
 /// Units that depend on each other are stopped within this time.
 const SAME_STOP: Duration = Duration::from_secs(5);
 
 impl Manager {
     /// Returns the ending of an inactive unit without a job, and lets systemd forget the unit.
-    pub(super) fn take_ending(&mut self, name: &UnitName) -> Option<Ending> {
+    pub(crate) fn take_ending(&mut self, name: &UnitName) -> Option<Ending> {
         if self.state(name) != State::Dead || self.jobs.has(name) {
             return None;
         }
@@ -59,7 +59,7 @@ impl Manager {
         dependencies.into_iter().filter(has_stopped).min()
     }
 
-    pub(super) fn latest_run(&self, name: &UnitName) -> Option<Run> {
+    pub(crate) fn latest_run(&self, name: &UnitName) -> Option<Run> {
         let unit = self.units.get(name)?;
         let attempt = unit.attempt.as_ref()?;
         // a start that has not got beyond the conditions counts as a run, too

@@ -6,7 +6,7 @@
 //!
 //! | module | |
 //! |---|---|
-//! | `calls` | the trait [`Systemd`](crate::Systemd) |
+//! | `calls` | the trait [`Systemd`](systemd::Systemd) |
 //! | `disk`, `definition` | unit files, and the options that are modeled |
 //! | `manager`, `unit` | the units in memory, and when systemd forgets them |
 //! | `dependencies`, `jobs` | which jobs are queued, and in which order they run |
@@ -23,6 +23,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use systemd::{LEASE_TARGET, SystemdError};
 use unitfile::{UnitName, UnitType};
 
 pub use self::events::Notifier;
@@ -31,7 +32,6 @@ use self::jobs::JobQueue;
 use self::manager::Manager;
 pub use self::unit::{EndedInvocation, Invocation};
 use self::unit::{Failure, State};
-use crate::{LEASE_TARGET, SystemdError};
 
 mod calls;
 mod definition;

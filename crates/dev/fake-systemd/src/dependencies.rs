@@ -3,24 +3,24 @@
 
 use std::collections::BTreeSet;
 
+use systemd::SystemdError;
 use unitfile::UnitName;
 
-use super::definition::Dependency::{self, After, BindsTo, PartOf, Requires, Requisite, Wants};
-use super::disk::LoadState;
-use super::jobs::JobType;
-use super::manager::Manager;
-use super::unit::State;
-use super::{no_such_unit, refused};
-use crate::SystemdError;
+use crate::definition::Dependency::{self, After, BindsTo, PartOf, Requires, Requisite, Wants};
+use crate::disk::LoadState;
+use crate::jobs::JobType;
+use crate::manager::Manager;
+use crate::unit::State;
+use crate::{no_such_unit, refused};
 
 /// A unit stops and restarts with the units on which it has such a dependency.
-pub(super) const STOPS_WITH: [Dependency; 4] = [Requires, Requisite, BindsTo, PartOf];
+pub(crate) const STOPS_WITH: [Dependency; 4] = [Requires, Requisite, BindsTo, PartOf];
 
 type Transaction = BTreeSet<(UnitName, JobType)>;
 
 impl Manager {
     /// Queues a job, and the jobs that it needs. Each replaces a conflicting one.
-    pub(super) fn enqueue(&mut self, name: &UnitName, job: JobType) -> Result<(), SystemdError> {
+    pub(crate) fn enqueue(&mut self, name: &UnitName, job: JobType) -> Result<(), SystemdError> {
         let anchor = (name.clone(), job);
         let mut possible = Transaction::new();
         self.add_to_transaction(&anchor, &mut possible)?;
@@ -62,7 +62,7 @@ impl Manager {
         Ok(())
     }
 
-    pub(super) fn check_loaded(&mut self, name: &UnitName) -> Result<(), SystemdError> {
+    pub(crate) fn check_loaded(&mut self, name: &UnitName) -> Result<(), SystemdError> {
         match self.look_up(name) {
             LoadState::Loaded => Ok(()),
             LoadState::NotFound => Err(no_such_unit(name)),
@@ -104,7 +104,7 @@ impl Manager {
     }
 
     /// Starts or stops the units that go with one whose state has changed without a job.
-    pub(super) fn propagate_unexpected_change(&mut self, name: &UnitName, old: State, new: State) {
+    pub(crate) fn propagate_unexpected_change(&mut self, name: &UnitName, old: State, new: State) {
         let (mut units, job) = if old.is_down() && new.is_active_or_activating() {
             let mut needed = self.dependencies(name, &[Requires, BindsTo, Wants]);
             let earlier = self.dependencies(name, &[After]);
@@ -124,7 +124,7 @@ impl Manager {
 
     /// Stops the active units that are bound to one that is down (`BindsTo=`), or that no other one
     /// needs (`StopWhenUnneeded=`). Returns whether there are any.
-    pub(super) fn stop_unsupported_units(&mut self) -> bool {
+    pub(crate) fn stop_unsupported_units(&mut self) -> bool {
         let is_idle = |name: &UnitName| self.state(name).is_down() && !self.jobs.has(name);
         let mut unsupported = Vec::new();
         for (name, unit) in &self.units {

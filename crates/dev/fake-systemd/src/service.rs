@@ -5,18 +5,18 @@ use std::time::Duration;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use super::definition::{Command, ServiceType};
-use super::events::Event;
-use super::jobs::JobType;
-use super::manager::Manager;
-use super::unit::{Failure, State};
+use crate::definition::{Command, ServiceType};
+use crate::events::Event;
+use crate::jobs::JobType;
+use crate::manager::Manager;
+use crate::unit::{Failure, State};
 
 /// The exit status of a process whose credentials systemd cannot read.
 const EXIT_CREDENTIALS: u8 = 243;
 const SIGTERM: u8 = 15;
 
 impl Manager {
-    pub(super) fn start_service(&mut self, name: &UnitName) {
+    pub(crate) fn start_service(&mut self, name: &UnitName) {
         self.begin_invocation(name);
         let unit = self.unit(name);
         (unit.failure, unit.is_stopped) = (None, false);
@@ -29,7 +29,7 @@ impl Manager {
         }
     }
 
-    pub(super) fn stop_service(&mut self, name: &UnitName) {
+    pub(crate) fn stop_service(&mut self, name: &UnitName) {
         self.unit(name).is_stopped = true;
         match self.state(name) {
             State::AutoRestart => self.set_state(name, State::Dead),
@@ -40,7 +40,7 @@ impl Manager {
     }
 
     /// Handles the end of the command that the service waits for.
-    pub(super) fn process_ended(&mut self, name: &UnitName, mut failure: Option<Failure>) {
+    pub(crate) fn process_ended(&mut self, name: &UnitName, mut failure: Option<Failure>) {
         let (state, definition) = (self.state(name), self.definition(name));
         let unit = self.unit(name);
         match state {
@@ -65,14 +65,14 @@ impl Manager {
         }
     }
 
-    pub(super) fn service_ready(&mut self, name: &UnitName) {
+    pub(crate) fn service_ready(&mut self, name: &UnitName) {
         if self.state(name) == State::Start {
             self.set_state(name, State::Running);
         }
     }
 
     /// Lets a service wait for the rest of its `RestartSec=`.
-    pub(super) fn schedule_restart(&mut self, name: &UnitName) {
+    pub(crate) fn schedule_restart(&mut self, name: &UnitName) {
         let unit = self.unit(name);
         let delay = unit.loaded.definition.service.restart_delay;
         let elapsed = unit.down_at.map(|it| it.elapsed()).unwrap_or_default();
@@ -82,7 +82,7 @@ impl Manager {
     }
 
     /// Restarts a service whose `RestartSec=` is over, and with it the units that require it.
-    pub(super) fn restart_service(&mut self, name: &UnitName) {
+    pub(crate) fn restart_service(&mut self, name: &UnitName) {
         if self.jobs.get(name) == Some(JobType::Stop) {
             return;
         }

@@ -8,13 +8,13 @@ use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 use unitfile::UnitName;
 
-use super::lock;
-use super::manager::Manager;
-use super::unit::Failure;
+use crate::lock;
+use crate::manager::Manager;
+use crate::unit::Failure;
 
 /// Something that happens to a unit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Event {
+pub(crate) enum Event {
     ProcessEnded(Option<Failure>),
     /// `READY=1`
     Ready,
@@ -26,7 +26,7 @@ pub(super) enum Event {
 
 /// What a unit waits for. Dropping it ends the process or timer, and its events are ignored.
 #[derive(Debug)]
-pub(super) struct Subscription {
+pub(crate) struct Subscription {
     id: u64,
     task: Option<AbortHandle>,
 }
@@ -69,7 +69,7 @@ impl Notifier {
 
 /// The process of services with `Type=notify`. The end of its future is a failure.
 #[derive(Clone)]
-pub(super) struct Program(pub(super) Arc<dyn Fn(Notifier) -> BoxFuture<'static, ()> + Send + Sync>);
+pub(crate) struct Program(pub(crate) Arc<dyn Fn(Notifier) -> BoxFuture<'static, ()> + Send + Sync>);
 
 impl fmt::Debug for Program {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -80,7 +80,7 @@ impl fmt::Debug for Program {
 impl Manager {
     /// Lets an event happen to a unit after a time by the machine's clock; never without a time.
     /// Replaces what the unit has waited for.
-    pub(super) fn expect(&mut self, name: &UnitName, event: Event, after: Option<Duration>) {
+    pub(crate) fn expect(&mut self, name: &UnitName, event: Event, after: Option<Duration>) {
         let notifier = self.subscribe(name);
         let after = match (event, after) {
             (Event::ProcessEnded(_), Some(Duration::ZERO)) => Some((self.latency)(name)),
@@ -100,7 +100,7 @@ impl Manager {
     }
 
     /// Runs a program as the process of a unit.
-    pub(super) fn run_program(&mut self, name: &UnitName, program: &Program) {
+    pub(crate) fn run_program(&mut self, name: &UnitName, program: &Program) {
         let notifier = self.subscribe(name);
         let process = program.0(notifier.clone());
         let failed = Event::ProcessEnded(Some(Failure::ExitStatus(1)));
@@ -108,7 +108,7 @@ impl Manager {
     }
 
     /// Handles the next event. Returns false if there is none.
-    pub(super) fn handle_event(&mut self) -> bool {
+    pub(crate) fn handle_event(&mut self) -> bool {
         let Some((from, event)) = self.events.pop_front() else {
             return false;
         };

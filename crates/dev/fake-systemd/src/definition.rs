@@ -7,7 +7,7 @@ use unitfile::{UnitFile, UnitName, UnitType, expand_specifiers};
 
 /// A kind of dependency of one unit on another (systemd.unit(5)).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Dependency {
+pub(crate) enum Dependency {
     Requires,
     Requisite,
     BindsTo,
@@ -31,43 +31,43 @@ const DEPENDENCY_OPTIONS: [(&str, Dependency); 7] = [
 
 /// The settings of a unit. A unit without a valid file has the default.
 #[derive(Debug, Default)]
-pub(super) struct Definition {
-    pub(super) dependencies: Vec<(Dependency, UnitName)>,
+pub(crate) struct Definition {
+    pub(crate) dependencies: Vec<(Dependency, UnitName)>,
     /// The values of `ConditionPathExists=`.
-    pub(super) conditions: Vec<String>,
-    pub(super) stop_when_unneeded: bool,
+    pub(crate) conditions: Vec<String>,
+    pub(crate) stop_when_unneeded: bool,
     /// `CollectMode=inactive-or-failed`
-    pub(super) forget_failure: bool,
+    pub(crate) forget_failure: bool,
     /// `StartLimitIntervalSec=`
-    pub(super) start_limit_interval: Duration,
-    pub(super) service: Service,
-    pub(super) trigger: Trigger,
+    pub(crate) start_limit_interval: Duration,
+    pub(crate) service: Service,
+    pub(crate) trigger: Trigger,
     /// The links that the `[Install]` section asks for.
-    pub(super) links: Vec<PathBuf>,
+    pub(crate) links: Vec<PathBuf>,
 }
 
 /// The section `[Service]`.
 #[derive(Debug, Default)]
-pub(super) struct Service {
-    pub(super) service_type: ServiceType,
-    pub(super) start_pre: Option<Command>,
-    pub(super) start: Option<Command>,
-    pub(super) stop: Option<Command>,
+pub(crate) struct Service {
+    pub(crate) service_type: ServiceType,
+    pub(crate) start_pre: Option<Command>,
+    pub(crate) start: Option<Command>,
+    pub(crate) stop: Option<Command>,
     /// `ExecReload=`. It takes no time.
-    pub(super) reload: Option<Command>,
-    pub(super) remain_after_exit: bool,
-    pub(super) restart_on_success: bool,
-    pub(super) restart_on_failure: bool,
-    pub(super) restart_delay: Duration,
+    pub(crate) reload: Option<Command>,
+    pub(crate) remain_after_exit: bool,
+    pub(crate) restart_on_success: bool,
+    pub(crate) restart_on_failure: bool,
+    pub(crate) restart_delay: Duration,
     /// `EnvironmentFile=`: without them, no command of the service starts.
-    pub(super) environment_files: Vec<PathBuf>,
+    pub(crate) environment_files: Vec<PathBuf>,
     /// The absolute paths in `LoadCredential=`: without them, the start fails.
-    pub(super) credentials: Vec<PathBuf>,
+    pub(crate) credentials: Vec<PathBuf>,
 }
 
 /// When the start of a service is complete.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum ServiceType {
+pub(crate) enum ServiceType {
     /// When its process exists.
     #[default]
     Simple,
@@ -79,25 +79,25 @@ pub(super) enum ServiceType {
 
 /// The sections `[Timer]` and `[Path]`. Only a test lets `OnCalendar=` elapse.
 #[derive(Debug, Default)]
-pub(super) struct Trigger {
-    pub(super) on_active: Option<Duration>,
-    pub(super) on_unit_inactive: Option<Duration>,
-    pub(super) on_calendar: bool,
-    pub(super) path_exists: Option<PathBuf>,
+pub(crate) struct Trigger {
+    pub(crate) on_active: Option<Duration>,
+    pub(crate) on_unit_inactive: Option<Duration>,
+    pub(crate) on_calendar: bool,
+    pub(crate) path_exists: Option<PathBuf>,
 }
 
 /// What a command line would do. `/bin/sleep` takes its time, `/bin/false` fails at once, and all
 /// other programs succeed at once.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Command {
+pub(crate) struct Command {
     /// None if it never ends.
-    pub(super) duration: Option<Duration>,
-    pub(super) succeeds: bool,
+    pub(crate) duration: Option<Duration>,
+    pub(crate) succeeds: bool,
 }
 
 impl Definition {
     /// Returns none if systemd would refuse the file.
-    pub(super) fn parse(name: &UnitName, text: &str) -> Option<Definition> {
+    pub(crate) fn parse(name: &UnitName, text: &str) -> Option<Definition> {
         let file = UnitFile::parse(expand_specifiers(text, name).as_bytes()).ok()?;
         let last = |section, option| file.values(section, option).last().unwrap_or_default();
         let service = Service::parse(&file);
@@ -125,7 +125,7 @@ impl Definition {
     }
 
     /// Returns the first condition that is not met.
-    pub(super) fn unmet_condition(&self) -> Option<String> {
+    pub(crate) fn unmet_condition(&self) -> Option<String> {
         let is_unmet = |value: &&String| match value.strip_prefix('!') {
             Some(path) => Path::new(path).exists(),
             None => !Path::new(value).exists(),

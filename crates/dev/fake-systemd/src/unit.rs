@@ -7,8 +7,8 @@ use model::ActiveState;
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
-use super::disk::Loaded;
-use super::events::Subscription;
+use crate::disk::Loaded;
+use crate::events::Subscription;
 
 /// One run of a unit, from its start to its stop.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub struct EndedInvocation {
 
 /// `SubState`
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum State {
+pub(crate) enum State {
     #[default]
     Dead,
     Failed,
@@ -53,7 +53,7 @@ pub(super) enum State {
 
 impl State {
     /// Returns `ActiveState` and `SubState`. All commands of a start count as `start`.
-    pub(super) fn names(self, unit_type: UnitType) -> (&'static str, &'static str) {
+    pub(crate) fn names(self, unit_type: UnitType) -> (&'static str, &'static str) {
         match self {
             State::Dead => ("inactive", "dead"),
             State::Failed => ("failed", "failed"),
@@ -70,35 +70,35 @@ impl State {
         }
     }
 
-    pub(super) fn active_state(self) -> ActiveState {
+    pub(crate) fn active_state(self) -> ActiveState {
         let (active, sub) = self.names(UnitType::Service);
         ActiveState::parse(active, sub)
     }
 
-    pub(super) fn is_down(self) -> bool {
+    pub(crate) fn is_down(self) -> bool {
         matches!(self, State::Dead | State::Failed)
     }
 
-    pub(super) fn is_activating(self) -> bool {
+    pub(crate) fn is_activating(self) -> bool {
         matches!(self, State::StartPre | State::Start | State::AutoRestart)
     }
 
-    pub(super) fn is_deactivating(self) -> bool {
+    pub(crate) fn is_deactivating(self) -> bool {
         matches!(self, State::Stop | State::StopSigterm)
     }
 
-    pub(super) fn is_active(self) -> bool {
+    pub(crate) fn is_active(self) -> bool {
         self.is_active_or_activating() && !self.is_activating()
     }
 
-    pub(super) fn is_active_or_activating(self) -> bool {
+    pub(crate) fn is_active_or_activating(self) -> bool {
         !self.is_down() && !self.is_deactivating()
     }
 }
 
 /// Why a run has failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Failure {
+pub(crate) enum Failure {
     ExitStatus(u8),
     Signal(u8),
     /// A command could not be started, or a trigger could not start its unit.
@@ -111,57 +111,57 @@ pub(super) enum Failure {
 
 /// A unit that is in memory.
 #[derive(Debug, Default)]
-pub(super) struct Unit {
-    pub(super) loaded: Loaded,
-    pub(super) state: State,
+pub(crate) struct Unit {
+    pub(crate) loaded: Loaded,
+    pub(crate) state: State,
     /// Whether a client keeps the unit in memory (`RefUnit`).
-    pub(super) is_referenced: bool,
+    pub(crate) is_referenced: bool,
     /// The current run, and the unit file that it was started with.
-    pub(super) invocation: Option<(Invocation, Arc<str>)>,
+    pub(crate) invocation: Option<(Invocation, Arc<str>)>,
     /// The process or timer that the unit waits for.
-    pub(super) subscription: Option<Subscription>,
+    pub(crate) subscription: Option<Subscription>,
     /// What the latest start has led to; none if there was none.
-    pub(super) attempt: Option<Attempt>,
+    pub(crate) attempt: Option<Attempt>,
     /// `Result`; none for `success`.
-    pub(super) failure: Option<Failure>,
+    pub(crate) failure: Option<Failure>,
     /// When the unit got its active state.
-    pub(super) since: Option<Instant>,
+    pub(crate) since: Option<Instant>,
     /// When the unit last began to stop, and when it last went down.
-    pub(super) stopped_at: Option<Instant>,
-    pub(super) down_at: Option<Instant>,
-    pub(super) starts: RateLimit,
+    pub(crate) stopped_at: Option<Instant>,
+    pub(crate) down_at: Option<Instant>,
+    pub(crate) starts: RateLimit,
     /// `NRestarts`
-    pub(super) restarts: u32,
+    pub(crate) restarts: u32,
     /// Whether the next start continues the count of restarts.
-    pub(super) is_restarting: bool,
+    pub(crate) is_restarting: bool,
     /// Whether a stop job ends the current run, so that `Restart=` does not apply.
-    pub(super) is_stopped: bool,
+    pub(crate) is_stopped: bool,
     /// Whether the main process of a service exists.
-    pub(super) has_main_process: bool,
+    pub(crate) has_main_process: bool,
     /// How often a trigger has started its unit lately, and when it did so last.
-    pub(super) triggers: RateLimit,
-    pub(super) triggered_at: Option<Instant>,
+    pub(crate) triggers: RateLimit,
+    pub(crate) triggered_at: Option<Instant>,
     /// Whether a connection to a socket waits to be accepted.
-    pub(super) has_connection: bool,
+    pub(crate) has_connection: bool,
 }
 
 /// A start of a unit.
 #[derive(Debug)]
-pub(super) struct Attempt {
-    pub(super) started: SystemTime,
-    pub(super) ended: Option<SystemTime>,
-    pub(super) unmet_condition: Option<String>,
+pub(crate) struct Attempt {
+    pub(crate) started: SystemTime,
+    pub(crate) ended: Option<SystemTime>,
+    pub(crate) unmet_condition: Option<String>,
     /// Whether the main process has ended by itself.
-    pub(super) has_exited: bool,
+    pub(crate) has_exited: bool,
 }
 
 /// Counts events in an interval that begins with the first one.
 #[derive(Debug, Default)]
-pub(super) struct RateLimit(Option<(Instant, u32)>);
+pub(crate) struct RateLimit(Option<(Instant, u32)>);
 
 impl RateLimit {
     /// Counts an event. Returns whether it is among the first `burst` of its interval.
-    pub(super) fn allows(&mut self, burst: u32, interval: Duration) -> bool {
+    pub(crate) fn allows(&mut self, burst: u32, interval: Duration) -> bool {
         let current = self.0.filter(|(since, _)| since.elapsed() < interval);
         let (since, count) = current.unwrap_or((Instant::now(), 0));
         self.0 = Some((since, count + 1));

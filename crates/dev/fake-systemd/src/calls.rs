@@ -1,4 +1,4 @@
-//! The calls of the trait [`Systemd`], with the effects that [`DbusSystemd`](crate::DbusSystemd) has.
+//! The calls of the trait [`Systemd`], with the effects that [`DbusSystemd`](systemd::DbusSystemd) has.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -7,15 +7,15 @@ use std::time::{Duration, SystemTime};
 
 use model::Ending;
 use model::run::Run;
+use systemd::{ChangeQueue, Job, JobResult, LEASE_TARGET, Status, Systemd, SystemdError};
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
-use super::disk::LoadState;
-use super::jobs::JobType;
-use super::manager::Manager;
-use super::unit::State;
-use super::{FakeSystemd, no_such_unit};
-use crate::{ChangeQueue, Job, JobResult, LEASE_TARGET, Status, Systemd, SystemdError};
+use crate::disk::LoadState;
+use crate::jobs::JobType;
+use crate::manager::Manager;
+use crate::unit::State;
+use crate::{FakeSystemd, no_such_unit};
 
 /// A service that fails within this time has failed to start; see [`Systemd::start_outcome`].
 const START_FAILURE_WINDOW: Duration = Duration::from_millis(100);

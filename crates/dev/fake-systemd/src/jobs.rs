@@ -3,21 +3,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::SystemTime;
 
+use systemd::{Job, JobResult};
 use tokio::sync::oneshot;
 use unitfile::{UnitName, UnitType};
 
-use super::definition::Dependency::{self, After, Before, BindsTo, Requires, Requisite};
-use super::disk::LoadState;
-use super::manager::Manager;
-use super::unit::{Attempt, Failure, State};
-use crate::{Job, JobResult};
+use crate::definition::Dependency::{self, After, Before, BindsTo, Requires, Requisite};
+use crate::disk::LoadState;
+use crate::manager::Manager;
+use crate::unit::{Attempt, Failure, State};
 
 /// `StartLimitBurst=`
 const START_LIMIT: u32 = 5;
 
 /// Of two jobs that are merged, the greater one remains.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum JobType {
+pub(crate) enum JobType {
     VerifyActive,
     Start,
     /// A stop, which then becomes a start.
@@ -30,7 +30,7 @@ impl JobType {
         matches!(self, JobType::Stop | JobType::Restart)
     }
 
-    pub(super) fn as_str(self) -> &'static str {
+    pub(crate) fn as_str(self) -> &'static str {
         match self {
             JobType::VerifyActive => "verify-active",
             JobType::Start => "start",
@@ -48,42 +48,42 @@ struct QueuedJob {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct JobQueue {
+pub(crate) struct JobQueue {
     jobs: BTreeMap<UnitName, QueuedJob>,
     /// The units whose jobs may be able to run. Services are last, as in systemd.
     run_queue: BTreeSet<(bool, UnitName)>,
 }
 
 impl JobQueue {
-    pub(super) fn get(&self, name: &UnitName) -> Option<JobType> {
+    pub(crate) fn get(&self, name: &UnitName) -> Option<JobType> {
         self.jobs.get(name).map(|job| job.job_type)
     }
 
-    pub(super) fn has(&self, name: &UnitName) -> bool {
+    pub(crate) fn has(&self, name: &UnitName) -> bool {
         self.jobs.contains_key(name)
     }
 
-    pub(super) fn starts(&self, name: &UnitName) -> bool {
+    pub(crate) fn starts(&self, name: &UnitName) -> bool {
         matches!(self.get(name), Some(JobType::Start | JobType::Restart))
     }
 
-    pub(super) fn stops(&self, name: &UnitName) -> bool {
+    pub(crate) fn stops(&self, name: &UnitName) -> bool {
         self.get(name).is_some_and(JobType::stops)
     }
 
-    pub(super) fn conflicts(&self, name: &UnitName, new: JobType) -> bool {
+    pub(crate) fn conflicts(&self, name: &UnitName, new: JobType) -> bool {
         let queued = self.get(name);
         queued.is_some_and(|queued| (queued == JobType::Stop) != (new == JobType::Stop))
     }
 
-    pub(super) fn list(&self) -> BTreeMap<UnitName, &'static str> {
+    pub(crate) fn list(&self) -> BTreeMap<UnitName, &'static str> {
         let jobs = self.jobs.iter();
         jobs.map(|(name, job)| (name.clone(), job.job_type.as_str()))
             .collect()
     }
 
     /// Returns the job of a unit for a caller.
-    pub(super) fn subscribe(&mut self, name: &UnitName) -> Job {
+    pub(crate) fn subscribe(&mut self, name: &UnitName) -> Job {
         let (sender, job) = Job::new();
         if let Some(queued) = self.jobs.get_mut(name) {
             queued.callers.push(sender);
@@ -92,12 +92,12 @@ impl JobQueue {
     }
 
     /// Lets all callers lose the results of their jobs.
-    pub(super) fn lose_callers(&mut self) {
+    pub(crate) fn lose_callers(&mut self) {
         self.jobs.values_mut().for_each(|job| job.callers.clear());
     }
 
     /// Lets the job of a unit check whether it can run.
-    pub(super) fn wake(&mut self, name: &UnitName) {
+    pub(crate) fn wake(&mut self, name: &UnitName) {
         let is_service = name.unit_type() == UnitType::Service;
         self.run_queue.insert((is_service, name.clone()));
     }
@@ -110,7 +110,7 @@ impl JobQueue {
 }
 
 impl Manager {
-    pub(super) fn install_job(&mut self, name: &UnitName, job_type: JobType) {
+    pub(crate) fn install_job(&mut self, name: &UnitName, job_type: JobType) {
         if self.jobs.conflicts(name, job_type) {
             self.remove_job(name, &JobResult::Canceled);
         }
@@ -127,7 +127,7 @@ impl Manager {
     }
 
     /// Runs all jobs that can run. Returns false if none had to be looked at.
-    pub(super) fn run_jobs(&mut self) -> bool {
+    pub(crate) fn run_jobs(&mut self) -> bool {
         let has_work = !self.jobs.run_queue.is_empty();
         while let Some((_, name)) = self.jobs.run_queue.pop_first() {
             let waiting = self.jobs.jobs.get(&name).filter(|job| !job.is_running);
@@ -140,7 +140,7 @@ impl Manager {
     }
 
     /// Lets the job of a unit follow its new state. Returns whether the job expects that state.
-    pub(super) fn advance_job(&mut self, name: &UnitName, state: State) -> bool {
+    pub(crate) fn advance_job(&mut self, name: &UnitName, state: State) -> bool {
         let Some(job) = self.jobs.jobs.get(name) else {
             return false;
         };
@@ -241,7 +241,7 @@ impl Manager {
         }
     }
 
-    pub(super) fn fail_job(&mut self, name: &UnitName, reason: &str) {
+    pub(crate) fn fail_job(&mut self, name: &UnitName, reason: &str) {
         self.finish_job(name, &JobResult::Failed(reason.to_owned()));
     }
 

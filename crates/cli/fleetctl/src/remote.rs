@@ -6,6 +6,7 @@ use std::process::{ExitStatus, Stdio};
 use anyhow::{Context, bail, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
+use os::program::Run;
 use ssh::{Destination, Ssh, quote};
 use terminal::output;
 use tokio::process::{Child, Command};
@@ -89,10 +90,7 @@ async fn run_locally(command_line: &[&str]) -> anyhow::Result<u8> {
 /// If the command cannot be started.
 pub(crate) async fn wait_for_exit(mut command: Command) -> anyhow::Result<u8> {
     let mut interruption = Interruption::catch()?;
-    let program = command.as_std().get_program().to_owned();
-    let mut child = command
-        .spawn()
-        .with_context(|| format!("cannot run {}", program.display()))?;
+    let mut child = command.start_interactive()?;
     loop {
         tokio::select! {
             status = child.wait() => return Ok(exit_code(status?)),

@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
@@ -11,9 +12,10 @@ use client::{Client, ClientError};
 use identity::{MachineIdentity, Subject};
 use model::MachineId;
 use nix::unistd::{AccessFlags, access};
+use os::command;
+use os::program::{NO_LIMIT, Run};
 use terminal::format::short_id;
 use terminal::{format, output};
-use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 /// Where fleetd keeps its files on this machine.
@@ -227,17 +229,14 @@ pub(crate) async fn systemctl(arguments: &[&str]) -> anyhow::Result<()> {
 /// If the program cannot be started, or fails.
 pub(crate) async fn run(program: impl AsRef<OsStr>, arguments: &[&str]) -> anyhow::Result<String> {
     let name = program.as_ref().display();
-    let output = Command::new(&program)
+    // systemd limits the time of its jobs, and polkit may ask for a password on the terminal
+    let mut command = command!(&program);
+    let process = command
         .args(arguments)
-        .output()
-        .await
-        .with_context(|| format!("cannot run {name}"))?;
-    let messages = String::from_utf8_lossy(&output.stderr);
-    ensure!(
-        output.status.success(),
-        "\"{name} {}\" failed: {}",
-        arguments.join(" "),
-        messages.trim()
-    );
-    Ok(String::from_utf8_lossy(&output.stdout).trim().to_owned())
+        .stdin(Stdio::inherit())
+        .start_blocking()?;
+    let ended = tokio::task::spawn_blocking(|| process.wait(NO_LIMIT)).await??;
+    let (line, errors) = (arguments.join(" "), ended.errors.trim());
+    ensure!(ended.status.success(), "\"{name} {line}\" failed: {errors}");
+    Ok(ended.output.trim().to_owned())
 }

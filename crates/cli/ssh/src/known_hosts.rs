@@ -4,10 +4,10 @@ use std::io;
 use std::net::IpAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::process::Stdio;
 
+use os::command;
+use os::program::{NO_LIMIT, Run};
 use tokio::net::lookup_host;
-use tokio::process::Command;
 
 use super::Destination;
 
@@ -50,16 +50,9 @@ fn entry(host: &str, port: u16) -> String {
 
 /// Whether the file has a key for an entry. ssh-keygen also finds hashed entries and patterns.
 async fn has_entry(file: &Path, entry: &str) -> bool {
-    let mut ssh_keygen = Command::new("ssh-keygen");
-    ssh_keygen.args(["-F", entry, "-f"]).arg(file);
-    ssh_keygen
-        .stdin(Stdio::null())
-        .stdout(Stdio::null())
-        .stderr(Stdio::null());
-    ssh_keygen
-        .status()
-        .await
-        .is_ok_and(|status| status.success())
+    let mut ssh_keygen = command!("ssh-keygen", "-F", entry, "-f", file);
+    // `--ssh-timeout` limits the whole lookup
+    ssh_keygen.run(NO_LIMIT).await.is_ok()
 }
 
 #[cfg(test)]

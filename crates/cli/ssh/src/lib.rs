@@ -26,6 +26,7 @@ use tokio::sync::OnceCell;
 use tokio::time::timeout;
 
 pub use destination::{Destination, DestinationError};
+use os::program::{Guard, Run};
 pub use reexec::run_helper;
 use stderr::SshStderr;
 
@@ -87,7 +88,7 @@ pub struct Connection {
     host: String,
     forward_agent: bool,
     /// The `ssh` process that keeps the connection open.
-    _master: Child,
+    _master: (Child, Guard),
 }
 
 impl Ssh {
@@ -148,7 +149,7 @@ impl Ssh {
         // on a terminal, ssh asks about host keys itself; scripts answer on stdin
         let answers_on_stdin = self.check_host_keys && !is_interactive();
         let master_command = reexec::master_command(answers_on_stdin);
-        let mut command: Command = master_command.map_err(io_error("run ssh"))?.into();
+        let mut command = master_command.map_err(io_error("run ssh"))?;
         command
             .args(["-N", "-M", "-T", "-x", "-S"])
             .arg(&control_socket);
@@ -182,12 +183,13 @@ impl Ssh {
     }
 
     /// Starts ssh and waits for the login, after which ssh runs `echo` locally.
-    async fn start_master(&self, mut command: Command) -> Result<Child, SshError> {
+    async fn start_master(&self, mut command: Command) -> Result<(Child, Guard), SshError> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut ssh = command
             .kill_on_drop(true)
-            .spawn()
-            .map_err(io_error("run ssh"))?;
+            .start_interactive()
+            .map_err(io_error("connect"))?;
+        let guard = Guard::of(&ssh).map_err(io_error("run /bin/sh"))?;
         let messages = SshStderr::default();
         let end_of_messages = ssh.stderr.take().map(|stderr| messages.read(stderr));
         let mut stdout = ssh.stdout.take();
@@ -207,7 +209,7 @@ impl Ssh {
         match timeout(limit, login).await {
             Ok(true) => {
                 messages.show();
-                Ok(ssh)
+                Ok((ssh, guard))
             }
             Ok(false) => {
                 if let Some(end_of_messages) = end_of_messages {

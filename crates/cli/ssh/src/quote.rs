@@ -20,7 +20,7 @@ pub fn with_signals(command: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
     use super::{line, with_signals};
 
     #[test]

@@ -1,82 +1,40 @@
-//! Helper processes: fleetctl runs itself as the master of an SSH connection, and ssh runs it to
-//! ask about host keys.
+//! ssh runs fleetctl as a helper, to ask about host keys.
 
-use std::ffi::OsString;
 use std::os::fd::AsFd;
-use std::os::unix::process::CommandExt;
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 
-use nix::sys::prctl::set_pdeathsig;
-use nix::sys::signal::Signal;
-use nix::unistd::{Pid, getppid};
+use os::program::Command;
 use terminal::{confirm, output};
 
 use super::host_key;
 
 /// Selects the helper that a fleetctl process is to run.
 const HELPER_VARIABLE: &str = "FLEETCTL_HELPER";
-/// The process ID of the fleetctl that needs a master.
-const PARENT_VARIABLE: &str = "FLEETCTL_HELPER_OF";
-const MASTER: &str = "ssh-master";
 const ASKPASS: &str = "ssh-askpass";
 
 /// Runs a helper if the environment selects one, and returns its exit code.
 pub fn run_helper() -> Option<ExitCode> {
-    match std::env::var(HELPER_VARIABLE).ok()?.as_str() {
-        MASTER => Some(exec_master()),
-        ASKPASS => Some(ask_about_host_key()),
-        _ => None,
-    }
+    (std::env::var(HELPER_VARIABLE).ok()? == ASKPASS).then(ask_about_host_key)
 }
 
-/// The command for an `ssh` that ends together with this process, however that ends. The caller
+/// The command for the `ssh` that keeps a connection open. The caller
 /// adds the arguments. `answers_on_stdin`: whether questions about host keys are answered on stdin.
 ///
 /// # Errors
 /// If the path of this program cannot be determined.
 pub(super) fn master_command(answers_on_stdin: bool) -> std::io::Result<Command> {
-    let fleetctl = std::env::current_exe()?;
-    let mut command = Command::new(&fleetctl);
-    command.env(HELPER_VARIABLE, MASTER);
-    command.env(PARENT_VARIABLE, std::process::id().to_string());
+    let mut command = Command::new("ssh");
+    command.env(HELPER_VARIABLE, ASKPASS);
     // ssh runs ProxyCommand and LocalCommand in this shell
     command.env("SHELL", "/bin/sh");
     if answers_on_stdin {
-        command.env("SSH_ASKPASS", fleetctl);
+        command.env("SSH_ASKPASS", std::env::current_exe()?);
         command.env("SSH_ASKPASS_REQUIRE", "force");
         // OpenSSH before 8.4 ignores SSH_ASKPASS_REQUIRE and needs a display instead
         let display = std::env::var_os("DISPLAY").unwrap_or(":0".into());
         command.env("DISPLAY", display);
     }
     Ok(command)
-}
-
-/// Replaces this process with `ssh`.
-fn exec_master() -> ExitCode {
-    // otherwise the master would outlive a killed parent
-    if let Err(error) = set_pdeathsig(Signal::SIGTERM) {
-        output::eprint(&format!("cannot set the parent death signal: {error}"));
-        return ExitCode::FAILURE;
-    }
-    if parent_has_exited() {
-        return ExitCode::FAILURE;
-    }
-    let arguments: Vec<OsString> = std::env::args_os().skip(1).collect();
-    let error = Command::new("ssh")
-        .args(arguments)
-        .env_remove(PARENT_VARIABLE)
-        .env(HELPER_VARIABLE, ASKPASS)
-        .exec();
-    output::eprint(&format!("cannot run ssh: {error}"));
-    ExitCode::FAILURE
-}
-
-/// Whether the parent exited before the death signal was set.
-fn parent_has_exited() -> bool {
-    let parent = std::env::var(PARENT_VARIABLE)
-        .ok()
-        .and_then(|pid| pid.parse().ok());
-    parent.is_some_and(|pid| Pid::from_raw(pid) != getppid())
 }
 
 /// Prints ssh's question on stderr, and passes the answer from stdin to ssh.

@@ -5,6 +5,7 @@ use std::process::Stdio;
 
 use client::{Address, Connector, Direct, Stream};
 use futures_util::future::BoxFuture;
+use os::program::Run;
 use tokio::process::Command;
 
 use super::{Connection, Ssh, quote};
@@ -38,7 +39,7 @@ fn join_pipes(mut program: Command) -> io::Result<impl Stream + 'static> {
     let mut child = program
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
-        .spawn()?;
+        .start_interactive()?;
     let no_pipe = || io::Error::other("ssh has no pipes");
     let stdin = child.stdin.take().ok_or_else(no_pipe)?;
     let stdout = child.stdout.take().ok_or_else(no_pipe)?;

@@ -1,6 +1,6 @@
 //! Backups with files, beside the program `age`. `fleetctl/tests/cli/cluster-backup-encrypted.txt` has the
 //! messages.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 use std::fs;
 use std::path::Path;

@@ -9,10 +9,9 @@ use std::time::Duration;
 
 use members::ClusterHandle;
 use model::MachineId;
-use nix::sys::signal::{Signal, killpg};
-use nix::unistd::Pid;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
-use tokio::process::{Child, Command};
+use os::command;
+use os::program::{Ended, NO_LIMIT, Run};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
@@ -22,8 +21,6 @@ use crate::parameters::Parameters;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(25);
 /// The exit code with which `action=status` reports that the power is off.
 const STATUS_OFF: i32 = 2;
-/// How much of the agent's standard error is kept.
-const MAX_OUTPUT_BYTES: u64 = 64 << 10;
 /// The longest message of an agent in an event or a log line.
 const MAX_MESSAGE_CHARS: usize = 300;
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -60,8 +57,8 @@ pub enum FenceError {
         problem: String,
     },
     /// The program cannot be started.
-    #[error("cannot run {}: {}; check fence_command in fleet.conf", .0.display(), .1)]
-    NotRun(PathBuf, io::Error),
+    #[error("{0}; check fence_command in fleet.conf")]
+    NotRun(io::Error),
     /// The agent has failed, with this as its last message.
     #[error("the fence agent failed ({0}): {1}")]
     Failed(ExitStatus, String),
@@ -128,17 +125,18 @@ impl FenceAgent {
         limit: Duration,
     ) -> Result<(), FenceError> {
         let parameters = Parameters::read(&self.directory, &self.names(machine)).await?;
-        let (status, output) = timeout(limit, self.execute(&parameters.input(action)))
+        let Ended { status, errors, .. } = timeout(limit, self.execute(&parameters.input(action)))
             .await
             .map_err(|_| FenceError::TimedOut(limit))?
-            .map_err(|error| FenceError::NotRun(self.program.clone(), error))?;
+            .map_err(FenceError::NotRun)?;
         if status.success() {
             return Ok(());
         }
-        Err(FenceError::Failed(
-            status,
-            tail(&parameters.redact(&output)),
-        ))
+        let errors = parameters.redact(&errors);
+        if errors.len() > MAX_MESSAGE_CHARS {
+            tracing::warn!(%machine, action, errors, "complete error output of the fence agent");
+        }
+        Err(FenceError::Failed(status, tail(&errors)))
     }
 
     /// The ID of a machine, and its hostname if no other member has the same.
@@ -152,54 +150,22 @@ impl FenceAgent {
         names
     }
 
-    /// Returns the exit status and the standard error.
-    async fn execute(&self, input: &str) -> io::Result<(ExitStatus, String)> {
-        let mut child = Command::new(&self.program)
-            // fleetd's environment may have the password of etcd
-            .env_clear()
-            .env("PATH", PATH)
+    /// Dropping the future kills the agent and its children: none may switch a machine off later.
+    async fn execute(&self, input: &str) -> io::Result<Ended> {
+        let mut command = command!(&self.program);
+        // fleetd's environment may have the password of etcd
+        command.env_clear().env("PATH", PATH);
+        let mut agent = command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
-            .stderr(Stdio::piped())
-            .process_group(0)
-            .spawn()?;
-        let (stdin, stderr) = (child.stdin.take(), child.stderr.take());
-        let mut group = ProcessGroup(child);
-        if let Some(mut stdin) = stdin {
+            .start()?;
+        if let Some(mut stream) = agent.input.take() {
             // an agent that ends without reading reports the reason itself
-            _ = stdin.write_all(input.as_bytes()).await;
+            _ = stream.write_all(input.as_bytes()).await;
         }
-        let output = match stderr {
-            Some(stderr) => read_output(stderr).await?,
-            None => String::new(),
-        };
-        Ok((group.0.wait().await?, output))
+        // the caller's limit includes the input
+        agent.wait(NO_LIMIT).await
     }
-}
-
-/// Kills a running agent and its children when it is dropped: none may switch a machine off later.
-struct ProcessGroup(Child);
-
-impl Drop for ProcessGroup {
-    fn drop(&mut self) {
-        if let Some(pid) = self.0.id() {
-            // the processes may have just ended
-            _ = killpg(Pid::from_raw(pid.cast_signed()), Signal::SIGKILL);
-        }
-    }
-}
-
-async fn read_output(mut stream: impl AsyncRead + Unpin) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    (&mut stream)
-        .take(MAX_OUTPUT_BYTES)
-        .read_to_end(&mut bytes)
-        .await?;
-    if tokio::io::copy(&mut stream, &mut tokio::io::sink()).await? > 0 {
-        // half of a secret would not be recognized
-        bytes.truncate(bytes.iter().rposition(|byte| *byte == b'\n').unwrap_or(0));
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// The end of an output, in one line and without control characters.

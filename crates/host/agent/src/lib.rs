@@ -69,5 +69,5 @@ pub use counters::Counters;
 pub use credential_source::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
 pub use own_units::OwnUnits;
-pub use unit_files::{Directories, FileError, UnitHistory, own_program};
+pub use unit_files::{Directories, FileError, UnitHistory};
 pub use volumes::VolumeLink;

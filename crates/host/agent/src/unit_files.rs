@@ -37,7 +37,6 @@ use model::spec::UnitNames;
 use podman::Podman;
 use unitfile::{Hash, UnitFile, UnitName};
 
-pub use addresses::own_program;
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 use error::OrFileError as _;

@@ -6,9 +6,11 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
-use std::process::Command;
+use std::time::Duration;
 
 use model::names::{RELAY_INTERFACE, RESOLVER_SOCKET};
+use os::command;
+use os::program::Run;
 
 use crate::view::{NETWORK, PREFIX, RelayAddress};
 use crate::{NameFiles, Transport, forward};
@@ -21,6 +23,9 @@ const HEADER_SIZE: usize = 12;
 
 /// For a machine that has no IPv4 address from which it could ask.
 const SOURCE: &str = "169.254.0.154/32";
+
+/// As long as the service of the link may take to start.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The options of the relay's socket that create the pair. Its commands run in the namespace.
 ///
@@ -49,7 +54,7 @@ pub async fn connect_relay(files: &NameFiles) -> io::Result<()> {
             "<4>cannot reach the relay at {RELAY_INTERFACE}: {error}; services use {RESOLVER_SOCKET}, \
              containers lack the cluster's names, and units in namespaces resolve no name"
         );
-        if let Err(error) = run(&format!("systemctl start {RESOLVER_SOCKET}")) {
+        if let Err(error) = run(&format!("systemctl start {RESOLVER_SOCKET}")).await {
             eprintln!("<4>{error}");
         }
     }
@@ -67,16 +72,18 @@ pub fn disconnect_relay(files: &NameFiles) -> io::Result<()> {
 /// The interface gets no address: programs that list the machine's addresses would find it.
 async fn reach_relay() -> io::Result<()> {
     // this fails without IPv6
-    let _ = run(&format!("ip link set {RELAY_INTERFACE} addrgenmode none"));
-    run(&format!("ip link set {RELAY_INTERFACE} arp off up"))?;
+    let _ = run(&format!("ip link set {RELAY_INTERFACE} addrgenmode none")).await;
+    run(&format!("ip link set {RELAY_INTERFACE} arp off up")).await?;
     run(&format!(
         "ip route replace {NETWORK}/{PREFIX} dev {RELAY_INTERFACE}"
-    ))?;
+    ))
+    .await?;
     let relay = SocketAddr::from((RelayAddress { view: 0, server: 0 }.ip(), 53));
     if !source_for(relay).is_ok_and(|ip| !ip.is_unspecified() && !ip.is_loopback()) {
         run(&format!(
             "ip address replace {SOURCE} scope site dev {RELAY_INTERFACE}"
-        ))?;
+        ))
+        .await?;
     }
     match forward(&[0; HEADER_SIZE], Transport::Udp(relay.ip()), &[relay]).await {
         Ok(_) => Ok(()),
@@ -93,15 +100,9 @@ pub(crate) fn source_for(destination: SocketAddr) -> io::Result<IpAddr> {
     Ok(socket.local_addr()?.ip())
 }
 
-fn run(line: &str) -> io::Result<()> {
+async fn run(line: &str) -> io::Result<String> {
     let mut words = line.split(' ');
-    let output = Command::new(words.next().unwrap_or_default())
-        .args(words)
-        .output();
-    let problem = match output {
-        Ok(output) if output.status.success() => return Ok(()),
-        Ok(output) => String::from_utf8_lossy(&output.stderr).trim().to_owned(),
-        Err(error) => error.to_string(),
-    };
-    Err(io::Error::other(format!("\"{line}\" failed: {problem}")))
+    let mut command = command!(words.next().unwrap_or_default());
+    let result = command.args(words).run(COMMAND_TIMEOUT).await;
+    result.map_err(|error| io::Error::other(format!("\"{line}\" failed: {error}")))
 }

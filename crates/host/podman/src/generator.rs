@@ -6,12 +6,11 @@
 use std::fs::{self, Permissions};
 use std::io;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
-use std::process::Stdio;
 use std::time::Duration;
 
+use os::command;
+use os::program::{Run, service};
 use quadlet::GeneratorInput;
-use tokio::process::Command;
-use tokio::time::timeout;
 
 use crate::{Podman, transient};
 
@@ -31,6 +30,9 @@ const SCRIPT: &str = r#"for d; do QUADLET_UNIT_DIRS=$d "$0" -dryrun -no-kmsg-log
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
+/// Includes the time until systemd has started the service.
+const GENERATOR_TIMEOUT: Duration = Duration::from_secs(150);
+
 impl Podman {
     /// Something that changes when podman is installed, upgraded or removed. It costs one system call.
     pub fn installation(&self) -> Option<(u64, i64, u64)> {
@@ -43,17 +45,11 @@ impl Podman {
     /// # Errors
     /// podman is not installed, or its generator does not tell the version.
     pub async fn version(&self) -> io::Result<String> {
-        let mut command = Command::new(&self.generator);
-        command
-            .arg("-version")
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
-        let output = timeout(VERSION_TIMEOUT, command.output()).await??;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let version = text.lines().next().filter(|_| output.status.success());
-        version
-            .map(str::to_owned)
-            .ok_or_else(|| io::Error::other("its generator has no version"))
+        let text = command!(&self.generator, "-version")
+            .run(VERSION_TIMEOUT)
+            .await?;
+        let version = text.lines().next().map(str::to_owned);
+        version.ok_or_else(|| io::Error::other("its generator has no version"))
     }
 
     /// Returns the service of each input, or the generator's message about it.
@@ -81,14 +77,13 @@ impl Podman {
         let mut line = vec!["/bin/sh", "-c", SCRIPT, &generator];
         line.extend(directories.iter().map(String::as_str));
         let properties = PROPERTIES.map(|property| format!("--property={property}"));
-        let mut command = transient::command("Generate services from Quadlets", &properties, &line);
-        let output = command.output().await?;
-        let text = String::from_utf8_lossy(&output.stdout);
-        let mut rest = &*text;
+        let description = "Generate services from Quadlets";
+        let mut process = service("systemd-run", description, &properties, &line).start()?;
+        let ended = process.wait(GENERATOR_TIMEOUT).await?;
+        let mut rest = ended.output.as_str();
         let services = inputs.iter().zip(&directories).map(|(input, directory)| {
             let parts = rest.split_once(&format!("\nend of {directory}\n"));
-            let (own, others) = parts
-                .ok_or_else(|| transient::error_in(&String::from_utf8_lossy(&output.stderr)))?;
+            let (own, others) = parts.ok_or_else(|| transient::error_in(&ended.errors))?;
             rest = others;
             Ok(input.service(own, directory))
         });

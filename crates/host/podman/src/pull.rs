@@ -7,12 +7,11 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 
+use os::program::NO_LIMIT;
 use quadlet::{Image, REGISTRY_LOGIN, is_digest_reference};
 use tempfile::NamedTempFile;
-use tokio::process::Command;
 use tokio::time::{Instant, sleep};
 
 use crate::Podman;
@@ -149,7 +148,7 @@ impl Pull<'_> {
         options.retain(|it| it.starts_with("--authfile") || it.starts_with("--tls-verify"));
         let mut arguments = vec!["manifest", "inspect"];
         arguments.extend(options.iter().map(String::as_str).chain([reference]));
-        let manifest = podman_with(self.environment(), &arguments).await.ok();
+        let manifest = podman_with(&self.environment(), &arguments).await.ok();
         manifest.filter(|manifest| manifest.contains("\"platform\""))
     }
 
@@ -192,28 +191,23 @@ impl Pull<'_> {
             .file_name()
             .unwrap_or_default()
             .to_string_lossy();
-        let mut service = Service(Some(format!("fleet-pull{suffix}.service")));
         let mut properties = self.environment();
         properties.push(format!("--setenv=TMPDIR={}", layers.path().display()));
-        properties.extend(service.0.iter().map(|name| format!("--unit={name}")));
+        properties.push(format!("--unit=fleet-pull{suffix}.service"));
         let options = self.options();
-        let mut line = vec!["podman", "pull"];
+        let mut line = vec!["pull"];
         line.extend(options.iter().map(String::as_str).chain([reference]));
-        let mut command = transient::command(&format!("Pull {reference}"), &properties, &line);
-        let output = tokio::select! {
-            output = command.output() => output?,
+        let description = format!("Pull {reference}");
+        let ended = tokio::select! {
+            ended = transient::run(&description, &properties, &line, NO_LIMIT) => ended?,
             error = self.watch(layers.path()) => return Err(error),
         };
-        service.0 = None;
-        let messages = String::from_utf8_lossy(&output.stderr);
-        if !output.status.success() {
-            return Err(transient::error_in(&messages));
-        }
-        let mut names = messages
+        let mut names = ended
+            .errors
             .lines()
             .filter_map(|it| it.strip_prefix("Trying to pull "));
         Ok(Pulled {
-            id: String::from_utf8_lossy(&output.stdout).trim().to_owned(),
+            id: ended.output.trim().to_owned(),
             name: names
                 .next_back()
                 .unwrap_or(reference)
@@ -254,21 +248,4 @@ fn size_of(directory: &Path) -> u64 {
         file => file.map_or(0, |file| file.len()),
     });
     sizes.sum()
-}
-
-/// Stops a transient service when it is dropped. The end of systemd-run alone would leave it running.
-struct Service(Option<String>);
-
-impl Drop for Service {
-    fn drop(&mut self) {
-        if let Some(name) = &self.0
-            && tokio::runtime::Handle::try_current().is_ok()
-        {
-            let mut stop = Command::new("systemctl");
-            stop.args(["stop", "--no-block", name])
-                .stderr(Stdio::null());
-            // without the stop, the pull ends at its next message
-            let _ = stop.spawn();
-        }
-    }
 }

@@ -1,50 +1,47 @@
-//! Runs a command as a transient service of systemd, outside of fleetd's sandbox.
+//! Runs podman as a transient service of systemd, outside of fleetd's sandbox.
 
 use std::io;
-use std::process::Stdio;
+use std::time::Duration;
 
-use tokio::process::Command;
+use os::program::{Ended, Run, find, service};
 
-/// Prepares a command. `properties` are options of its service. Its output is piped.
-pub(crate) fn command(description: &str, properties: &[String], line: &[&str]) -> Command {
-    let mut command = Command::new("systemd-run");
-    command.args(["--quiet", "--collect", "--pipe", "--wait"]);
-    command.arg(format!("--description={description}"));
-    command.args(properties);
-    // systemd would take `$` for a variable
-    let words = line.iter().map(|word| word.replace('$', "$$"));
-    command.arg("--").args(words);
-    command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .kill_on_drop(true);
-    command
-}
+/// Maximum time of a short command.
+const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Runs a short command of podman, and returns what it prints.
 ///
 /// # Errors
 /// It fails, with podman's message.
 pub(crate) async fn podman(arguments: &[&str]) -> io::Result<String> {
-    podman_with(Vec::new(), arguments).await
+    podman_with(&[], arguments).await
 }
 
 /// Like [`podman`], with options of its service.
-pub(crate) async fn podman_with(
-    mut properties: Vec<String>,
+pub(crate) async fn podman_with(properties: &[String], arguments: &[&str]) -> io::Result<String> {
+    Ok(run("podman for fleetd", properties, arguments, TIMEOUT)
+        .await?
+        .output)
+}
+
+/// Runs podman, and returns what it has printed if it succeeds.
+pub(crate) async fn run(
+    description: &str,
+    properties: &[String],
     arguments: &[&str],
-) -> io::Result<String> {
-    let line = [&["podman"], arguments].concat();
-    properties.push("--property=RuntimeMaxSec=5min".to_owned());
-    let output = command("podman for fleetd", &properties, &line)
-        .output()
-        .await?;
-    if output.status.success() {
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
-    } else {
-        Err(error_in(&String::from_utf8_lossy(&output.stderr)))
+    limit: Duration,
+) -> io::Result<Ended> {
+    // the service may have the search path of a unit
+    let podman = find("podman")?.display().to_string();
+    let line = [&[podman.as_str()], arguments].concat();
+    let mut process = service("systemd-run", description, properties, &line).start()?;
+    let ended = process.wait(limit).await?;
+    if ended.status.success() {
+        return Ok(ended);
     }
+    if !ended.errors.is_empty() {
+        tracing::info!(description, errors = ended.message(), "podman has failed");
+    }
+    Err(error_in(&ended.errors))
 }
 
 /// The error among podman's messages, in one line.

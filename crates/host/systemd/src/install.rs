@@ -6,9 +6,10 @@
 
 use std::ffi::OsStr;
 use std::path::PathBuf;
-use std::process::Stdio;
+use std::time::Duration;
 
-use tokio::process::Command;
+use os::command;
+use os::program::Run;
 use unitfile::UnitName;
 use zbus::wire::Type;
 
@@ -18,6 +19,9 @@ use crate::{Bus, SystemdError};
 
 /// The first version of systemd that reports all units as outdated after it has changed a link.
 const OUTDATES_ALL_UNITS: u32 = 255;
+
+/// Maximum time to change the links of thousands of units.
+const TIMEOUT: Duration = Duration::from_secs(600);
 
 /// A change that `EnableUnitFiles` reports: `symlink` or `unlink`, the link, and its destination.
 #[derive(serde::Deserialize, Type)]
@@ -99,27 +103,23 @@ async fn run_systemctl(
     command: &[&str],
     names: &[impl AsRef<OsStr>],
 ) -> Result<String, SystemdError> {
-    let output = Command::new("systemctl")
-        .args(["--root=/", "--runtime"])
+    let mut systemctl = command!("systemctl", "--root=/", "--runtime");
+    systemctl
         .args(command)
         .arg("--")
         .args(names)
-        .env("LC_ALL", "C")
-        .stdin(Stdio::null())
-        .kill_on_drop(true)
-        .output()
-        .await
-        .map_err(|error| SystemdError::Unreachable {
-            operation: "systemctl",
-            source: zbus::Error::InputOutput(error.into()),
-        })?;
-    let printed = String::from_utf8_lossy(&output.stderr).into_owned();
-    if output.status.success() {
-        return Ok(printed);
+        .env("LC_ALL", "C");
+    let run = async { systemctl.start()?.wait(TIMEOUT).await };
+    let ended = run.await.map_err(|error| SystemdError::Unreachable {
+        operation: "systemctl",
+        source: zbus::Error::InputOutput(error.into()),
+    })?;
+    if ended.status.success() {
+        return Ok(ended.errors);
     }
     Err(SystemdError::Refused {
         name: "systemctl".to_owned(),
-        message: printed.trim().replace('\n', "; "),
+        message: ended.message(),
     })
 }
 

@@ -8,13 +8,11 @@ mod last_line;
 mod logged_run;
 mod program_output;
 
-use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use os::command;
+use os::program::Run;
 use serde::Deserialize;
-use tokio::io::AsyncReadExt;
-use tokio::process::Command;
-use tokio::time::timeout;
 use unitfile::UnitName;
 
 use crate::Bus;
@@ -144,12 +142,12 @@ async fn read_entries(
     limit: Duration,
 ) -> Option<Vec<Entry>> {
     // journald may not have written the latest messages yet
-    read_output(Command::new("journalctl").arg("--sync"), limit).await;
+    _ = command!("journalctl", "--sync").run(limit).await;
     let unit_option = match bus {
         Bus::System => "--unit",
         Bus::User => "--user-unit",
     };
-    let mut command = Command::new("journalctl");
+    let mut command = command!("journalctl");
     command
         .arg(format!("{unit_option}={name}"))
         // no --boot: inside of fleetd's sandbox, a container has the boot id of its host
@@ -159,11 +157,13 @@ async fn read_entries(
             "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,PODMAN_EVENT,_SOURCE_REALTIME_TIMESTAMP",
         ])
         .args(["--lines", MAX_ENTRIES]);
-    let output = read_output(command.args(period), limit).await?;
-    let lines = output.split(|byte| *byte == b'\n');
+    let mut process = command.args(period).start().ok()?;
+    process.max_output = MAX_BYTES;
+    let output = process.wait(limit).await.ok()?.output;
     Some(
-        lines
-            .filter_map(|line| serde_json::from_slice(line).ok())
+        output
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok())
             .filter(|entry: &Entry| !entry.is_podman_routine())
             .collect(),
     )
@@ -171,28 +171,13 @@ async fn read_entries(
 
 /// Whether systemd runs commands after the unit has failed.
 async fn has_stop_commands(bus: Bus, name: &UnitName) -> bool {
-    let mut command = Command::new("systemctl");
+    let mut command = command!("systemctl");
     if bus == Bus::User {
         command.arg("--user");
     }
     command.args(["show", "--value", "--property=ExecStop,ExecStopPost", "--"]);
-    let commands = read_output(command.arg(name.as_str()), JOURNALCTL_TIMEOUT).await;
-    commands.is_some_and(|commands| !commands.trim_ascii().is_empty())
-}
-
-/// Returns up to [`MAX_BYTES`] of a command's output; none if it does not start or takes too long.
-async fn read_output(command: &mut Command, limit: Duration) -> Option<Vec<u8>> {
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::null())
-        .kill_on_drop(true)
-        .spawn()
-        .ok()?;
-    let mut output = Vec::new();
-    let mut stdout = child.stdout.take()?.take(MAX_BYTES);
-    let read = timeout(limit, stdout.read_to_end(&mut output)).await;
-    read.ok()?.ok().map(|_| output)
+    let commands = command.arg(name.as_str()).run(JOURNALCTL_TIMEOUT).await;
+    commands.is_ok_and(|commands| !commands.trim_ascii().is_empty())
 }
 
 /// Chooses the message that explains most. `entries` are sorted from new to old.

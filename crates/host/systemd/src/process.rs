@@ -23,6 +23,7 @@ fn state_and_time(stat: &str) -> Option<(&str, Duration)> {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_methods)]
     use super::*;
 
     #[test]

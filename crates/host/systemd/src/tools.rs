@@ -6,18 +6,16 @@ mod mounts;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
 use std::time::Duration;
 
-use tokio::process::{Child, Command};
-use tokio::time::timeout;
+use os::command;
+use os::program::{Ended, Process, Run};
 use unitfile::UnitName;
 
-use crate::{Bus, ResourceUsage, control_groups, instance_pattern};
+use crate::{Bus, DropIns, ResourceUsage, control_groups, instance_pattern};
 
 /// Maximum time for `systemctl status`. systemd answers nothing while it reloads many units.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
-use crate::drop_ins::DropIns;
 
 /// Runs systemd's programs on this machine.
 #[derive(Debug, Clone)]
@@ -100,15 +98,9 @@ impl Tools {
     ///
     /// # Errors
     /// journalctl cannot be started.
-    pub fn read_journal(&self, query: &JournalQuery) -> io::Result<Child> {
-        Command::new(&self.journalctl)
-            .args(["--quiet", "--no-pager", "--output=json"])
-            .args(journal_arguments(self.bus, query))
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()
+    pub fn read_journal(&self, query: &JournalQuery) -> io::Result<Process> {
+        let mut command = command!(&self.journalctl, "--quiet", "--no-pager", "--output=json");
+        command.args(journal_arguments(self.bus, query)).start()
     }
 
     /// The directory that has the machine's `proc`.
@@ -142,7 +134,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl cannot be started, or does not end in time.
-    pub async fn status(&self, unit: &UnitName, color: bool) -> io::Result<Output> {
+    pub async fn status(&self, unit: &UnitName, color: bool) -> io::Result<Ended> {
         let arguments = ["status", "--full", "--no-pager", "--", unit.as_str()];
         self.run_systemctl(&arguments, color).await
     }
@@ -160,7 +152,7 @@ impl Tools {
         }
         let arguments = ["list-timers", "--full", "--no-pager", "--output=json"];
         let output = self.run_systemctl(&arguments, false).await?;
-        let rows: Vec<Row> = serde_json::from_slice(&output.stdout)?;
+        let rows: Vec<Row> = serde_json::from_str(&output.checked()?)?;
         let times = rows.into_iter().filter_map(|Row { unit, next }| {
             let next = next.filter(|time| (1..u64::MAX).contains(time))?;
             Some((UnitName::parse(&unit).ok()?, Duration::from_micros(next)))
@@ -168,8 +160,8 @@ impl Tools {
         Ok(times.collect())
     }
 
-    async fn run_systemctl(&self, arguments: &[&str], color: bool) -> io::Result<Output> {
-        let mut command = Command::new(&self.systemctl);
+    async fn run_systemctl(&self, arguments: &[&str], color: bool) -> io::Result<Ended> {
+        let mut command = command!(&self.systemctl);
         if self.bus == Bus::User {
             command.arg("--user");
         }
@@ -178,11 +170,8 @@ impl Tools {
             // the dots and the tree of processes are not ASCII
             .env("LC_ALL", "C.UTF-8")
             .env("SYSTEMD_COLORS", if color { "16" } else { "0" })
-            .env("SYSTEMD_URLIFY", "0")
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
-        let output = timeout(STATUS_TIMEOUT, command.output()).await;
-        output.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+            .env("SYSTEMD_URLIFY", "0");
+        command.start()?.wait(STATUS_TIMEOUT).await
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Run them as root on a disposable machine: `cargo test -p systemd --test pid1 -- --ignored
 //! --test-threads 1`
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

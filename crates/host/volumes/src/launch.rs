@@ -1,11 +1,9 @@
 //! Starts a [task](crate::task) as a service of systemd, and reads what it prints.
 
-use std::process::Stdio;
-
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
+use os::program::{NO_LIMIT, Process, Run, own_program, service_with_input};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::process::{Child, ChildStdin, ChildStdout, Command};
-use tokio_util::task::AbortOnDropHandle;
+use tokio::process::{ChildStdin, ChildStdout};
 
 use crate::task::{Report, ResticTask, Task};
 
@@ -18,70 +16,39 @@ const PROPERTIES: [&str; 5] = [
     "Nice=5",
 ];
 
-/// The most that is kept of a task's messages.
-const MAX_MESSAGE_BYTES: u64 = 4096;
+/// Records and events get this much of the messages of a task; the log has the rest.
+const MAX_MESSAGE_CHARS: usize = 1000;
 
 /// A task that runs. It ends when its input is dropped.
 pub(crate) struct Running {
     pub(crate) input: Option<ChildStdin>,
     pub(crate) output: BufReader<ChildStdout>,
-    child: Child,
-    messages: AbortOnDropHandle<String>,
+    process: Process,
 }
 
 impl Task {
     pub(crate) async fn start(&self) -> Result<Running> {
-        let program = agent::own_program();
-        let mut command = Command::new("systemd-run");
-        command.args([
-            "--pipe",
-            "--wait",
-            "--collect",
-            "--quiet",
-            "--description=fleet: work on a volume",
-        ]);
-        command.arg(format!("--unit=fleet-volume-{}", crate::random_text(4)?));
-        command.args(PROPERTIES.map(|it| format!("--property={it}")));
+        let program = own_program().display().to_string();
+        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
+        options.push(format!("--unit=fleet-volume-{}", crate::random_text(4)?));
         if matches!(self, Task::Restic(..)) {
-            let program = unitfile::quote_argument(&program.to_string_lossy());
-            command.arg(format!("--property=ExecStopPost={program} volume thaw"));
+            let program = unitfile::quote_argument(&program);
+            options.push(format!("--property=ExecStopPost={program} volume thaw"));
         }
         if matches!(self, Task::Restic(_, ResticTask::Store(..))) {
-            command.arg("--property=PrivateMounts=yes");
+            options.push("--property=PrivateMounts=yes".to_owned());
         }
-        command
-            .arg(program)
-            .args(["volume", "task"])
-            .kill_on_drop(true);
-        command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped());
-        let mut child = command.spawn().context("cannot run systemd-run")?;
-        let (Some(mut input), Some(output), Some(mut errors)) =
-            (child.stdin.take(), child.stdout.take(), child.stderr.take())
-        else {
-            bail!("systemd-run has no pipes");
-        };
-        let messages = AbortOnDropHandle::new(tokio::spawn(async move {
-            let mut bytes = Vec::new();
-            // the exit code says whether the task has failed
-            let _ = (&mut errors)
-                .take(MAX_MESSAGE_BYTES)
-                .read_to_end(&mut bytes)
-                .await;
-            let _ = tokio::io::copy(&mut errors, &mut tokio::io::sink()).await;
-            String::from_utf8_lossy(&bytes).into_owned()
-        }));
+        let (description, line) = ("fleet: work on a volume", [&program, "volume", "task"]);
+        let mut process =
+            service_with_input("systemd-run", description, &options, &line).start()?;
+        let mut input = process.input.take().context("no pipe")?;
         let line = serde_json::to_string(self)? + "\n";
         // if the task has not started, its messages say why
         let _ = input.write_all(line.as_bytes()).await;
-        let output = BufReader::with_capacity(64 << 10, output);
         Ok(Running {
             input: Some(input),
-            output,
-            child,
-            messages,
+            output: BufReader::with_capacity(64 << 10, process.take_output()?),
+            process,
         })
     }
 
@@ -124,14 +91,16 @@ impl Running {
 
     /// Waits for the end, after all output was read.
     pub(crate) async fn finish(&mut self) -> Result<()> {
-        let status = self.child.wait().await?;
-        if status.success() {
-            return Ok(());
-        }
-        let messages = (&mut self.messages).await.unwrap_or_default();
-        match Vec::from_iter(messages.split_whitespace()).join(" ") {
-            text if text.is_empty() => bail!("the task has ended: {status}"),
-            text => Err(anyhow!(text.replace(char::is_control, " "))),
+        let ended = self.process.wait(NO_LIMIT).await?;
+        let errors = ended.message();
+        match errors.char_indices().nth(MAX_MESSAGE_CHARS) {
+            _ if ended.status.success() => Ok(()),
+            None if errors.is_empty() => bail!("the task has ended: {}", ended.status),
+            None => bail!(errors),
+            Some((end, _)) => {
+                tracing::warn!(errors, "a task on a volume has failed");
+                bail!("{}...; the log of fleetd has the rest", &errors[..end])
+            }
         }
     }
 }

@@ -26,7 +26,7 @@ pub(crate) async fn provide(
     let files = NameFiles::new(paths.names.as_ref()?);
     let units = NameUnits {
         directory: paths.runtime_units.clone(),
-        program: agent::own_program(),
+        program: os::program::own_program(),
         files: files.clone(),
         addresses: config.dns_listen.clone(),
     };

@@ -9,6 +9,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
 use hyper::{StatusCode, Uri};
+use os::program::Run;
 use terminal::output;
 use tokio::net::TcpListener;
 use tokio::process::Command;
@@ -129,19 +130,17 @@ async fn open(browser: String, link: String) {
     let mut command = Command::new(&browser);
     // Ctrl-C must not end the browser
     command.arg(link).process_group(0);
-    let status = command
+    command
         .stdin(Stdio::null())
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
-        .status();
+        .stderr(Stdio::null());
+    let status = async { command.start_interactive()?.wait().await };
     let problem = match status.await {
         Ok(status) if status.success() => return,
-        Ok(status) => status.to_string(),
+        Ok(status) => format!("cannot run {browser}: {status}"),
         Err(error) => error.to_string(),
     };
-    output::eprint(&format!(
-        "cannot run {browser}: {problem}; open the link yourself"
-    ));
+    output::eprint(&format!("{problem}; open the link yourself"));
 }
 
 #[cfg(test)]

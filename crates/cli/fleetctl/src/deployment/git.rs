@@ -1,7 +1,13 @@
 //! The git commit of a directory.
 
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use os::command;
+use os::program::Run;
+
+/// Maximum time of one command of git.
+const TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The commit that is checked out, with `-dirty` if files of the directory differ from it. Empty if
 /// the commit does not have the directory, or git does not tell.
@@ -28,7 +34,7 @@ fn commit_of_other_owner(directory: &Path) -> Option<String> {
 
 /// Runs git so that it writes nothing, and starts no file system monitor that the repository names.
 fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
-    let mut command = Command::new("git");
+    let mut command = command!("git");
     // a relative GIT_DIR, as in a hook, is meant from the working directory of fleetctl
     if let Some(path) = std::env::var_os("GIT_DIR").filter(|it| Path::new(it).is_relative()) {
         let base = std::env::current_dir().ok()?;
@@ -36,13 +42,10 @@ fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
         command.env("GIT_DIR", base.join(path));
         command.env("GIT_WORK_TREE", base.join(tree));
     }
-    let output = command
+    command
         .args(["--no-optional-locks", "-c", "core.fsmonitor=false"])
         .args(arguments)
         .current_dir(directory)
-        .stdin(Stdio::null())
-        .output()
+        .run_blocking(TIMEOUT)
         .ok()
-        .filter(|output| output.status.success())?;
-    Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -1,5 +1,5 @@
 //! Tests of the program `fleetctl`, against servers in this process.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 mod cluster;
 mod support;

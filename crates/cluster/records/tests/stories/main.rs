@@ -1,5 +1,5 @@
 //! Tests of the registry on a real etcd and on the embedded store.
-#![allow(clippy::unwrap_used, missing_docs)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used, missing_docs)]
 
 /// Runs each test on both kinds of server.
 macro_rules! on_both {

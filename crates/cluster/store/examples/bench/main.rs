@@ -1,6 +1,7 @@
 //! Compares a cluster of three stores with one of three etcds: `bench [DIR]` (default: the
 //! temporary directory). All servers run on this host and share its disk. Needs `etcd` in the path
 //! for its half of the table.
+#![allow(clippy::disallowed_methods)]
 
 mod servers;
 

@@ -14,7 +14,7 @@ use super::cluster::Cluster;
 use super::member::Process;
 use super::recorder::{Recorder, Totals};
 use super::{clients, membership};
-use crate::disk::{GIVE_UP_AFTER, HANGS_AFTER};
+use crate::node::disk::{GIVE_UP_AFTER, HANGS_AFTER};
 use crate::proto::etcdserverpb::LeaseGrantRequest;
 use crate::state::Reply;
 

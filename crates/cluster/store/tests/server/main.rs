@@ -1,5 +1,5 @@
 //! The store as its clients see it: alone and as a cluster, and beside a real etcd.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 mod cluster;
 mod durability;

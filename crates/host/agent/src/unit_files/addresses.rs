@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use model::Requirements;
 use model::address::{ADDRESS_SERVICE, address_service};
+use os::program::own_program;
 use unitfile::UnitName;
 
 use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
@@ -79,11 +80,4 @@ impl UnitFiles {
              RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET\n"
         )
     }
-}
-
-/// The path of this program. The kernel marks it if another version was installed since.
-pub fn own_program() -> PathBuf {
-    let path = std::env::current_exe().unwrap_or_else(|_| "/usr/bin/fleetd".into());
-    let text = path.to_string_lossy();
-    text.strip_suffix(" (deleted)").unwrap_or(&text).into()
 }

@@ -184,7 +184,7 @@ impl UnitFiles {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)]
+    #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
     use std::os::unix::fs::PermissionsExt;
     use std::process::Command;

@@ -1,5 +1,7 @@
 #![allow(clippy::unwrap_used)]
 
+use std::fs;
+
 use super::*;
 
 struct TestFiles {
@@ -133,9 +135,7 @@ fn credentials_of_the_machine_are_named_with_their_paths() {
     ]);
     let web = unit("web.service");
     assert!(files.write_credentials(&web, &credentials).unwrap());
-    let drop_in = files
-        .drop_in_directory(&web)
-        .join("zz-fleet-credentials.conf");
+    let drop_in = files.drop_in_path(&web, drop_in::DropIn::Runtime("zz-fleet-credentials.conf"));
     let text = fs::read_to_string(drop_in).unwrap();
     let expected = "LoadCredential=hypervisor.key:hypervisor.key\n\
                     LoadCredential=own.key:/etc/credstore/own.key\n";

@@ -8,11 +8,10 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Stdio;
+use std::time::Duration;
 
+use os::program::{Run, service};
 use tempfile::TempDir;
-use tokio::io::AsyncReadExt as _;
-use tokio::process::Command;
 use unitfile::UnitName;
 
 use super::Tools;
@@ -39,6 +38,18 @@ const PROPERTIES: [&str; 17] = [
     "TimeoutStopSec=1",
     "LogLevelMax=warning",
 ];
+
+const ENVIRONMENT: [&str; 5] = [
+    "SYSTEMD_LOG_TARGET=console-prefixed",
+    "SYSTEMD_LOG_COLOR=0",
+    "LC_ALL=C.UTF-8",
+    // for `%h` and `%s`: without libnss-systemd, a dynamic user has no entry to look up
+    "HOME=/root",
+    "SHELL=/bin/sh",
+];
+
+/// Includes the time until systemd has started the service.
+const TIMEOUT: Duration = Duration::from_secs(100);
 
 /// The time of one run grows with the square of its units: 7 s for 2,000, and 0.2 s for these.
 const UNITS_PER_RUN: usize = 200;
@@ -67,40 +78,25 @@ impl Tools {
             return Err(io::Error::other("fleetd runs in a session of a user"));
         }
         let directory = write_files(&self.runtime_directory, files)?;
-        let mut command = Command::new(&self.systemd_run);
-        command.args(["--quiet", "--collect", "--pipe", "--wait"]);
-        command.arg("--description=Check unit files for fleetctl");
-        command.args(PROPERTIES.map(|property| format!("--property={property}")));
-        command.args([
-            "--setenv=SYSTEMD_LOG_TARGET=console-prefixed",
-            "--setenv=SYSTEMD_LOG_COLOR=0",
-            "--setenv=LC_ALL=C.UTF-8",
-            // for `%h` and `%s`: without libnss-systemd, a dynamic user has no entry to look up
-            "--setenv=HOME=/root",
-            "--setenv=SHELL=/bin/sh",
-        ]);
-        command.arg(format!("--setenv=END={END}"));
-        command.args(["--", "/bin/sh", "-c", SCRIPT, "sh"]);
-        for units in units.chunks(UNITS_PER_RUN) {
-            let path = |unit| format!("{}/{unit}", directory.path().display());
-            command.arg(Vec::from_iter(units.iter().map(path)).join(" "));
+        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
+        options.extend(ENVIRONMENT.map(|it| format!("--setenv={it}")));
+        options.push(format!("--setenv=END={END}"));
+        let prefix = format!("{}/", directory.path().display());
+        let paths = Vec::from_iter(units.iter().map(|unit| format!("{prefix}{unit}")));
+        let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN).map(|paths| paths.join(" ")));
+        let mut line = vec!["/bin/sh", "-c", SCRIPT, "sh"];
+        line.extend(runs.iter().map(String::as_str));
+        let description = "Check unit files for fleetctl";
+        let mut process = service(&self.systemd_run, description, &options, &line).start()?;
+        process.max_output = MAX_BYTES;
+        let ended = process.wait(TIMEOUT).await?;
+        match ended.output.trim_end().strip_suffix(END) {
+            Some(complete) => Ok(complete.replace(&prefix, "")),
+            None if ended.errors.is_empty() => {
+                Err(io::Error::other("systemd-analyze did not end in time"))
+            }
+            None => Err(io::Error::other(ended.message())),
         }
-        let mut child = command
-            .stdin(Stdio::null())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .kill_on_drop(true)
-            .spawn()?;
-        let output = read(child.stdout.take()).await?;
-        if let Some(complete) = output.trim_end().strip_suffix(END) {
-            return Ok(complete.replace(&format!("{}/", directory.path().display()), ""));
-        }
-        let problem = read(child.stderr.take()).await?;
-        let problem = problem
-            .lines()
-            .next()
-            .unwrap_or("systemd-analyze did not end in time");
-        Err(io::Error::other(problem.to_owned()))
     }
 }
 
@@ -119,12 +115,4 @@ fn write_files(parent: &Path, files: &BTreeMap<String, String>) -> io::Result<Te
         fs::write(path, text)?;
     }
     Ok(directory)
-}
-
-async fn read(stream: Option<impl tokio::io::AsyncRead + Unpin>) -> io::Result<String> {
-    let mut bytes = Vec::new();
-    if let Some(stream) = stream {
-        stream.take(MAX_BYTES).read_to_end(&mut bytes).await?;
-    }
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }

@@ -1,13 +1,11 @@
 //! Adds mounts to services while they run.
 
-use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
-use std::process::Stdio;
 
 use model::ActiveState;
-use tokio::process::Command;
-use tokio::time::timeout;
+use os::command;
+use os::program::Run;
 
 use super::{STATUS_TIMEOUT, Tools};
 
@@ -47,30 +45,15 @@ impl Tools {
         let Some(source) = source else {
             return Ok(());
         };
-        let command = ["bind", "--read-only", "--", unit].map(OsStr::new);
-        let paths = [source.as_os_str(), target.as_os_str()];
-        self.systemctl(&[&command[..], &paths].concat())
+        let mut bind = command!(&self.systemctl, "bind", "--read-only", "--", unit);
+        bind.args([source, target])
+            .run(STATUS_TIMEOUT)
             .await
             .map(drop)
     }
 
     async fn property(&self, unit: &str, name: &str) -> io::Result<String> {
-        self.systemctl(&["show", "--value", "--property", name, "--", unit].map(OsStr::new))
-            .await
-    }
-
-    async fn systemctl(&self, arguments: &[&OsStr]) -> io::Result<String> {
-        let mut command = Command::new(&self.systemctl);
-        command
-            .args(arguments)
-            .stdin(Stdio::null())
-            .kill_on_drop(true);
-        let output = timeout(STATUS_TIMEOUT, command.output()).await??;
-        if !output.status.success() {
-            return Err(io::Error::other(
-                String::from_utf8_lossy(&output.stderr).trim(),
-            ));
-        }
-        Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+        let mut show = command!(&self.systemctl, "show", "--value", "--property", name);
+        show.args(["--", unit]).run(STATUS_TIMEOUT).await
     }
 }

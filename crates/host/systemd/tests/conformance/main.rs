@@ -2,7 +2,7 @@
 //!
 //! By default the tests run with the fake systemd. With `FLOTILLA_SYSTEMD=dbus`, they run as root
 //! with the machine's own systemd; the integration tests do that.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 mod sequences;
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use model::volume::BackupRecord;
-use tokio::process::Command;
+use os::command;
+use os::program::Run;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -25,6 +26,9 @@ const MAX_SLEEP: Duration = Duration::from_secs(5);
 
 /// The machine runs one job at a time, but a job that hangs delays the others only for so long.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(60);
+
+const ANALYZE_TIMEOUT: Duration = Duration::from_secs(60);
+
 static TURN: Semaphore = Semaphore::const_new(1);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -152,18 +156,14 @@ async fn sleep_until(time: u64) {
 pub(super) async fn next_time(schedule: &[String]) -> Result<u64> {
     let mut times = Vec::new();
     for calendar_time in schedule {
-        let mut analyze = Command::new("systemd-analyze");
-        let output = analyze
-            .args(["calendar", "--", calendar_time])
-            .env("LC_ALL", "C")
-            .output()
-            .await;
-        let output = output.context("cannot run systemd-analyze")?;
+        let mut analyze = command!("systemd-analyze", "calendar", "--", calendar_time);
+        let mut analyze = analyze.env("LC_ALL", "C").start()?;
+        let ended = analyze.wait(ANALYZE_TIMEOUT).await?;
         ensure!(
-            output.status.success(),
+            ended.status.success(),
             "{calendar_time:?} is no calendar time of systemd"
         );
-        times.extend(next_elapse(&String::from_utf8_lossy(&output.stdout)));
+        times.extend(next_elapse(&ended.output));
     }
     times.into_iter().min().with_context(|| {
         format!(

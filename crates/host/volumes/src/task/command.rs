@@ -1,102 +1,39 @@
-//! Runs programs, and turns their failures into one line.
+//! The programs and file operations of tasks. Their duration depends on the amount of data, so they
+//! have no time limit; fleetd ends a task that it no longer needs.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
-use std::thread::JoinHandle;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use model::volume::VolumeName;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
-
-/// The number of lines of a program's messages that an error quotes.
-const QUOTED_LINES: usize = 2;
-
-/// Builds a command from values of different types.
-macro_rules! command {
-    ($program:expr $(, $argument:expr)* $(,)?) => {{
-        let mut command = std::process::Command::new($program);
-        command.stdin(std::process::Stdio::null())$(.arg($argument))*;
-        command
-    }};
-}
+use os::program::{BlockingProcess, Command, NO_LIMIT, Run};
 
 /// Runs a program, and returns its output.
 macro_rules! run {
     ($($word:expr),+ $(,)?) => {
-        $crate::task::command::output(&mut $crate::task::command::command!($($word),+))
+        $crate::task::command::output(&mut os::command!($($word),+))
     };
 }
 
-pub(super) use {command, run};
-
-/// A program that runs.
-pub(super) struct Process {
-    pub(super) child: Child,
-    program: String,
-    messages: JoinHandle<String>,
-}
-
-impl Process {
-    /// Starts a program whose output is a pipe.
-    pub(super) fn start(command: &mut Command) -> Result<Process> {
-        let program = command.get_program().to_string_lossy().into_owned();
-        let started = command
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn();
-        let mut child = started.map_err(|error| start_error(&program, &error))?;
-        let errors = child.stderr.take();
-        let messages = std::thread::spawn(move || errors.map(read_text).unwrap_or_default());
-        Ok(Process {
-            child,
-            program,
-            messages,
-        })
-    }
-
-    /// Waits for the end, and returns the rest of the output. `tolerated` is an exit code beside 0.
-    pub(super) fn finish(mut self, tolerated: i32) -> Result<String> {
-        drop(self.child.stdin.take());
-        let output = self.child.stdout.take().map(read_text).unwrap_or_default();
-        let status = self.child.wait()?;
-        if status.success() || status.code() == Some(tolerated) {
-            return Ok(output);
-        }
-        let messages = self.messages.join().unwrap_or_default();
-        let lines = messages.lines().map(str::trim).filter(|it| !it.is_empty());
-        match Vec::from_iter(lines.take(QUOTED_LINES)).join("; ") {
-            text if text.is_empty() => bail!("{}: {status}", self.program),
-            text if text.starts_with(&self.program) => bail!(text),
-            text => bail!("{}: {text}", self.program),
-        }
-    }
-}
+pub(super) use run;
 
 pub(super) fn output(command: &mut Command) -> Result<String> {
-    Process::start(command)?.finish(0)
+    Ok(command.run_blocking(NO_LIMIT)?)
 }
 
-pub(super) fn start_error(program: &str, error: &io::Error) -> anyhow::Error {
-    match error.kind() {
-        io::ErrorKind::NotFound => anyhow!("{program} is not installed"),
-        _ => anyhow!("cannot run {program}: {error}"),
+/// Waits for the end, and returns the rest of the output. `tolerated` is an exit code beside 0.
+pub(super) fn finish(process: BlockingProcess, tolerated: i32) -> Result<String> {
+    match process.wait(NO_LIMIT)? {
+        ended if ended.status.code() == Some(tolerated) => Ok(ended.output),
+        ended => Ok(ended.checked()?),
     }
-}
-
-pub(super) fn read_text(mut input: impl Read) -> String {
-    let mut bytes = Vec::new();
-    // the exit code says whether the text is complete
-    let _ = input.read_to_end(&mut bytes);
-    String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// Whether a program is on the search path.
 pub(crate) fn is_installed(program: &str) -> bool {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    std::env::split_paths(&path).any(|it| it.join(program).exists())
+    os::program::find(program).is_ok()
 }
 
 /// Waits for the lock of a volume. Programs inherit it, so it lasts until the last of them has ended.

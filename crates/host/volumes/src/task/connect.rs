@@ -5,12 +5,11 @@ use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::Shutdown;
 use std::os::fd::AsFd;
 use std::os::unix::net::UnixStream;
-use std::process::Command;
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
 use model::MachineId;
+use os::program::{Command, find};
 
-use super::command::start_error;
 use super::{read_line, write_line};
 use crate::sessions::{Reading, Session, socket_path};
 
@@ -40,7 +39,7 @@ pub(super) fn remote_shell(
     program.env(VARIABLE, serde_json::to_string(&(machine, session))?);
     Ok(format!(
         "'{}' volume connect",
-        agent::own_program().display()
+        os::program::own_program().display()
     ))
 }
 
@@ -92,10 +91,7 @@ pub(super) fn accept() -> Result<File> {
 /// Accepts the session, and lets a program serve it.
 pub(super) fn hand_over(program: &mut Command) -> Result<()> {
     use std::os::unix::process::CommandExt;
-    let name = program.get_program().to_string_lossy().into_owned();
-    if !super::is_installed(&name) {
-        return Err(anyhow!("{name} is not installed"));
-    }
+    let path = find(program.as_std().get_program())?;
     accept()?;
-    Err(start_error(&name, &program.exec()))
+    Err(program.as_std_mut().exec()).with_context(|| format!("cannot run {}", path.display()))
 }

@@ -14,10 +14,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use model::volume::frozen_path;
 use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, UnixCredentials, sendmsg};
+use os::program::BlockingProcess;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use super::command::{Process, run};
+use super::command::{finish, run};
 
 /// The longest freeze.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -91,11 +92,11 @@ impl Frozen {
     }
 
     /// Waits for a program that prints little, and returns its output.
-    pub(super) fn wait_for(&self, mut process: Process) -> Result<String> {
+    pub(super) fn wait_for(&self, mut process: BlockingProcess) -> Result<String> {
         while process.child.try_wait()?.is_none() {
             self.pause()?;
         }
-        process.finish(0)
+        finish(process, 0)
     }
 
     pub(super) fn duration(&self) -> Duration {

@@ -18,8 +18,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use model::volume::VolumeName;
+use os::command;
 
-use super::command::{command, create_directory, output, remove, rename, require_space, run, sync};
+use super::command::{create_directory, output, remove, rename, require_space, run, sync};
 use super::rsync;
 use crate::files::space;
 use crate::images::{self, DIRECTORY};

@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use model::volume::{Lineage, Replica};
+use os::command;
+use os::program::Run;
 use volume_plan::{Pass, Pull};
 
-use super::command::{Process, command, sync};
+use super::command::{finish, sync};
 use super::connect::{self, Connection};
 use super::old;
 use super::pool::{NEXT, Pool};
@@ -170,7 +172,7 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
         "receive",
         pool.path(snapshots::DIRECTORY)
     );
-    let mut process = Process::start(receive.stdin(Stdio::piped()))?;
+    let mut process = receive.stdin(Stdio::piped()).start_blocking()?;
     let mut stream = process.child.stdin.take().context("no pipe")?;
     let mut chunk = Vec::new();
     loop {
@@ -187,7 +189,7 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
             break;
         }
         if let Err(error) = stream.write_all(&chunk) {
-            return process.finish(0).and(Err(error.into())).context(Rejected);
+            return finish(process, 0).and(Err(error.into())).context(Rejected);
         }
     }
     drop(stream);
@@ -195,13 +197,13 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
         Message::End(age) => age,
         Message::Failed(problem) => {
             // `btrfs receive` must have ended before its subvolume is deleted
-            let _ = process.finish(0);
+            let _ = finish(process, 0);
             return Err(anyhow::anyhow!("it was not sent: {problem}").context(Rejected));
         }
         _ => bail!("malformed message"),
     };
     let time = unix_time().saturating_sub(age);
-    process.finish(0).context(Rejected)?;
+    finish(process, 0).context(Rejected)?;
     sync(&pool.path("")).context(Rejected).map(|()| time)
 }
 

@@ -7,21 +7,23 @@ pub(super) mod snapshots;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::AsRawFd;
 use std::path::{Path, PathBuf};
-use std::process::{ChildStdout, Command, Stdio};
+use std::process::{ChildStdout, Stdio};
 use std::sync::{OnceLock, mpsc};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use model::MachineId;
+use os::command;
+use os::program::Command;
 use serde::{Deserialize, Serialize};
 
 use self::failure::Failure;
 pub(super) use self::failure::Kind;
 use self::process::Finished;
-use super::command::{command, create_directory, sync};
+use super::command::{create_directory, sync};
 use super::connect;
 use crate::sessions::Session;
 
@@ -269,8 +271,10 @@ impl Repository {
     }
 }
 
-fn read_text(output: ChildStdout) -> io::Result<String> {
-    Ok(super::command::read_text(output))
+fn read_text(mut output: ChildStdout) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    output.read_to_end(&mut bytes)?;
+    Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
 /// Whether a process of this machine holds a lock. It may be suspended, and not have renewed the lock.

@@ -10,14 +10,15 @@ use std::io::{BufRead, BufReader, BufWriter, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, Result, ensure};
+use os::command;
+use os::program::{Command, Run};
 use serde::{Deserialize, Serialize};
 use volume_plan::{Pass, Pull};
 
-use super::command::{Process, command, output, require_space, sync};
+use super::command::{finish, output, require_space, sync};
 use super::{Report, connect, directory, read_line, report, write_line};
 use crate::files::survey;
 use crate::place::{Layout, Place};
@@ -168,11 +169,10 @@ fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<(
     rsync
         .args(EXACT)
         .args(layout.is_for_container.then_some("--numeric-ids"));
-    let mut process = Process::start(
-        rsync
-            .args(["--blocking-io", "-e", &shell, "holder:./"])
-            .arg(incoming),
-    )?;
+    let mut process = rsync
+        .args(["--blocking-io", "-e", &shell, "holder:./"])
+        .arg(incoming)
+        .start_blocking()?;
     let lines = process
         .child
         .stdout
@@ -187,9 +187,7 @@ fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<(
             report(&Report::Progress(format!("{percent} %")))?;
         }
     }
-    process
-        .finish(if pull.pass == Pass::Live { VANISHED } else { 0 })
-        .map(drop)
+    finish(process, if pull.pass == Pass::Live { VANISHED } else { 0 }).map(drop)
 }
 
 /// Makes `to` an exact copy of `from`, and writes only the blocks that differ.

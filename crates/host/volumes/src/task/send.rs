@@ -10,11 +10,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 use model::MachineId;
 use model::volume::{State, VolumeName};
+use os::command;
+use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
 use volume_plan::space::Pressure;
 
-use super::command::{Process, command, lock, run};
+use super::command::{finish, lock, run};
 use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
@@ -284,15 +286,15 @@ fn send_snapshot(
     if let Some(parent) = parent {
         send.arg("-p").arg(pool.path(&parent.path()));
     }
-    let process = Process::start(send.arg(pool.path(&snapshot.path())));
-    let sent = process.and_then(|mut process| {
+    let process = send.arg(pool.path(&snapshot.path())).start_blocking();
+    let sent = process.map_err(Into::into).and_then(|mut process| {
         let mut stream = process.child.stdout.take().context("no pipe")?;
         let mut chunk = vec![0; 4 + (256 << 10)];
         while let length @ 1.. = stream.read(&mut chunk[4..])? {
             chunk[..4].copy_from_slice(&u32::try_from(length)?.to_be_bytes());
             output.write_all(&chunk[..4 + length])?;
         }
-        process.finish(0).map(drop)
+        finish(process, 0).map(drop)
     });
     output.write_all(&[0; 4])?;
     sent

@@ -13,10 +13,11 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use model::volume::{Replica, State};
+use os::command;
 use serde::{Deserialize, Serialize};
 use volume_plan::space::Pressure;
 
-use super::command::{command, output, run, sync};
+use super::command::{output, run, sync};
 use super::owners::Owners;
 use super::pool::{BACKUP_PREFIX, Pool};
 use super::subvolumes::Nested;

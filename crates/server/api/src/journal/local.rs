@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use agent::UnitHistory;
 use futures_util::FutureExt;
+use os::program;
 use systemd::{JournalQuery, Tools};
-use tokio::io::AsyncReadExt;
-use tokio::process::{Child, ChildStdout};
+use tokio::process::ChildStdout;
 use tokio::task::unconstrained;
 
 use super::access::AccessFilter;
@@ -16,8 +16,8 @@ use super::lines::{Line, LineReader};
 use super::readers::Reader;
 use crate::clock;
 
-/// How much of the error messages of journalctl is reported.
-const MAX_ERROR_BYTES: u64 = 1000;
+/// How long journalctl may take to end after it has closed its output.
+const END_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Entries of this machine's journal.
 ///
@@ -42,7 +42,7 @@ pub(super) struct LocalJournal {
 }
 
 struct Process {
-    child: Child,
+    child: program::Process,
     lines: LineReader<ChildStdout>,
 }
 
@@ -145,10 +145,7 @@ impl LocalJournal {
 impl Process {
     fn start(tools: &Tools, query: &JournalQuery) -> io::Result<Self> {
         let mut child = tools.read_journal(query)?;
-        let stdout = child
-            .stdout
-            .take()
-            .ok_or_else(|| io::Error::other("journalctl has no output"))?;
+        let stdout = child.take_output()?;
         Ok(Process {
             child,
             lines: LineReader::new(stdout),
@@ -157,23 +154,15 @@ impl Process {
 
     /// Waits for the end of the process. Returns its messages if it failed.
     async fn finish(&mut self, query: &JournalQuery) -> io::Result<()> {
-        let mut messages = String::new();
-        if let Some(stderr) = self.child.stderr.take() {
-            // messages that are not UTF-8 are omitted
-            let _ = stderr
-                .take(MAX_ERROR_BYTES)
-                .read_to_string(&mut messages)
-                .await;
-        }
-        let status = self.child.wait().await?;
+        let ended = self.child.wait(END_TIMEOUT).await?;
+        let (status, messages) = (ended.status, ended.message());
         let has_no_match =
             !query.grep.is_empty() && status.code() == Some(1) && messages.is_empty();
         if status.success() || has_no_match {
             Ok(())
         } else {
             Err(io::Error::other(format!(
-                "journalctl failed ({status}): {}",
-                messages.trim_end()
+                "journalctl failed ({status}): {messages}"
             )))
         }
     }

@@ -2,7 +2,6 @@
 
 use std::io;
 use std::os::unix::process::ExitStatusExt;
-use std::process::Output;
 use std::sync::Arc;
 
 use api_types::v2::UnitReport;
@@ -12,6 +11,7 @@ use axum::http::{Request, StatusCode, Uri};
 use axum::response::Response;
 use members::{Caller, ClusterHandle};
 use model::MachineId;
+use os::program::Ended;
 use unitfile::UnitName;
 
 use crate::Api;
@@ -66,14 +66,13 @@ fn not_found(unit: &UnitName) -> UnitReport {
     }
 }
 
-fn report(output: Output) -> UnitReport {
-    let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
-    let status = output.status;
+fn report(ended: Ended) -> UnitReport {
+    let status = ended.status;
     let exit_code = status.code().or_else(|| Some(128 + status.signal()?));
     UnitReport {
         exit_code: exit_code.and_then(|code| code.try_into().ok()).unwrap_or(1),
-        stdout: text(output.stdout),
-        stderr: text(output.stderr),
+        stdout: ended.output,
+        stderr: ended.errors,
     }
 }
 

@@ -2,7 +2,11 @@
 //!
 //! The store, the engine and the agents are real. Each agent has a systemd in memory, which starts
 //! units at once. Every role has its own thread, so that its processor time can be measured.
-#![allow(clippy::expect_used, clippy::indexing_slicing)]
+#![allow(
+    clippy::disallowed_methods,
+    clippy::expect_used,
+    clippy::indexing_slicing
+)]
 
 mod cluster;
 mod fleetctl_latency;

@@ -1,5 +1,5 @@
 //! Tests of fleetd from outside: its command line, configuration and API, and clusters of daemons.
-#![allow(clippy::unwrap_used)]
+#![allow(clippy::disallowed_methods, clippy::unwrap_used)]
 
 mod api;
 mod ca_replacement;

@@ -121,6 +121,7 @@ fn first_failure(exit_codes: Vec<u8>) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::disallowed_methods)]
     use super::journalctl;
     use crate::cli::Cli;
     use crate::commands::Command;

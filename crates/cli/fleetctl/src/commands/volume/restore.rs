@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
@@ -14,6 +14,8 @@ use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
 use model::requirements::UpdatePolicy;
+use os::command;
+use os::program::{NO_LIMIT, Run};
 use outcome::{Reason, RestoredUnit};
 use terminal::{confirm, output, warnings};
 use tokio::time::{Instant, sleep};
@@ -186,32 +188,28 @@ async fn export(
 ) -> anyhow::Result<String> {
     let created = std::fs::DirBuilder::new().mode(0o700).create(directory);
     created.with_context(|| format!("cannot create {}", directory.display()))?;
-    let mut tar = Command::new("tar");
+    let mut tar = command!("tar");
     tar.args(["-x", "-p", "--numeric-owner", "-f", "-", "-C"])
         .arg(directory);
     // bsdtar restores these with -p, and BusyBox cannot
-    let version = Command::new("tar").arg("--version").output();
-    if version.is_ok_and(|it| it.stdout.starts_with(b"tar (GNU")) {
+    let version = command!("tar", "--version").run_blocking(NO_LIMIT);
+    if version.is_ok_and(|it| it.starts_with("tar (GNU")) {
         tar.args(["--acls", "--xattrs", "--xattrs-include=*"]);
     }
-    let mut tar = tar
-        .stdin(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .context("cannot run tar")?;
-    let mut archive = tar.stdin.take().context("cannot run tar")?;
+    let mut tar = tar.stdin(Stdio::piped()).start_blocking()?;
+    let mut archive = tar.child.stdin.take().context("cannot run tar")?;
     let unpack = move |reply| match reply {
         VolumeReply::Data(data) => Ok(archive.write_all(&STANDARD.decode(data)?)?),
         _ => Ok(()),
     };
-    let messages = tokio::task::spawn_blocking(|| tar.wait_with_output());
+    let messages = tokio::task::spawn_blocking(|| tar.wait(NO_LIMIT));
     let result = volumes::request_with(client, action, machine, unpack).await;
     let ended = messages.await??;
     // fails unless nothing has arrived
     if result.is_err() && std::fs::remove_dir(directory).is_ok() {
         return result;
     }
-    output::eprint(String::from_utf8_lossy(&ended.stderr).trim());
+    output::eprint(ended.errors.trim());
     let incomplete = || format!("{} is incomplete", directory.display());
     let backup = result.with_context(incomplete)?;
     ensure!(ended.status.success(), incomplete());

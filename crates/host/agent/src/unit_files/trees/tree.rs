@@ -8,13 +8,14 @@ use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
-use std::process::Command;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use model::content::{Content, Digest, Hasher};
 use model::files::{Entry, Manifest};
 use model::resources::format_size;
 use nix::sys::statvfs::statvfs;
+use os::command;
+use os::program::Run;
 
 use crate::content_source::ContentSource;
 use crate::unit_files::error::OrFileError as _;
@@ -22,6 +23,9 @@ use crate::unit_files::{FileError, create_directory, remove_file};
 
 /// The space that stays free for running units and the store, or a twentieth of a smaller disk.
 const RESERVED_SPACE: u64 = 256 << 20;
+
+/// Maximum time to give the files of a tree their SELinux labels.
+const LABEL_TIMEOUT: Duration = Duration::from_secs(600);
 
 /// Release 1.2.0 wrote files without this bit.
 const OWNER_MAY_WRITE: u32 = 0o200;
@@ -273,8 +277,7 @@ fn restore_labels(tree: &Path) {
     if !Path::new("/sys/fs/selinux/enforce").exists() {
         return;
     }
-    let result = Command::new("restorecon").arg("-R").arg(tree).status();
-    if !result.as_ref().is_ok_and(|status| status.success()) {
-        tracing::warn!(path = %tree.display(), ?result, "cannot restore SELinux labels");
+    if let Err(error) = command!("restorecon", "-R", tree).run_blocking(LABEL_TIMEOUT) {
+        tracing::warn!(path = %tree.display(), %error, "cannot restore SELinux labels");
     }
 }

@@ -7,13 +7,15 @@ use std::process::ChildStdout;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use os::command;
+use os::program::Run;
 use volume_plan::Source;
 
 use super::scratch::Scratch;
 use super::subvolume_of;
 use crate::files::survey;
 use crate::place::{Place, Volume};
-use crate::task::command::{Process, command, remove, rename, require_space, run};
+use crate::task::command::{finish, remove, rename, require_space, run};
 use crate::task::directory::{self, RESTORED};
 use crate::task::pool::Pool;
 use crate::task::restic::snapshots::Snapshot;
@@ -98,10 +100,10 @@ pub(super) fn export(repository: &Repository, snapshot: &Snapshot) -> Result<()>
     for entry in fs::read_dir(&scratch.path)? {
         tar.arg(entry?.file_name());
     }
-    let mut tar = Process::start(tar.current_dir(&scratch.path))?;
+    let mut tar = tar.current_dir(&scratch.path).start_blocking()?;
     report(&Report::Archive)?;
     print(tar.child.stdout.take().context("no pipe")?)?;
-    tar.finish(0).map(drop)
+    finish(tar, 0).map(drop)
 }
 
 fn print(mut archive: ChildStdout) -> io::Result<u64> {

@@ -13,6 +13,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use nix::fcntl::OFlag;
+use os::command;
+use os::program::{BlockingProcess, Run};
 use serde::{Deserialize, Serialize};
 use volume_plan::backups::Position;
 
@@ -20,9 +22,7 @@ use super::scratch::Scratch;
 use super::subvolume_of;
 use crate::files::{Survey, survey};
 use crate::place::{Place, Volume};
-use crate::task::command::{
-    Process, command, is_installed, lock, rename, require_space, run, sync,
-};
+use crate::task::command::{finish, is_installed, lock, rename, require_space, run, sync};
 use crate::task::directory::create_work;
 use crate::task::freeze::{Frozen, Writer};
 use crate::task::owners::Owners;
@@ -148,7 +148,7 @@ impl Upload<'_> {
         let copies = Vec::from_iter(scratches.iter().map(|it| it.path.join("copy")));
         let flushed = self.flush()?;
         for (place, copy) in self.places.iter().zip(&copies) {
-            start_copying(place, copy)?.finish(VANISHED)?;
+            finish(start_copying(place, copy)?, VANISHED)?;
         }
         let frozen = Frozen::new(self.writers)?;
         let since = unix_time();
@@ -260,10 +260,10 @@ fn look_at(place: &Place, since: Duration) -> Result<Survey> {
         .with_context(|| format!("cannot read {}", place.directory.display()))
 }
 
-fn start_copying(place: &Place, copy: &Path) -> Result<Process> {
+fn start_copying(place: &Place, copy: &Path) -> Result<BlockingProcess> {
     let mut rsync = command!("rsync", "--numeric-ids");
     rsync.args(EXACT).args(["--whole-file", "./"]).arg(copy);
-    Process::start(rsync.current_dir(&place.directory))
+    Ok(rsync.current_dir(&place.directory).start_blocking()?)
 }
 
 /// A write through `mmap` to a page that is dirty changes no time of its file. This changes the time of

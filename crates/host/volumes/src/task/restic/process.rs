@@ -6,23 +6,18 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::mpsc::{self, RecvTimeoutError};
+use std::io::{self, BufRead};
+use std::process::ChildStdout;
+use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, bail};
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
+use os::program::{Command, NO_LIMIT, Run};
 
 use super::failure::{Failure, is_permanent, retried};
-use crate::task::command::start_error;
 
 /// How long one request may keep failing.
 const RETRY_LIMIT: Duration = Duration::from_secs(10);
-
-/// How long restic may take to remove its lock after SIGINT.
-const STOP_LIMIT: Duration = Duration::from_secs(2);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
@@ -50,37 +45,23 @@ pub(super) fn run<T: Send + 'static>(
     read: fn(ChildStdout) -> io::Result<T>,
     mut watch: impl FnMut(Duration) -> Result<()>,
 ) -> Result<Finished<T>> {
-    let started = command
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn();
-    let mut restic = Restic(started.map_err(|error| start_error("restic", &error))?);
-    let (output, errors) = restic
-        .0
-        .stdout
-        .take()
-        .zip(restic.0.stderr.take())
-        .context("no pipe")?;
+    let mut restic = command.start_blocking()?;
+    let output = restic.child.stdout.take().context("no pipe")?;
     let output = std::thread::spawn(move || read(output));
-    let (sender, lines) = mpsc::channel();
-    std::thread::spawn(move || {
-        let mut lines = BufReader::new(errors).split(b'\n').map_while(Result::ok);
-        lines.try_for_each(|it| sender.send(String::from_utf8_lossy(&it).into_owned()))
-    });
     let (mut messages, mut work, mut worked) = (Messages::default(), [0; 2], Instant::now());
     loop {
-        match lines.recv_timeout(POLL_INTERVAL) {
+        match restic.next_error(POLL_INTERVAL) {
             Ok(line) => messages.add(&line)?,
             Err(RecvTimeoutError::Timeout) => {}
             Err(RecvTimeoutError::Disconnected) => break,
         }
-        let now = restic.work();
+        let now = work_of(restic.child.id());
         if (0..2).any(|it| now[it] >= work[it] + MIN_WORK[it]) {
             (work, worked) = (now, Instant::now());
         }
         watch(worked.elapsed()).map_err(|error| messages.explain(error))?;
     }
-    let status = restic.0.wait()?;
+    let status = restic.wait(NO_LIMIT)?.status;
     let mut messages = messages.lines;
     messages.push(status.to_string());
     let unread = match status.code() {
@@ -137,31 +118,11 @@ impl Messages {
     }
 }
 
-/// A process that ends when this is dropped.
-struct Restic(Child);
-
-impl Restic {
-    /// The bytes that it has read and written, and its processor time in clock ticks.
-    fn work(&self) -> [u64; 2] {
-        [("io", [1, 3]), ("stat", [13, 14])].map(|(file, fields)| {
-            let text =
-                fs::read_to_string(format!("/proc/{}/{file}", self.0.id())).unwrap_or_default();
-            let number = |field| text.split_whitespace().nth(field)?.parse::<u64>().ok();
-            fields.into_iter().filter_map(number).sum()
-        })
-    }
-}
-
-impl Drop for Restic {
-    fn drop(&mut self) {
-        for signal in [Signal::SIGINT, Signal::SIGKILL] {
-            let (pid, deadline) = (self.0.id().cast_signed(), Instant::now() + STOP_LIMIT);
-            let mut is_running = || matches!(self.0.try_wait(), Ok(None));
-            if is_running() && kill(Pid::from_raw(pid), signal).is_ok() {
-                while is_running() && Instant::now() < deadline {
-                    std::thread::sleep(POLL_INTERVAL);
-                }
-            }
-        }
-    }
+/// The bytes that a process has read and written, and its processor time in clock ticks.
+fn work_of(pid: u32) -> [u64; 2] {
+    [("io", [1, 3]), ("stat", [13, 14])].map(|(file, fields)| {
+        let text = fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
+        let number = |field| text.split_whitespace().nth(field)?.parse::<u64>().ok();
+        fields.into_iter().filter_map(number).sum()
+    })
 }

@@ -1,0 +1,3 @@
+//! What all crates need of the operating system.
+
+pub mod program;

@@ -1,0 +1,129 @@
+//! Runs outside programs. `.clippy.toml` forbids every other way.
+//!
+//! [`command!`](crate::command) describes a child of this process, and [`service`] a program outside
+//! of fleetd's sandbox. [`Run`] runs both:
+//!
+//! - Each wait for a program names its time limit.
+//! - A program and its children end at that limit, when its [`Process`] or future is dropped, and when
+//!   this process ends, even by SIGKILL.
+//! - The error of a failed program has its complete error output.
+#![allow(clippy::disallowed_methods)]
+
+mod blocking;
+mod ended;
+mod process;
+mod service;
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+pub use blocking::BlockingProcess;
+pub use ended::Ended;
+pub use process::{Guard, Process};
+pub use service::{service, service_with_input};
+pub use tokio::process::{Child, Command};
+
+/// The time limit of a program whose duration depends on the amount of data, or on a person.
+pub const NO_LIMIT: Duration = Duration::MAX;
+
+/// Describes a program with arguments of different types. It has no input, and its output is a pipe.
+#[macro_export]
+macro_rules! command {
+    ($program:expr $(, $argument:expr)* $(,)?) => {
+        $crate::program::command($program, &[$(::std::ffi::OsStr::new(&$argument)),*])
+    };
+}
+
+#[doc(hidden)]
+pub fn command(program: impl AsRef<OsStr>, arguments: &[&OsStr]) -> Command {
+    let mut command = Command::new(program);
+    command
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped());
+    command
+}
+
+/// Runs a [`Command`]. Each error names the program.
+pub trait Run {
+    /// Runs the program to its end, and returns its output. Any exit code except 0 is an error.
+    fn run(&mut self, limit: Duration) -> impl Future<Output = io::Result<String>> + Send;
+
+    /// Starts the program, for a caller that uses its streams or judges its exit code.
+    fn start(&mut self) -> io::Result<Process>;
+
+    /// Like [`Run::run`], for a [`BlockingProcess`].
+    fn run_blocking(&mut self, limit: Duration) -> io::Result<String>;
+
+    /// Like [`Run::start`], for code without an async runtime.
+    fn start_blocking(&mut self) -> io::Result<BlockingProcess>;
+
+    /// Starts a program for the person at the terminal, such as ssh or a browser. That person sees its
+    /// errors and ends it; a [`Guard`] ties it to this process.
+    fn start_interactive(&mut self) -> io::Result<Child>;
+}
+
+impl Run for Command {
+    async fn run(&mut self, limit: Duration) -> io::Result<String> {
+        self.start()?.wait(limit).await?.checked()
+    }
+
+    fn start(&mut self) -> io::Result<Process> {
+        let child = self
+            .stderr(Stdio::piped())
+            .process_group(0)
+            .kill_on_drop(true)
+            .spawn();
+        Process::new(name(self), child.map_err(|it| start_error(self, &it))?)
+    }
+
+    fn run_blocking(&mut self, limit: Duration) -> io::Result<String> {
+        self.start_blocking()?.wait(limit)?.checked()
+    }
+
+    fn start_blocking(&mut self) -> io::Result<BlockingProcess> {
+        let child = self.stderr(Stdio::piped()).as_std_mut().spawn();
+        Ok(BlockingProcess::new(
+            name(self),
+            child.map_err(|it| start_error(self, &it))?,
+        ))
+    }
+
+    fn start_interactive(&mut self) -> io::Result<Child> {
+        self.spawn().map_err(|it| start_error(self, &it))
+    }
+}
+
+fn name(command: &Command) -> String {
+    command.as_std().get_program().display().to_string()
+}
+
+fn start_error(command: &Command, error: &io::Error) -> io::Error {
+    // a missing interpreter or working directory has the same error number as a missing program
+    let name = name(command);
+    let absent = find(&name).err().filter(|it| it.kind() == error.kind());
+    absent.unwrap_or_else(|| io::Error::new(error.kind(), format!("cannot run {name}: {error}")))
+}
+
+/// Returns the file of a program, which may be on the search path.
+///
+/// # Errors
+/// The program is not installed.
+pub fn find(program: impl AsRef<Path>) -> io::Result<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
+    let mut files = std::env::split_paths(&path).map(|it| it.join(&program));
+    files.find(|it| it.is_file()).ok_or_else(|| {
+        let message = format!("{} is not installed", program.as_ref().display());
+        io::Error::new(io::ErrorKind::NotFound, message)
+    })
+}
+
+/// The path of this program. The kernel marks it if another version was installed since.
+pub fn own_program() -> PathBuf {
+    let path = std::env::current_exe().unwrap_or_else(|_| "/usr/bin/fleetd".into());
+    let text = path.to_string_lossy();
+    text.strip_suffix(" (deleted)").unwrap_or(&text).into()
+}

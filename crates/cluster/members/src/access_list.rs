@@ -36,21 +36,6 @@ pub struct CurrentAccessList {
     unknown_machine: Notify,
 }
 
-/// The list as JSON, in the file and for other members.
-#[derive(Default, Serialize, Deserialize)]
-pub struct SavedAccessList {
-    #[serde(default)]
-    revision: i64,
-    members: BTreeMap<String, MemberRecord>,
-    users: BTreeMap<String, UserRecord>,
-    #[serde(
-        default,
-        rename = "caReplacement",
-        skip_serializing_if = "Option::is_none"
-    )]
-    ca_replacement: Option<CaReplacementRecord>,
-}
-
 impl CurrentAccessList {
     /// Reads the last known list from the directory of the machine's identity. It is empty if there
     /// is none or the file is damaged.
@@ -82,7 +67,7 @@ impl CurrentAccessList {
         if !is_changed {
             return;
         }
-        let (file, saved) = (self.file.clone(), SavedAccessList::from(list));
+        let (file, saved) = (self.file.clone(), list.clone());
         let written = tokio::task::spawn_blocking(move || write(&file, &saved)).await;
         if let Ok(Err(error)) = written {
             let file = self.file.display();
@@ -162,8 +147,8 @@ impl CurrentAccessList {
     }
 
     /// Returns the list as other members read it.
-    pub fn to_saved(&self) -> SavedAccessList {
-        SavedAccessList::from(&*self.list.borrow())
+    pub fn to_saved(&self) -> AccessList {
+        self.list.borrow().clone()
     }
 
     /// Waits until a certificate no longer counts.
@@ -246,41 +231,12 @@ pub(super) fn join_port(address: &str, port: u16) -> String {
     }
 }
 
-impl From<&AccessList> for SavedAccessList {
-    fn from(list: &AccessList) -> Self {
-        let members = list.members.iter();
-        SavedAccessList {
-            revision: list.revision,
-            members: members
-                .map(|(id, member)| (id.to_string(), member.clone()))
-                .collect(),
-            users: list.users.clone(),
-            ca_replacement: list.ca_replacement.clone(),
-        }
-    }
-}
-
-impl From<SavedAccessList> for AccessList {
-    fn from(saved: SavedAccessList) -> Self {
-        let members = saved.members.into_iter();
-        AccessList {
-            revision: saved.revision,
-            members: members
-                .filter_map(|(id, member)| Some((MachineId::parse(&id).ok()?, member)))
-                .collect(),
-            users: saved.users,
-            ca_replacement: saved.ca_replacement,
-        }
-    }
-}
-
 fn read(file: &Path) -> io::Result<AccessList> {
-    let saved: SavedAccessList = serde_json::from_slice(&std::fs::read(file)?)?;
-    Ok(saved.into())
+    Ok(serde_json::from_slice(&std::fs::read(file)?)?)
 }
 
 /// Writes the file so that an interruption leaves the old or the new one.
-fn write(file: &Path, saved: &SavedAccessList) -> io::Result<()> {
+fn write(file: &Path, saved: &AccessList) -> io::Result<()> {
     let new_file = file.with_extension("new");
     let mut options = OpenOptions::new();
     let mut writer = options

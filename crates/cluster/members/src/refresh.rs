@@ -13,7 +13,6 @@ use model::MachineId;
 use records::AccessList;
 use tokio::time::{sleep, timeout};
 
-use super::access_list::SavedAccessList;
 use super::member_request::send_on;
 use super::{CurrentAccessList, MemberConnector};
 
@@ -65,6 +64,5 @@ async fn fetch(
     let stream = connector.connect(Some(id), address).await?;
     let request = Request::get(PATH).body(Full::default());
     let response = send_on(stream, request.map_err(io::Error::other)?).await?;
-    let saved: SavedAccessList = response.json(MAX_BYTES).await?;
-    Ok(saved.into())
+    response.json(MAX_BYTES).await
 }

@@ -158,7 +158,7 @@ impl Membership {
     /// Waits until a unit or an address is not claimed by any machine.
     pub async fn wait_until_unclaimed(&self, claimed: &UnitName) {
         let key = self.registry.keyspace.key::<Claim>(claimed);
-        self.registry.wait_until_absent(key).await;
+        self.registry.wait_while(key, |_| true).await;
     }
 
     /// Whether this boot has the claim on a unit or an address.

@@ -129,18 +129,11 @@ impl CopyWatch {
 
     fn apply_update(&mut self, watched: Watched, update: RangeUpdate) {
         let known = &mut self.records;
-        match update {
-            RangeUpdate::Snapshot { records, .. } => {
-                known.clear(watched);
-                for record in &records {
-                    known.apply(&self.registry, record, false);
-                }
-            }
-            RangeUpdate::Changes { changes, .. } => {
-                for change in &changes {
-                    known.apply(&self.registry, &change.record, change.deleted);
-                }
-            }
+        if update.is_complete {
+            known.clear(watched);
+        }
+        for change in update.changes {
+            known.apply(&self.registry, &change.record, change.deleted);
         }
         if let Watched::Files = watched {
             known.copies.named = known.manifests.values().copied().collect();
@@ -173,12 +166,7 @@ impl Records {
                 .map(|stored| (stored.value, record.lease()));
             return self.apply_copy(id, value);
         }
-        let change = if deleted {
-            keyspace.deleted(record.key())
-        } else {
-            keyspace.written(record).ok().flatten()
-        };
-        match change {
+        match keyspace.change(record, deleted) {
             Some(RecordChange::File(hash, file)) => {
                 match file.and_then(|record| files_version(&record.file)) {
                     Some(manifest) => self.manifests.insert(hash, manifest),

@@ -17,7 +17,7 @@ use model::deployment::{Content, Deployment, Refused, SetRecord};
 use model::limits::batches;
 use unitfile::Hash;
 
-use crate::records::{self, File, Stored};
+use crate::records::{self, File};
 use crate::{CredentialValue, MAX_TXN_OPS, RecordKind, Registry, compare};
 
 pub use data_steps::{DueStep, StepWatch};
@@ -213,7 +213,7 @@ impl Registry {
         let stored = self.keyspace.decode::<SetRecord>(record);
         Ok(SetRecord {
             revision: record.mod_revision(),
-            ..stored.map(Stored::into_set).unwrap_or_default()
+            ..stored.map(|it| it.value).unwrap_or_default()
         })
     }
 

@@ -165,7 +165,7 @@ impl Registry {
 
     /// Waits until no machine has the [`FenceLock`] for `machine`.
     pub async fn wait_until_unlocked(&self, machine: &MachineId) {
-        self.wait_until_absent(self.keyspace.key::<Fencing>(machine))
+        self.wait_while(self.keyspace.key::<Fencing>(machine), |_| true)
             .await;
     }
 

@@ -1,6 +1,6 @@
 //! Leader election: the leader is the machine whose lease the record `leader` is attached to.
 
-use etcd_access::{Error, RangeUpdate, RangeWatch, txn_records};
+use etcd_access::{Error, txn_records};
 use etcd_client::{Compare, CompareOp, KeyValue, Txn};
 use model::MachineId;
 use model::event::{Event, EventKind};
@@ -76,20 +76,9 @@ impl Membership {
     /// Waits until this machine may campaign: no machine leads, or the record `leader` is on no
     /// lease or on this machine's own one, as after a restore of etcd. Waits through any outage.
     pub async fn leadership_vacant(&self) {
-        let range = self.registry.keyspace.range::<Leader>();
-        let mut watch = RangeWatch::small(self.registry.etcd.clone(), range);
-        let may_campaign = |record: &KeyValue| record.lease() == 0 || record.lease() == self.lease;
-        loop {
-            let is_vacant = match watch.next().await {
-                RangeUpdate::Snapshot { records, .. } => records.iter().all(may_campaign),
-                RangeUpdate::Changes { changes, .. } => changes
-                    .iter()
-                    .any(|change| change.deleted || may_campaign(&change.record)),
-            };
-            if is_vacant {
-                return;
-            }
-        }
+        let key = self.registry.keyspace.key::<Leader>(&());
+        let is_of_another = |record: &KeyValue| record.lease() != 0 && record.lease() != self.lease;
+        self.registry.wait_while(key, is_of_another).await;
     }
 
     fn campaign_txn(&self) -> Txn {

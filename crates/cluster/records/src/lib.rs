@@ -91,7 +91,7 @@ pub use unresponsive::LeaseMonitor;
 pub use volumes::VolumeWatch;
 
 use epoch::RequiredEpoch;
-use etcd_access::{Etcd, Range, RangeUpdate, RangeWatch, txn_records};
+use etcd_access::{Etcd, Range, RangeWatch, txn_records};
 use etcd_client::{KeyValue, Txn};
 use records::{Keyspace, Record};
 use tokio::time::Instant;
@@ -243,18 +243,15 @@ impl Registry {
         Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
     }
 
-    /// Waits until a record does not exist.
-    async fn wait_until_absent(&self, key: String) {
+    /// Waits until a key has no record, or one for which `remains` is false.
+    async fn wait_while(&self, key: String, remains: impl Fn(&KeyValue) -> bool) {
         let mut watch = RangeWatch::small(self.etcd.clone(), Range::key(key));
         loop {
-            let is_absent = match watch.next().await {
-                RangeUpdate::Snapshot { records, .. } => records.is_empty(),
-                RangeUpdate::Changes { changes, .. } => {
-                    changes.last().is_some_and(|change| change.deleted)
-                }
-            };
-            if is_absent {
-                return;
+            let update = watch.next().await;
+            match update.changes.last() {
+                None if update.is_complete => return,
+                Some(last) if !last.written().is_some_and(&remains) => return,
+                _ => {}
             }
         }
     }

@@ -47,21 +47,10 @@ impl Membership {
     /// Waits until the registration is deleted or overwritten without this machine's lease, for
     /// instance by hand. The machine must join again then, although its lease is alive.
     pub async fn registration_overwritten(&self) {
-        let range = Range::key(self.registry.machine_key(&self.machine.id));
-        let mut watch = RangeWatch::small(self.registry.etcd.clone(), range);
-        loop {
-            let is_intact = match watch.next().await {
-                RangeUpdate::Snapshot { records, .. } => {
-                    records.iter().any(|record| record.lease() == self.lease)
-                }
-                RangeUpdate::Changes { changes, .. } => changes
-                    .last()
-                    .is_none_or(|change| !change.deleted && change.record.lease() == self.lease),
-            };
-            if !is_intact {
-                return;
-            }
-        }
+        let key = self.registry.machine_key(&self.machine.id);
+        self.registry
+            .wait_while(key, |it| it.lease() == self.lease)
+            .await;
     }
 
     /// Returns when the last successful renewal was requested. etcd ends the lease no earlier than

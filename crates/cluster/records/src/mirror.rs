@@ -75,26 +75,22 @@ impl Mirror {
     }
 
     fn apply_update(&mut self, update: RangeUpdate, affected: &mut ChangeSet) {
-        match update {
-            RangeUpdate::Snapshot { revision, records } => {
-                self.replace_all(&records);
-                self.cluster.revision = revision;
-                *affected = ChangeSet::All;
-            }
-            RangeUpdate::Changes { revision, changes } => {
-                for change in &changes {
-                    self.apply(change, affected);
-                }
-                self.cluster.revision = revision;
+        if update.is_complete {
+            self.replace_all(&update.changes);
+            *affected = ChangeSet::All;
+        } else {
+            for change in update.changes {
+                self.apply(&change, affected);
             }
         }
+        self.cluster.revision = update.revision;
     }
 
-    fn replace_all(&mut self, records: &[KeyValue]) {
+    fn replace_all(&mut self, records: &[KeyChange]) {
         let previous = std::mem::take(&mut self.cluster);
         let previous_leases = std::mem::take(&mut self.leases);
         let mut malformed = Vec::new();
-        for record in records {
+        for KeyChange { record, .. } in records {
             match self.decode(record, &previous) {
                 Ok(Some(change)) => {
                     self.update_leases(&change, record.lease());

@@ -61,16 +61,13 @@ impl ScheduleWatch {
     }
 
     fn apply_update(&mut self, update: RangeUpdate) {
-        match update {
-            RangeUpdate::Snapshot { records, .. } => {
-                self.assignments.clear();
-                self.removals.clear();
-                (self.generation, self.epoch) = (None, 0);
-                records.iter().for_each(|record| self.apply(record, false));
-            }
-            RangeUpdate::Changes { changes, .. } => changes
-                .iter()
-                .for_each(|change| self.apply(&change.record, change.deleted)),
+        if update.is_complete {
+            self.assignments.clear();
+            self.removals.clear();
+            (self.generation, self.epoch) = (None, 0);
+        }
+        for change in update.changes {
+            self.apply(&change.record, change.deleted);
         }
     }
 

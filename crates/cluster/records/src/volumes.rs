@@ -92,7 +92,7 @@ impl VolumeWatch {
             }
         };
         while let Some(update) = next {
-            if matches!(update, RangeUpdate::Snapshot { .. }) {
+            if update.is_complete {
                 self.cluster.volumes.all = Default::default();
             }
             self.apply(&update);
@@ -101,22 +101,11 @@ impl VolumeWatch {
     }
 
     fn apply(&mut self, update: &RangeUpdate) {
-        let keyspace = &self.registry.keyspace;
-        let written = |record| keyspace.written(record).ok().flatten();
-        let changes: Vec<_> = match update {
-            RangeUpdate::Snapshot { records, .. } => records.iter().filter_map(written).collect(),
-            RangeUpdate::Changes { changes, .. } => changes
-                .iter()
-                .filter_map(|change| {
-                    if change.deleted {
-                        keyspace.deleted(change.record.key())
-                    } else {
-                        written(&change.record)
-                    }
-                })
-                .collect(),
-        };
-        changes.into_iter().for_each(|it| self.cluster.apply(it));
+        for it in &update.changes {
+            if let Some(change) = self.registry.keyspace.change(&it.record, it.deleted) {
+                self.cluster.apply(change);
+            }
+        }
     }
 }
 

@@ -17,21 +17,13 @@ const BUFFERED_UPDATES: usize = 64;
 
 /// What has happened in a watched range.
 #[derive(Debug)]
-pub enum RangeUpdate {
-    /// The complete content of the range. Replaces everything that was known.
-    Snapshot {
-        /// The revision of the content.
-        revision: i64,
-        /// All records of the range.
-        records: Vec<KeyValue>,
-    },
-    /// Changes since the previous update.
-    Changes {
-        /// The revision that includes the changes.
-        revision: i64,
-        /// The changes in the order of their revisions. Empty if only the revision advanced.
-        changes: Vec<KeyChange>,
-    },
+pub struct RangeUpdate {
+    /// The revision at which the range has the resulting records.
+    pub revision: i64,
+    /// Whether `changes` has all records of the range, which replace the known ones.
+    pub is_complete: bool,
+    /// In their order. Empty if only the revision has advanced.
+    pub changes: Vec<KeyChange>,
 }
 
 /// A record that was written or deleted.
@@ -43,9 +35,16 @@ pub struct KeyChange {
     pub deleted: bool,
 }
 
+impl KeyChange {
+    /// The record, unless it was deleted.
+    pub fn written(&self) -> Option<&KeyValue> {
+        (!self.deleted).then_some(&self.record)
+    }
+}
+
 /// A watch of a key range, which ends when it is dropped.
 ///
-/// The first update is a [snapshot](RangeUpdate::Snapshot), unless the watch begins at a known
+/// The first update is [complete](RangeUpdate::is_complete), unless the watch begins at a known
 /// [revision](RangeWatch::since). After that, all changes follow without gaps or duplicates.
 pub struct RangeWatch {
     updates: mpsc::Receiver<RangeUpdate>,

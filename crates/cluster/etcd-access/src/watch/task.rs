@@ -109,8 +109,15 @@ impl WatchTask {
                     self.next_revision = revision + 1;
                     self.initial_revision = 0;
                     self.is_unverified = false;
-                    self.last_change = latest_record(&records);
-                    return self.send(RangeUpdate::Snapshot { revision, records }).await;
+                    let deleted = false;
+                    let changes = Vec::from_iter(
+                        records
+                            .into_iter()
+                            .map(|record| KeyChange { record, deleted }),
+                    );
+                    let latest = changes.iter().max_by_key(|it| it.record.mod_revision());
+                    self.last_change = latest.cloned();
+                    return self.send(changes, true).await;
                 }
                 Err(error) => self.back_off(&mut backoff, &error).await,
             }
@@ -303,12 +310,17 @@ impl WatchTask {
         if let Some(last) = changes.last() {
             self.last_change = Some(last.clone());
         }
-        let is_received = self.send(RangeUpdate::Changes { revision, changes }).await;
+        let is_received = self.send(changes, false).await;
         (!is_received).then_some(StreamEnd::ReceiverDropped)
     }
 
     /// Delivers an update. Returns false if the receiver was dropped.
-    async fn send(&self, update: RangeUpdate) -> bool {
+    async fn send(&self, changes: Vec<KeyChange>, is_complete: bool) -> bool {
+        let update = RangeUpdate {
+            revision: self.next_revision - 1,
+            is_complete,
+            changes,
+        };
         self.updates.send(update).await.is_ok()
     }
 
@@ -343,14 +355,6 @@ fn reconnect_backoff() -> Backoff {
 
 fn is_same_record(a: &KeyValue, b: &KeyValue) -> bool {
     (a.key(), a.value(), a.mod_revision()) == (b.key(), b.value(), b.mod_revision())
-}
-
-fn latest_record(records: &[KeyValue]) -> Option<KeyChange> {
-    let latest = records.iter().max_by_key(|record| record.mod_revision())?;
-    Some(KeyChange {
-        record: latest.clone(),
-        deleted: false,
-    })
 }
 
 fn key_change(event: &etcd_client::Event) -> Option<KeyChange> {

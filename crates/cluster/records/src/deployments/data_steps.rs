@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use etcd_access::{Error, RangeUpdate, RangeWatch};
+use etcd_access::{Error, RangeWatch};
 use etcd_client::KeyValue;
 use model::deployment::{DataStep, DataTask, SetRecord};
 
@@ -55,21 +55,16 @@ impl StepWatch {
         let keyspace = &self.registry.keyspace;
         let due = |record: &KeyValue| {
             let set = keyspace.id::<SetRecord>(record.key())?;
-            let step = DueStep::of(&set, &keyspace.decode::<SetRecord>(record)?.into_set())?;
+            let step = DueStep::of(&set, &keyspace.decode::<SetRecord>(record)?.value)?;
             Some((record.key().to_vec(), step))
         };
-        match &self.sets.next().await {
-            RangeUpdate::Snapshot { records, .. } => {
-                self.steps = records.iter().filter_map(due).collect();
-            }
-            RangeUpdate::Changes { changes, .. } => {
-                for change in changes {
-                    self.steps.remove(change.record.key());
-                    if !change.deleted {
-                        self.steps.extend(due(&change.record));
-                    }
-                }
-            }
+        let update = self.sets.next().await;
+        if update.is_complete {
+            self.steps.clear();
+        }
+        for change in &update.changes {
+            self.steps.remove(change.record.key());
+            self.steps.extend(change.written().and_then(due));
         }
     }
 }

@@ -42,18 +42,13 @@ impl EventWatch {
     }
 
     fn new_records(&mut self, update: RangeUpdate) -> Vec<EventRecord> {
-        let (revision, mut written): (i64, Vec<KeyValue>) = match update {
-            RangeUpdate::Snapshot { revision, records } => (revision, records),
-            RangeUpdate::Changes { revision, changes } => {
-                let written = changes.into_iter().filter(|change| !change.deleted);
-                (revision, written.map(|change| change.record).collect())
-            }
-        };
+        let written = update.changes.into_iter().filter(|it| !it.deleted);
+        let mut written = Vec::from_iter(written.map(|it| it.record));
         // a snapshot also contains records that have been delivered
         written.retain(|record| record.mod_revision() > self.revision);
         written.sort_by_key(KeyValue::mod_revision);
         // not the maximum: after a rollback of etcd the revision is lower
-        self.revision = revision;
+        self.revision = update.revision;
         written
             .iter()
             .filter_map(|record| self.keyspace.decode_events(record))

@@ -3,22 +3,26 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use etcd_access::{Error, KeyChange, Range, RangeUpdate, RangeWatch};
+use etcd_access::{Error, KeyChange, Range, RangeWatch};
 use etcd_client::{GetOptions, KeyValue};
 use model::MachineId;
+use serde::{Deserialize, Serialize};
 
 use super::{CaReplacementRecord, IdentityRecords, MemberRecord, REPLACEMENT, UserRecord, decode};
 
 /// The members and the users of the cluster.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub struct AccessList {
     /// The revision at which the list was read or has changed. Later lists have higher ones.
+    #[serde(default)]
     pub revision: i64,
     /// The members by machine ID.
     pub members: BTreeMap<MachineId, MemberRecord>,
     /// The users by name.
     pub users: BTreeMap<String, UserRecord>,
     /// The latest replacement of the CA.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_replacement: Option<CaReplacementRecord>,
 }
 
@@ -73,24 +77,15 @@ impl AccessListWatch {
 
     /// Waits for a change, through any outage, and returns the new list. Cancel safe.
     pub async fn changed(&mut self) -> &AccessList {
-        match self.watch.next().await {
-            RangeUpdate::Snapshot { revision, records } => {
-                self.list = AccessList {
-                    revision,
-                    ..AccessList::default()
-                };
-                for record in &records {
-                    self.list.apply(&self.prefix, record, false);
-                }
-            }
-            RangeUpdate::Changes { revision, changes } => {
-                if !changes.is_empty() {
-                    self.list.revision = revision;
-                }
-                for KeyChange { record, deleted } in &changes {
-                    self.list.apply(&self.prefix, record, *deleted);
-                }
-            }
+        let update = self.watch.next().await;
+        if update.is_complete {
+            self.list = AccessList::default();
+        }
+        if update.is_complete || !update.changes.is_empty() {
+            self.list.revision = update.revision;
+        }
+        for KeyChange { record, deleted } in &update.changes {
+            self.list.apply(&self.prefix, record, *deleted);
         }
         &self.list
     }

@@ -11,7 +11,7 @@ use model::{Cluster, MachineId, RecordChange};
 use unitfile::UnitName;
 
 use super::{
-    DecodeError, Events, KINDS, Record, Rollout, ScheduleHeader, Stored, Text, UnitState, encode,
+    DecodeError, Events, Record, Rollout, ScheduleHeader, Stored, Text, UnitState, encode, kinds,
     parse_id,
 };
 
@@ -183,7 +183,7 @@ impl Keyspace {
     pub(crate) fn written(&self, record: &KeyValue) -> Result<Option<RecordChange>, Malformed> {
         let change = self
             .strip_prefix(record.key())
-            .and_then(|key| KINDS.iter().find_map(|kind| (kind.written)(key, record)));
+            .and_then(|key| kinds().find_map(|kind| (kind.written)(key, record)));
         match change {
             None if self.is_identity_record(record.key()) => Ok(None),
             Some(Ok(change)) => Ok(change),
@@ -202,16 +202,22 @@ impl Keyspace {
     /// contain such records.
     pub(crate) fn deleted(&self, key: &[u8]) -> Option<RecordChange> {
         let key = self.strip_prefix(key)?;
-        let change = KINDS.iter().find_map(|kind| (kind.deleted)(key))?;
+        let change = kinds().find_map(|kind| (kind.deleted)(key))?;
         change.ok().flatten()
+    }
+
+    /// Translates a written or deleted record. A malformed one changes nothing.
+    pub(crate) fn change(&self, record: &KeyValue, deleted: bool) -> Option<RecordChange> {
+        if deleted {
+            return self.deleted(record.key());
+        }
+        self.written(record).ok().flatten()
     }
 
     /// Returns the record with this key as `cluster` has it. See [`Record::last_known`].
     pub(crate) fn last_known(&self, key: &[u8], cluster: &Cluster) -> Option<RecordChange> {
         let key = self.strip_prefix(key)?;
-        KINDS
-            .iter()
-            .find_map(|kind| (kind.last_known)(key, cluster))
+        kinds().find_map(|kind| (kind.last_known)(key, cluster))
     }
 
     /// Logs a malformed record the first time that it is seen.

@@ -1,4 +1,4 @@
-//! The cluster's records in etcd, one file per kind of record.
+//! The cluster's records in etcd.
 //!
 //! All keys begin with the cluster's prefix (`etcd_key_prefix=`); all values are JSON. The table
 //! names the writers of each record. The leader also deletes obsolete ones.
@@ -24,9 +24,6 @@
 //! | `forgotten/<machine>` | none: an operator gave the lost machine up | API |
 //! | `fencing/<machine>` | machine that is switching the lost one off | the one in the value |
 //! | `duplicate/<machine>` | registration that was refused: its id is taken | that machine |
-//! | `leader` | machine that leads | candidates |
-//! | `commit` | identifies the leader's last transaction | leader |
-//! | `epoch` | number of the schedule's epoch | leader |
 //! | `schedule/<machine>` | epoch and generation that the schedule is for | leader |
 //! | `schedule/<machine>/<unit>` | assignment, or order to remove the unit | leader |
 //! | `target/<unit>` | machine of a unit that is not global | leader |
@@ -44,42 +41,25 @@
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!
 //! To add a kind of record, derive `Serialize` and `Deserialize` for its type in the model (see
-//! [`model::encoding`]), implement [`Record`] in a file here, and list it in [`KINDS`] and in this
-//! table. A record has a struct of its own only if the model has no type of the same shape.
+//! [`model::encoding`]), and list it in `table.rs` and above. One with rules of its own implements
+//! [`Record`] in a file here, and is listed in [`KINDS`].
+//! A record has a struct of its own only if the model has no type of the same shape.
 
 mod assignment;
-mod claim;
-mod commit;
-mod copy;
-mod cordon;
-mod deployment;
 mod destroyed;
-mod duplicate;
-mod epoch;
 mod event;
-mod fencing;
 mod file;
 mod forgotten;
 mod keyspace;
-mod leader;
-mod losses;
-mod lost;
 mod machine;
 mod maintenance;
-mod metadata;
-mod move_request;
 mod operation;
-mod ran_on;
-mod reschedule;
 mod rollout;
-mod run_log;
-mod schedule_header;
 mod sequence;
-mod set;
-mod target;
+mod table;
 mod text;
 mod unit;
-mod unit_state;
+mod values;
 mod volume;
 
 use etcd_client::KeyValue;
@@ -89,68 +69,42 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 pub(crate) use assignment::Assignment;
-pub(crate) use commit::Commit;
 pub(crate) use destroyed::Destroyed;
-pub(crate) use duplicate::Duplicate;
-pub(crate) use epoch::Epoch;
 pub(crate) use event::{EventId, Events};
-pub(crate) use fencing::Fencing;
 pub(crate) use file::File;
 pub(crate) use forgotten::Forgotten;
 pub(crate) use keyspace::{Keyspace, Malformed};
-pub(crate) use leader::Leader;
-pub(crate) use metadata::Metadata;
 pub(crate) use model::fence::Claim;
 pub(crate) use model::{
-    Cordon, Losses, LostMachine as Lost, Machine, Reschedule, Rollout, ScheduleHeader, UnitState,
+    Cordon, Losses, LostMachine as Lost, Machine, MoveRequest, Reschedule, Rollout, ScheduleHeader,
+    UnitState,
 };
-pub(crate) use move_request::MoveRequest;
 pub(crate) use rollout::BaseRevision;
 pub(crate) use sequence::Sequence;
-pub(crate) use target::Target;
 pub(crate) use text::Text;
 pub(crate) use unit::Unit;
+pub(crate) use values::{Commit, Duplicate, Epoch, Fencing, Leader, Metadata, Target};
 
-/// Every kind of record.
+/// The kinds of records that have a file of their own.
 const KINDS: &[Kind] = &[
     Kind::of::<Assignment>(),
-    Kind::of::<Claim>(),
-    Kind::of::<Commit>(),
-    Kind::of::<model::content::CopyRecord>(),
-    Kind::of::<Cordon>(),
-    Kind::of::<model::deployment::Content>(),
     Kind::of::<Destroyed>(),
     Kind::of::<model::maintenance::Displaced>(),
-    Kind::of::<Duplicate>(),
-    Kind::of::<Epoch>(),
     Kind::of::<Events>(),
-    Kind::of::<Fencing>(),
     Kind::of::<File>(),
     Kind::of::<Forgotten>(),
-    Kind::of::<Leader>(),
-    Kind::of::<Losses>(),
-    Kind::of::<Lost>(),
     Kind::of::<Machine>(),
-    Kind::of::<Metadata>(),
-    Kind::of::<MoveRequest>(),
     Kind::of::<model::operation::Operation>(),
-    Kind::of::<model::RanOn>(),
     Kind::of::<model::maintenance::Reboot>(),
-    Kind::of::<Reschedule>(),
-    Kind::of::<Rollout>(),
     Kind::of::<model::rollout::RolloutProgress>(),
-    Kind::of::<model::run::RunLog>(),
-    Kind::of::<ScheduleHeader>(),
     Kind::of::<Sequence>(),
-    Kind::of::<model::deployment::SetRecord>(),
-    Kind::of::<Target>(),
     Kind::of::<Unit>(),
-    Kind::of::<UnitState>(),
-    Kind::of::<model::volume::BackupRecord>(),
-    Kind::of::<model::volume::Inventory>(),
-    Kind::of::<model::volume::Replica>(),
     Kind::of::<model::volume::VolumeRecord>(),
 ];
+
+fn kinds() -> impl Iterator<Item = &'static Kind> {
+    table::KINDS.iter().chain(KINDS)
+}
 
 /// Why a record is malformed.
 pub(crate) type DecodeError = Box<dyn std::error::Error + Send + Sync>;

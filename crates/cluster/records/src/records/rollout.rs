@@ -1,29 +1,10 @@
-//! `rollout/<service>`: the latest update of a service, a few units at a time.
-//!
-//! `rollout/<service>/<revision>`: a later step of it.
+//! `rollout/<service>/<revision>`: a later step of a rollout.
 
+use model::RecordChange;
 use model::rollout::RolloutProgress;
-use model::{RecordChange, Rollout};
 use unitfile::UnitName;
 
 use super::{DecodeError, DecodedChange, Record, Stored, Text};
-
-/// Written by the API, and by the leader, which records the progress and the outcome. The leader
-/// deletes it when none of the units exists any more.
-///
-/// A malformed record counts as deleted: the units keep the versions that they have.
-impl Record for Rollout {
-    const PREFIX: &'static str = "rollout/";
-    type Id = UnitName;
-
-    fn change(service: UnitName, record: Option<Stored<Self>>) -> DecodedChange {
-        let rollout = record.map(|record| Rollout {
-            revision: record.mod_revision,
-            ..record.value
-        });
-        Ok(Some(RecordChange::Rollout(service, rollout)))
-    }
-}
 
 /// Written by the leader, which deletes them when it writes the whole rollout. Their keys follow that
 /// of the rollout, in the order of their writes.

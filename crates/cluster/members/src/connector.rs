@@ -1,5 +1,7 @@
 //! Connects to other members.
 
+mod greet;
+
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;

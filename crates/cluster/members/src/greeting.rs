@@ -5,47 +5,29 @@
 //! [`Verdict`]. HTTP/2 follows. Each message is JSON after its length in two bytes.
 
 use std::io;
-use std::net::IpAddr;
-use std::time::Duration;
 
-use identity::{CertificateOwner, Subject};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
-use tokio::time::timeout;
 use tokio_rustls::rustls::CommonState;
-use tokio_util::sync::CancellationToken;
-
-use super::access_list::join_port;
-use super::connector::certificate_owner;
-use super::instances::Instance;
-use super::{Caller, MemberConnector};
 
 /// The name of the protocol in the TLS handshake (ALPN).
 pub(super) const PROTOCOL: &[u8] = b"flotilla-member/1";
 
-/// Maximum time for a machine to accept a question for its instance; a lost packet is repeated after a
-/// second. A machine that boots with a new address waits so long for its previous one.
-const ACCEPT_TIMEOUT: Duration = Duration::from_millis(1200);
-
-/// Maximum time for a busy fleetd to answer then.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
-
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Greeting {
-    instance: String,
+pub(super) struct Greeting {
+    pub(super) instance: String,
     /// The port on which the sender accepts members.
-    port: u16,
+    pub(super) port: u16,
     /// Whether the sender is kept out, and only reports itself.
-    is_copy: bool,
+    pub(super) is_copy: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Verdict {
+pub(super) struct Verdict {
     /// The address of the member of which the receiver is a copy; none if it is admitted.
-    original: Option<String>,
+    pub(super) original: Option<String>,
 }
 
 /// Whether the two sides of a connection have agreed on [`PROTOCOL`].
@@ -53,101 +35,10 @@ pub(super) fn is_expected(session: &CommonState) -> bool {
     session.alpn_protocol() == Some(PROTOCOL)
 }
 
-impl MemberConnector {
-    /// Exchanges greetings and verdicts with the `owner` of a certificate at the address `ip`. The result
-    /// is cancelled when another instance of that machine is admitted.
-    ///
-    /// # Errors
-    /// The connection breaks, or one of the two sides is a copy.
-    pub(super) async fn greet(
-        &self,
-        stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-        owner: Option<&CertificateOwner>,
-        ip: IpAddr,
-    ) -> io::Result<CancellationToken> {
-        let instances = self.instances();
-        let own = Greeting {
-            instance: instances.own.clone(),
-            port: instances.port,
-            is_copy: instances.original().is_some(),
-        };
-        send(stream, &own).await?;
-        let other: Greeting = receive(stream).await?;
-        let member = match self.access_list().caller(owner) {
-            Caller::Machine(machine) => Some(machine),
-            // the access list decides what others may do
-            _ => None,
-        };
-        if let (None, Some(owner)) = (&member, owner)
-            && matches!(owner.subject, Subject::Machine(_))
-        {
-            self.addresses()
-                .saw_unlisted(owner, join_port(&ip.to_string(), other.port));
-        }
-        if let Some(machine) = member.as_ref().filter(|_| other.is_copy) {
-            instances.note_copy(machine, ip);
-        }
-        // Each of two instances of one machine may take itself for the member: only others decide.
-        let is_twin = other.instance != own.instance
-            && member
-                .as_ref()
-                .is_some_and(|it| self.access_list().is_this_machine(it));
-        if own.is_copy || other.is_copy || is_twin {
-            return Err(copy_error());
-        }
-        let admitted = match member.as_ref().zip(owner) {
-            Some((machine, owner)) if other.instance != own.instance => {
-                let instance = Instance {
-                    id: other.instance,
-                    address: join_port(&ip.to_string(), other.port),
-                };
-                let published = self.access_list().address(machine);
-                let ask = |address: String| async move { self.instance_at(owner, &address).await };
-                Box::pin(instances.admit(machine, instance, published, ask)).await
-            }
-            _ => Ok(CancellationToken::new()),
-        };
-        let original = admitted.as_ref().err().cloned();
-        send(stream, &Verdict { original }).await?;
-        let verdict: Verdict = receive(stream).await?;
-        if let Some(original) = verdict.original.filter(|_| member.is_some()) {
-            instances.become_copy(&original);
-            return Err(copy_error());
-        }
-        admitted.map_err(|_| copy_error())
-    }
-
-    /// Returns the ID of the instance at an address, if it has the certificate of `owner` and is no copy.
-    /// The ID of an earlier release is empty.
-    pub(super) async fn instance_at(
-        &self,
-        owner: &CertificateOwner,
-        address: &str,
-    ) -> Option<String> {
-        let Subject::Machine(machine) = &owner.subject else {
-            return None;
-        };
-        let accepted = timeout(ACCEPT_TIMEOUT, TcpStream::connect(address)).await;
-        let stream = accepted.ok()?.ok()?;
-        let answer = async {
-            let mut stream = self.handshake(Some(machine), stream).await.ok()?;
-            let session = stream.get_ref().1;
-            certificate_owner(session).filter(|it| it.fingerprint == owner.fingerprint)?;
-            if !is_expected(session) {
-                return Some(String::new());
-            }
-            let greeting: Greeting = receive(&mut stream).await.ok()?;
-            (!greeting.is_copy).then_some(greeting.instance)
-        };
-        timeout(ANSWER_TIMEOUT, answer).await.ok()?
-    }
-}
-
-fn copy_error() -> io::Error {
-    io::Error::other("one of the two machines is a copy of a member")
-}
-
-async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) -> io::Result<()> {
+pub(super) async fn send(
+    stream: &mut (impl AsyncWrite + Unpin),
+    message: &impl Serialize,
+) -> io::Result<()> {
     let json = serde_json::to_vec(message)?;
     let length = u16::try_from(json.len()).map_err(io::Error::other)?;
     let bytes = [&length.to_be_bytes()[..], &json].concat();
@@ -155,7 +46,9 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), message: &impl Serialize) 
     stream.flush().await
 }
 
-async fn receive<T: DeserializeOwned>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<T> {
+pub(super) async fn receive<T: DeserializeOwned>(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<T> {
     let mut json = vec![0; stream.read_u16().await?.into()];
     stream.read_exact(&mut json).await?;
     Ok(serde_json::from_slice(&json)?)

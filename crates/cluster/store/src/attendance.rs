@@ -3,18 +3,17 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
-use crate::client::MAX_PAUSE;
 use crate::copies::{self, CopyChange, CopyState, Holder, Volunteer, wanted_copies};
 use crate::node::{Node, ProposeError, REQUEST_TIMEOUT};
 use crate::parts::Shared;
@@ -24,89 +23,12 @@ use crate::proto::peerpb::{
 use crate::roles::{MAX_LAG, has_role};
 use crate::{ClusterOptions, members};
 
-/// A client is silent after this time without a beat.
-const SILENT_AFTER: Duration = MAX_PAUSE.saturating_add(Duration::from_millis(300));
 /// The interval at which the leader checks the clients and the copies.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// The time in which a new copy must answer the leader for the first time.
 const FIRST_ANSWER: Duration = Duration::from_secs(5);
 /// The number of pulses that may wait for a slow client.
 const MAX_PULSES: usize = 16;
-
-/// The clients of a copy.
-#[derive(Default)]
-pub(crate) struct Clients {
-    by_name: Mutex<BTreeMap<String, Attached>>,
-    /// Notified when a client arrives.
-    arrived: Notify,
-    /// Held while a new member is admitted.
-    pub(crate) admission: tokio::sync::Mutex<()>,
-}
-
-struct Attached {
-    /// Its zone, unless it declines a copy.
-    zone: Option<String>,
-    heard: Instant,
-    /// Also tells a client's latest connection from earlier ones.
-    invitation: Arc<Notify>,
-}
-
-impl Attached {
-    fn is_heard(&self, now: Instant) -> bool {
-        now <= self.heard + SILENT_AFTER
-    }
-}
-
-impl Clients {
-    /// Whether a client with this name has sent a beat lately.
-    pub(crate) fn is_heard(&self, name: &str) -> bool {
-        let clients = self.lock();
-        clients
-            .get(name)
-            .is_some_and(|it| it.is_heard(Instant::now()))
-    }
-
-    fn note(&self, beat: Beat, invitation: &Arc<Notify>) {
-        let client = Attached {
-            zone: (!beat.declines_copy).then_some(beat.zone),
-            heard: Instant::now(),
-            invitation: Arc::clone(invitation),
-        };
-        let mut clients = self.lock();
-        clients.insert(beat.name, client);
-        if clients.len() == 1 {
-            self.arrived.notify_one();
-        }
-    }
-
-    fn forget(&self, name: &str, invitation: &Arc<Notify>) {
-        let mut clients = self.lock();
-        if clients
-            .get(name)
-            .is_some_and(|it| Arc::ptr_eq(&it.invitation, invitation))
-        {
-            clients.remove(name);
-        }
-    }
-
-    /// The names of the clients that are heard, and those of them that could take a copy.
-    fn heard(&self) -> (Vec<String>, Vec<Volunteer>) {
-        let (clients, now) = (self.lock(), Instant::now());
-        let heard = || clients.iter().filter(|(_, client)| client.is_heard(now));
-        let volunteers = heard().filter_map(|(name, client)| {
-            let (name, zone) = (name.clone(), client.zone.clone()?);
-            Some(Volunteer { name, zone })
-        });
-        (
-            heard().map(|it| it.0.clone()).collect(),
-            volunteers.collect(),
-        )
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Attached>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
 
 /// Answers the beats of a client.
 pub(crate) fn attach(node: Arc<Node>, beats: Streaming<Beat>) -> ReceiverStream<Pulse> {
@@ -171,7 +93,8 @@ async fn renew(node: &Node, request: LeaseRequest) -> Result<LeaseResponse, Prop
 pub(crate) async fn look_after_members(
     node: &Node,
     cluster: &ClusterOptions,
-    shared: &Shared,
+    is_replacing: &AtomicBool,
+    silent_members: &watch::Sender<Vec<String>>,
 ) -> Infallible {
     let mut leadership = node.leadership.subscribe();
     let mut members = node.members.subscribe();
@@ -197,13 +120,13 @@ pub(crate) async fn look_after_members(
                 (heard.clone(), others.collect())
             });
             silent.extend_from_slice(missing);
-            may_change = !node.clients.lock().is_empty() || copies.len() > node.wanted_copies();
-            if may_change && !shared.is_replacing.load(Ordering::Relaxed) {
+            may_change = !node.clients.is_empty() || copies.len() > node.wanted_copies();
+            if may_change && !is_replacing.load(Ordering::Relaxed) {
                 node.change_copies(&volunteers, copies_changed.elapsed() < FIRST_ANSWER);
             }
         }
-        if *shared.silent_members.borrow() != silent {
-            shared.silent_members.send_replace(silent);
+        if *silent_members.borrow() != silent {
+            silent_members.send_replace(silent);
         }
         // these fail only if the node is dropped
         tokio::select! {
@@ -257,11 +180,7 @@ impl Node {
             state: self.copy_state(member.id, may_be_new),
         });
         match copies::next_change(&Vec::from_iter(holders), volunteers, self.wanted_copies()) {
-            Some(CopyChange::Invite(name)) => {
-                if let Some(client) = self.clients.lock().get(name) {
-                    client.invitation.notify_one();
-                }
-            }
+            Some(CopyChange::Invite(name)) => self.clients.invite(name),
             Some(CopyChange::Dismiss(name)) => {
                 if let Some(member) = members.values().find(|member| member.name == name) {
                     let dismissal = peer_message::Kind::Dismissal(Dismissal {});

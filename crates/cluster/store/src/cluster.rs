@@ -1,20 +1,23 @@
-//! Several stores as one cluster: joining, and removing members.
+//! Several stores as one cluster: joining, removing members, and their status.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
 
-use crate::incarnation::latest_first;
-use crate::members::{Members, PROTOCOL};
-use crate::node::{Node, Request, random_id};
+use crate::incarnation::{NewCluster, client, describe, found, latest_first};
+use crate::members::Members;
+use crate::node::Request;
+use crate::options::{ClusterOptions, Place, member};
 use crate::parts::Server;
-use crate::peers::{Connect, register};
-use crate::proto::peerpb::{Member, Registration, View};
+use crate::peers::register;
+use crate::proto::peerpb::{Registration, View};
 use crate::proto::storepb::Identity;
 use crate::replica::Replica;
+use crate::status::ClusterStatus;
 use crate::{Store, members, new_identity};
 
 /// The delay before the members are asked again.
@@ -25,38 +28,6 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum time for another member to take over the only vote.
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How a store and others form a cluster.
-#[derive(Clone)]
-pub struct ClusterOptions {
-    /// Where this member is at the start.
-    pub place: Place,
-    /// Addresses of members whose cluster a new store joins. If it is empty, the store is the first
-    /// member of a new cluster.
-    pub join: Vec<String>,
-    /// Opens connections to members.
-    pub connect: Connect,
-    /// The maximum number of members that vote: 3 or 5. See [`wanted_copies`](crate::wanted_copies).
-    pub max_voters: usize,
-    /// The names and addresses of the other members. The store itself lists only those with a copy
-    /// of its incarnation.
-    pub others: KnownMembers,
-    /// Maximum time for other members to answer before this one votes. One that starts asks them
-    /// whether the cluster was recovered without it.
-    pub patience: Duration,
-}
-
-/// Returns the names and addresses of members.
-pub type KnownMembers = Arc<dyn Fn() -> Vec<(String, String)> + Send + Sync>;
-
-/// Where a member is.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Place {
-    /// The address at which the other members reach it.
-    pub address: String,
-    /// Members of one zone may fail together, so copies and votes are spread over the zones.
-    pub zone: String,
-}
 
 impl Store {
     /// Tells the other members that this one is at another place from now on.
@@ -110,6 +81,67 @@ impl Store {
             self.shared.is_replacing.store(false, Ordering::Relaxed);
             Status::deadline_exceeded("the other members did not give up their votes in time")
         })
+    }
+
+    /// Waits until this member must restart, because the cluster continues without it: it was removed, or
+    /// others continue as a new cluster after [`recover`](crate::recover) or
+    /// [`restore`](crate::restore).
+    ///
+    /// If the new cluster is open, this store must be [set aside](crate::set_aside), and a new one
+    /// can join there. Otherwise the store must be opened again, and does not vote any more.
+    pub async fn left_behind(&self) -> NewCluster {
+        found(self.shared.left_behind.subscribe()).await
+    }
+
+    /// Whether the member `name` at `address` answers, and has a leader.
+    pub async fn has_leader_at(&self, name: &str, address: &str) -> bool {
+        let connect = match self.parts().server() {
+            Server::Copy(replica) => replica.reach.map(|it| it.connect.clone()),
+            Server::Client(client) => Some(client.cluster.connect.clone()),
+        };
+        let Some(connect) = connect else { return false };
+        let described = describe(&mut client(name, address, &connect)).await;
+        described.is_ok_and(|it| it.has_leader)
+    }
+
+    /// Asks other members for a cluster that continues without this one's copy.
+    pub async fn find_new_cluster(&self) -> Option<NewCluster> {
+        self.replica()?.find_new_cluster().await
+    }
+
+    /// Describes the cluster. This works without a leader.
+    pub fn cluster_status(&self) -> ClusterStatus {
+        match self.parts().server() {
+            Server::Copy(replica) => replica.node.cluster_status(),
+            Server::Client(client) => client.cluster_status(),
+        }
+    }
+
+    /// The names of the members from which the leader has not heard lately. Empty unless this member
+    /// leads.
+    pub fn silent_members(&self) -> watch::Receiver<Vec<String>> {
+        self.shared.silent_members.subscribe()
+    }
+
+    /// Waits until the leader is another one than `previous`, and returns its name: `None` if there
+    /// is none, an empty name if it is unknown.
+    pub async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
+        let mut parts = self.shared.parts.subscribe();
+        loop {
+            let server = parts.borrow_and_update().server();
+            let leader = async {
+                match &server {
+                    Server::Copy(replica) => replica.node.leader_after(previous).await,
+                    Server::Client(client) => client.leader_after(previous).await,
+                }
+            };
+            tokio::select! {
+                biased;
+                leader = leader => return leader,
+                // fails only if the sender is dropped, which `self` owns
+                _ = parts.changed() => {}
+            }
+        }
     }
 
     /// Takes a copy, even if the cluster has enough of them.
@@ -183,30 +215,6 @@ pub(crate) enum Joined {
     Client(View),
 }
 
-/// The record of a member with a copy.
-pub(crate) fn member(id: u64, name: &str, place: Place) -> Member {
-    Member {
-        id,
-        name: name.to_owned(),
-        address: place.address,
-        protocol: PROTOCOL,
-        serves_clients: true,
-        zone: place.zone,
-    }
-}
-
-/// Up to `count` of these members, at random. What a member asks of others must not grow with the cluster.
-pub fn sample<T>(mut all: Vec<T>, count: usize) -> Vec<T> {
-    if all.len() > count {
-        for index in 0..count {
-            let other = index + random_id().unsigned_abs() as usize % (all.len() - index);
-            all.swap(index, other);
-        }
-        all.truncate(count);
-    }
-    all
-}
-
 /// Joins the cluster of one of the addresses. Retries until a member agrees.
 pub(crate) async fn join(name: &str, options: &ClusterOptions) -> Joined {
     let new = new_identity();
@@ -233,31 +241,5 @@ pub(crate) async fn join(name: &str, options: &ClusterOptions) -> Joined {
             }
         }
         tokio::time::sleep(RETRY_DELAY).await;
-    }
-}
-
-/// Keeps the record of this member current, and adds the first member of a new cluster. A member
-/// that was removed does not return this way.
-pub(crate) async fn keep_registered(node: Arc<Node>) {
-    let mut registration = node.registration.subscribe();
-    let mut members = node.members.subscribe();
-    while !node.closing.is_cancelled() {
-        let own = registration.borrow_and_update().clone();
-        let is_outdated = {
-            let known = members.borrow_and_update();
-            match known.get(&own.id) {
-                Some(recorded) => *recorded != own,
-                None => known.is_empty() && node.leadership.borrow().decides_alone,
-            }
-        };
-        if is_outdated && node.propose(members::put(&own)).await.is_err() {
-            tokio::time::sleep(RETRY_DELAY).await;
-            members.mark_changed();
-        }
-        tokio::select! {
-            _ = members.changed() => {}
-            _ = registration.changed() => {}
-            () = node.closing.cancelled() => {}
-        }
     }
 }

@@ -16,7 +16,7 @@
 //! | `roles` | which members vote; pure |
 //! | `copies` | which members have a copy; pure |
 //! | `links` | which voter should lead when a link is broken; pure |
-//! | `disk` | what a member does when its disk hangs |
+//! | `disk` | tests a member's disk on request |
 //! | `log` | the database file with the raft log and the state |
 //! | `raft_loop` | the loop that moves requests through raft and the log to the state |
 //! | `members` | the list of the members with a copy, which is part of the state |
@@ -25,10 +25,11 @@
 //! | `client` | a member while it has none |
 //! | `attendance` | what a copy does for its clients |
 //! | `parts` | changes a member from one to the other |
+//! | `options`, `random` | how a member reaches the others; random IDs |
 //! | `cluster` | joining and leaving a cluster |
 //! | `status` | what a member knows of the cluster |
 //! | `recovery` | backups, and new clusters from what is left |
-//! | `incarnation` | stands down if the cluster continues without this member |
+//! | `incarnation` | which cluster continues after a recovery |
 //! | `quota` | refuses writes when the data takes too much memory |
 //! | `lease_queue` | when leases expire |
 //! | `node` | the member as the gRPC services use it: reads, proposals, keep-alives |
@@ -49,12 +50,14 @@ mod links;
 mod log;
 mod members;
 mod node;
+mod options;
 mod parts;
 mod peers;
 mod proto;
 mod quota;
 mod raft_loop;
 mod raft_node;
+mod random;
 mod recovery;
 mod replica;
 mod roles;
@@ -65,13 +68,14 @@ mod state;
 mod status;
 mod watch;
 
-pub use cluster::{ClusterOptions, KnownMembers, Place, sample};
 pub use copies::wanted_copies;
 pub use disk::DiskTest;
 pub use error::Error;
 pub use incarnation::{DESCRIBE_PATH, NewCluster, superseded_by};
 pub use log::MemoryLog;
+pub use options::{ClusterOptions, KnownMembers, Place};
 pub use peers::{Connect, Connection};
+pub use random::sample;
 pub use recovery::{check_backup, copy_records, last_set_aside, recover, restore, set_aside};
 pub use serve::Service;
 pub use status::{ClusterStatus, MemberStatus, Role};
@@ -83,12 +87,14 @@ use tokio::sync::watch as latch;
 
 use cluster::Joined;
 use log::{DiskLog, Log, run_blocking};
-use node::{LocalMember, Retention, random_id};
+use node::{LocalMember, Retention};
 use parts::{Parts, Shared};
 use peers::NoPeers;
 use proto::storepb::Identity;
 use raft_node::InitialState;
 use replica::Replica;
+
+use crate::random::random_id;
 
 /// The default of [`Options::quota_bytes`]: 1 GiB.
 pub const DEFAULT_QUOTA_BYTES: usize = 1 << 30;

@@ -3,9 +3,12 @@
 //! Reads are answered from the state. They are linearizable: [`Node::linearize`] waits until the
 //! state contains everything that was committed before.
 
+mod clients;
+mod disk;
 mod leadership;
 mod leases;
 
+pub(crate) use clients::{Clients, MAX_PAUSE};
 pub(crate) use leadership::Leadership;
 pub(crate) use leases::REPEAT_AFTER;
 
@@ -21,10 +24,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::attendance::Clients;
-use crate::cluster::{self, Place};
 use crate::lease_queue::LeaseQueue;
 use crate::members::Members;
+use crate::options::{self, Place};
 use crate::peers::Peers;
 use crate::proto::etcdserverpb::{LeaseGrantRequest, ResponseHeader};
 use crate::proto::peerpb::{Health, Member, peer_message};
@@ -34,6 +36,8 @@ use crate::quota::Quota;
 use crate::state::{Reply, RequestError, State, check};
 use crate::watch::WatcherGroup;
 use leases::LeaseCalls;
+
+use crate::random::random_id;
 
 /// The largest command, in bytes (etcd's `--max-request-bytes`).
 const MAX_REQUEST_BYTES: usize = 3 << 19;
@@ -218,7 +222,7 @@ pub(crate) enum ProposeError {
 impl LocalMember {
     /// This member as the others know it.
     pub(crate) fn registration(&self) -> Member {
-        cluster::member(self.identity.member_id, &self.name, self.place.clone())
+        options::member(self.identity.member_id, &self.name, self.place.clone())
     }
 }
 
@@ -283,6 +287,12 @@ impl Node {
     /// Waits until the state has everything that was committed before this call.
     pub(crate) async fn linearize(&self) -> Result<(), ProposeError> {
         self.confirm(ReadKind::State).await
+    }
+
+    /// The state with all acknowledged writes; without a leader, with those that this member has.
+    pub(crate) async fn latest_state(&self) -> State {
+        _ = self.linearize().await;
+        self.state().clone()
     }
 
     async fn confirm(&self, kind: ReadKind) -> Result<(), ProposeError> {
@@ -397,11 +407,4 @@ impl Node {
     pub(crate) fn header_now(&self) -> Option<ResponseHeader> {
         self.header(self.state().revision())
     }
-}
-
-/// A random positive ID, like etcd's lease IDs. It depends only on the keys of a new `RandomState`,
-/// so that the simulation can repeat it.
-pub(crate) fn random_id() -> i64 {
-    let hash = RandomState::new().build_hasher().finish();
-    (hash >> 1).max(1).cast_signed()
 }

@@ -17,10 +17,9 @@ use tonic::Code;
 
 use crate::attendance::look_after_members;
 use crate::client::{self, Client, Profile};
-use crate::cluster::{self, Place};
-use crate::disk::write_test_file;
 use crate::incarnation::{self, SUPERSEDED_FILE};
-use crate::log::{DiskLog, run_blocking};
+use crate::log::{DiskLog, run_blocking, write_test_file};
+use crate::options::{self, Place};
 use crate::peers::register;
 use crate::proto::peerpb::{Registration, View};
 use crate::proto::storepb::Identity;
@@ -149,7 +148,7 @@ impl Shared {
             node.leaving.cancel();
         }
         let place = self.place.borrow().clone();
-        let member = cluster::member(node.member.identity.member_id, &node.member.name, place);
+        let member = options::member(node.member.identity.member_id, &node.member.name, place);
         if *node.registration.borrow() != member {
             node.peers.set_registration(&member);
             node.registration.send_replace(member);
@@ -213,7 +212,15 @@ impl Shared {
 
     async fn lead(&self, replica: &Replica) -> Infallible {
         match &replica.reach {
-            Some(cluster) => look_after_members(&replica.node, cluster, self).await,
+            Some(cluster) => {
+                look_after_members(
+                    &replica.node,
+                    cluster,
+                    &self.is_replacing,
+                    &self.silent_members,
+                )
+                .await
+            }
             None => std::future::pending().await,
         }
     }
@@ -278,7 +285,7 @@ impl Changes<'_> {
         }
         let (new, place) = (new_identity(), shared.place.borrow().clone());
         let registration = Registration {
-            member: Some(cluster::member(new.member_id, &options.name, place.clone())),
+            member: Some(options::member(new.member_id, &options.name, place.clone())),
             may_be_client: false,
         };
         let registered = register(registration, host, &self.cluster.connect);

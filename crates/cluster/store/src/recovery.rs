@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
 
+use crate::incarnation::SKIPPED_REVISIONS;
 use crate::log::{DiskLog, NewFile, run_blocking};
 use crate::node::Node;
 use crate::parts::Server;
@@ -23,8 +24,6 @@ use crate::{
     new_identity,
 };
 
-/// The number of revisions that a new cluster skips, like etcd's `--bump-revision`.
-pub(crate) const SKIPPED_REVISIONS: i64 = 1_000_000_000;
 /// The hidden key with the time of a backup.
 const TIME_KEY: &str = "store/backup-time";
 /// The number of earlier stores that are kept beside the present one.
@@ -82,14 +81,6 @@ impl Store {
     /// The revision of this member's copy; `None` if it has none.
     pub fn revision(&self) -> Option<i64> {
         Some(self.replica()?.node.state().revision())
-    }
-}
-
-impl Node {
-    /// The state with all acknowledged writes; without a leader, with those that this member has.
-    pub(crate) async fn latest_state(&self) -> State {
-        _ = self.linearize().await;
-        self.state().clone()
     }
 }
 

@@ -1,20 +1,26 @@
 //! A member while it has a copy: its file, its raft loop and its connections.
 
+mod stand_down;
+
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use tokio::sync::watch as latch;
 
-use crate::cluster::{self, Place};
 use crate::error::panic_message;
 use crate::log::{DiskLog, Log, NewFile, run_blocking};
 use crate::node::{Leadership, LocalMember, Node, Retention};
+use crate::options::Place;
 use crate::peers::{GrpcPeers, NoPeers, Peers};
 use crate::proto::storepb::Identity;
 use crate::raft_loop::RaftLoop;
 use crate::raft_node::InitialState;
 use crate::state::State;
 use crate::{ClusterOptions, End, Error, NewCluster, Options, members};
+
+/// The pause after a failed registration.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// A running copy. Clones refer to the same one.
 #[derive(Clone)]
@@ -74,7 +80,7 @@ impl Replica {
         let connect = Arc::clone(&cluster.connect);
         let peers = GrpcPeers::new(identity.cluster_id, member.registration(), connect);
         let started = Self::start(member, log, Arc::new(peers)).await?;
-        tokio::spawn(cluster::keep_registered(Arc::clone(&started.node)));
+        tokio::spawn(keep_registered(Arc::clone(&started.node)));
         let (sender, left_behind) = latch::channel(None);
         let replica = Self {
             left_behind,
@@ -162,4 +168,30 @@ pub(crate) async fn run(
     node.closing.cancel();
     node.stopped.cancel();
     end.send_replace(Some(ended));
+}
+
+/// Keeps the record of this member current, and adds the first member of a new cluster. A member
+/// that was removed does not return this way.
+pub(crate) async fn keep_registered(node: Arc<Node>) {
+    let mut registration = node.registration.subscribe();
+    let mut members = node.members.subscribe();
+    while !node.closing.is_cancelled() {
+        let own = registration.borrow_and_update().clone();
+        let is_outdated = {
+            let known = members.borrow_and_update();
+            match known.get(&own.id) {
+                Some(recorded) => *recorded != own,
+                None => known.is_empty() && node.leadership.borrow().decides_alone,
+            }
+        };
+        if is_outdated && node.propose(members::put(&own)).await.is_err() {
+            tokio::time::sleep(RETRY_DELAY).await;
+            members.mark_changed();
+        }
+        tokio::select! {
+            _ = members.changed() => {}
+            _ = registration.changed() => {}
+            () = node.closing.cancelled() => {}
+        }
+    }
 }

@@ -23,7 +23,7 @@ use tonic::transport::{Channel, Endpoint, Server, Uri};
 use tower::util::BoxCloneSyncService;
 use tower::{BoxError, Layer as _, Service as _, ServiceExt as _};
 
-use crate::grpc::{Access, UnimplementedLayer, peer_routes, routes};
+use crate::grpc::{Access, peer_routes, routes, unimplemented_reason};
 use crate::node::Node;
 use crate::parts::{self, Parts};
 use crate::{Error, Store};
@@ -171,12 +171,15 @@ fn peer_service(node: &Arc<Node>) -> Service {
 }
 
 fn answer_until(closing: CancellationToken, routes: Routes) -> Service {
-    let answering = UnimplementedLayer.layer(routes.prepare());
+    let answering = routes.prepare();
     BoxCloneSyncService::new(tower::service_fn(move |request: Request<Body>| {
         let (answering, ended) = (answering.clone(), closing.is_cancelled());
         async move {
             if ended {
                 return Err(refused().into());
+            }
+            if let Some(reason) = unimplemented_reason(request.uri().path()) {
+                return Ok(Status::unimplemented(reason).into_http());
             }
             answering
                 .oneshot(request)

@@ -2,13 +2,10 @@
 
 use std::time::Duration;
 
-use tokio::sync::watch;
-
+use crate::incarnation;
 use crate::node::Node;
-use crate::parts::Server;
 use crate::proto::peerpb::{CopyStatus, Member, MemberHealth, View, copy_status};
 use crate::roles::MAX_LAG;
-use crate::{Store, incarnation};
 
 /// The members of a cluster, as one of them sees them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,43 +50,6 @@ pub enum Role {
     Standby,
     /// It is new, and has no copy yet.
     Joining,
-}
-
-impl Store {
-    /// Describes the cluster. This works without a leader.
-    pub fn cluster_status(&self) -> ClusterStatus {
-        match self.parts().server() {
-            Server::Copy(replica) => replica.node.cluster_status(),
-            Server::Client(client) => client.cluster_status(),
-        }
-    }
-
-    /// The names of the members from which the leader has not heard lately. Empty unless this member
-    /// leads.
-    pub fn silent_members(&self) -> watch::Receiver<Vec<String>> {
-        self.shared.silent_members.subscribe()
-    }
-
-    /// Waits until the leader is another one than `previous`, and returns its name: `None` if there
-    /// is none, an empty name if it is unknown.
-    pub async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
-        let mut parts = self.shared.parts.subscribe();
-        loop {
-            let server = parts.borrow_and_update().server();
-            let leader = async {
-                match &server {
-                    Server::Copy(replica) => replica.node.leader_after(previous).await,
-                    Server::Client(client) => client.leader_after(previous).await,
-                }
-            };
-            tokio::select! {
-                biased;
-                leader = leader => return leader,
-                // fails only if the sender is dropped, which `self` owns
-                _ = parts.changed() => {}
-            }
-        }
-    }
 }
 
 impl Node {
@@ -148,7 +108,7 @@ impl Node {
         }
     }
 
-    async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
+    pub(crate) async fn leader_after(&self, previous: Option<&str>) -> Option<String> {
         let mut leadership = self.leadership.subscribe();
         let mut members = self.members.subscribe();
         loop {

@@ -15,14 +15,12 @@ use tonic::{Code, Status};
 
 use super::{Client, no_copy};
 use crate::incarnation::describe;
+use crate::node::MAX_PAUSE;
 use crate::peers::endpoint_channel;
 use crate::proto::etcdserverpb::{LeaseKeepAliveResponse, ResponseHeader};
 use crate::proto::peerpb::peer_client::PeerClient;
 use crate::proto::peerpb::{Beat, LeaseRequest, Pulse, View};
 
-/// The longest time between two beats. fleetd renews its lease a little more often, so that a client at
-/// rest sends nothing else.
-pub(crate) const MAX_PAUSE: Duration = Duration::from_millis(1_600);
 /// The times without an answer after which a copy is late, and silent.
 const LATE_AFTER: Duration = Duration::from_millis(500);
 const SILENT_AFTER: Duration = Duration::from_secs(2);

@@ -19,7 +19,6 @@ mod proxy;
 mod saved_view;
 mod search;
 
-pub(crate) use link::MAX_PAUSE;
 pub(crate) use saved_view::{delete_view, read_view, saved_view};
 
 use std::path::PathBuf;

@@ -12,9 +12,9 @@ use tokio::time::{Instant, sleep};
 use super::choice::{Offer, belongs_to, choose, choose_cluster, cluster_of};
 use super::link::{Link, LinkState, Pace};
 use super::{Client, Links, without_leader};
-use crate::cluster::sample;
 use crate::incarnation::{self, LEADERLESS_INTERVAL, compare, describe, report_refusal};
 use crate::proto::peerpb::{CopyStatus, View};
+use crate::random::sample;
 
 /// The delays before a link is opened again after a failure, and after a refusal.
 const RETRY_DELAY: Duration = Duration::from_millis(250);

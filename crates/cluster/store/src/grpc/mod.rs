@@ -5,19 +5,20 @@ mod hidden_keys;
 mod kv;
 mod lease;
 mod maintenance;
+mod peer;
 mod status;
 mod unimplemented;
 mod watch;
 
-pub(crate) use unimplemented::UnimplementedLayer;
+pub(crate) use unimplemented::unimplemented_reason;
 
 use std::sync::Arc;
 
 use tokio_util::sync::CancellationToken;
 use tonic::service::{Routes, RoutesBuilder};
 
+use self::peer::PeerService;
 use crate::node::Node;
-use crate::peers::PeerService;
 use crate::proto::etcdserverpb::cluster_server::ClusterServer;
 use crate::proto::etcdserverpb::kv_server::KvServer;
 use crate::proto::etcdserverpb::lease_server::LeaseServer;

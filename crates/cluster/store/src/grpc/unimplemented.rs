@@ -1,14 +1,6 @@
 //! Responses for the parts of etcd's API that the store does not implement: status `Unimplemented`
 //! with an explanation.
 
-use std::task::{Context, Poll};
-
-use futures_util::future::{Either, Ready};
-use tonic::Status;
-use tonic::body::Body;
-use tonic::codegen::http::{Request, Response};
-use tower::{Layer, Service};
-
 /// Prefixes of unimplemented paths, with an explanation.
 const UNIMPLEMENTED: &[(&str, &str)] = &[
     (
@@ -52,48 +44,7 @@ const IMPLEMENTED: &[&str] = &[
     "/etcdserverpb.Maintenance/Alarm",
 ];
 
-/// Adds the responses to a server.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct UnimplementedLayer;
-
-/// A server with the responses for unimplemented paths.
-#[derive(Debug, Clone)]
-pub(crate) struct UnimplementedService<S> {
-    inner: S,
-}
-
-impl<S> Layer<S> for UnimplementedLayer {
-    type Service = UnimplementedService<S>;
-
-    fn layer(&self, inner: S) -> Self::Service {
-        UnimplementedService { inner }
-    }
-}
-
-impl<S, B> Service<Request<B>> for UnimplementedService<S>
-where
-    S: Service<Request<B>, Response = Response<Body>>,
-{
-    type Response = Response<Body>;
-    type Error = S::Error;
-    type Future = Either<S::Future, Ready<Result<Response<Body>, S::Error>>>;
-
-    fn poll_ready(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.inner.poll_ready(cx)
-    }
-
-    fn call(&mut self, request: Request<B>) -> Self::Future {
-        match unimplemented_reason(request.uri().path()) {
-            None => Either::Left(self.inner.call(request)),
-            Some(reason) => {
-                let answer = Status::unimplemented(reason).into_http();
-                Either::Right(futures_util::future::ready(Ok(answer)))
-            }
-        }
-    }
-}
-
-fn unimplemented_reason(path: &str) -> Option<&'static str> {
+pub(crate) fn unimplemented_reason(path: &str) -> Option<&'static str> {
     if IMPLEMENTED.contains(&path) {
         return None;
     }

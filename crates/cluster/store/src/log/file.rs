@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io;
+use std::io::Write;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -9,7 +10,7 @@ use redb::{Database, DatabaseError, StorageError};
 
 use super::rows::{put_checkpoint, put_save};
 use super::tables::{IDENTITY, META, Row};
-use super::{BoxError, Checkpoint};
+use super::{BoxError, Checkpoint, run_blocking};
 use crate::Error;
 use crate::proto::storepb::{Identity, Progress};
 use crate::raft_node::{InitialState, Save};
@@ -23,6 +24,9 @@ pub(super) const NAME: &str = "store.redb";
 const NEW_NAME: &str = "store.redb.new";
 /// redb's cache. It is small, because the file is read only at the start.
 const CACHE_BYTES: usize = 4 << 20;
+
+/// About the size of a new copy.
+const TEST_BYTES: usize = 2 << 20;
 
 /// The content of a new file.
 pub(crate) struct NewFile<'a> {
@@ -178,4 +182,25 @@ fn is_damage(error: &io::Error) -> bool {
         error.kind(),
         io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof
     )
+}
+
+/// Tests the disk of a member without a copy.
+pub(crate) async fn write_test_file(dir: &Path) -> Result<(), Error> {
+    let (dir, path) = (dir.to_owned(), dir.join("test"));
+    run_blocking(move || {
+        let write = || {
+            make_dir(&dir)?;
+            let mut file = fs::File::create(&path)?;
+            // nothing remains, whatever becomes of the write
+            _ = fs::remove_file(&path);
+            file.write_all(&vec![0xff; TEST_BYTES])?;
+            file.sync_data()
+        };
+        write().map_err(|source| Error::File {
+            doing: "writing to",
+            path: dir.clone(),
+            source: source.into(),
+        })
+    })
+    .await
 }

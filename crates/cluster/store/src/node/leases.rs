@@ -7,8 +7,9 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
-use super::{Node, ProposeError, REQUEST_TIMEOUT, ReadKind, random_id};
+use super::{Node, ProposeError, REQUEST_TIMEOUT, ReadKind};
 use crate::proto::peerpb::{LeaseRequest, LeaseResponse, peer_message};
+use crate::random::random_id;
 
 /// After this time without an answer, a question to the leader is repeated. A late answer still
 /// counts: the holder measures its lease from before the first question.

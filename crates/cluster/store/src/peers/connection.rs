@@ -15,7 +15,9 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use super::Connect;
 use super::snapshot::snapshot_parts;
 use crate::proto::peerpb::peer_client::PeerClient;
-use crate::proto::peerpb::{Batch, Member, PeerMessage, Route, peer_message};
+use crate::proto::peerpb::{
+    Batch, Cluster, Member, PeerMessage, Registration, Route, peer_message,
+};
 use crate::state::State;
 
 /// The number of waiting sends. Beyond it, messages are dropped: the member does not keep up.
@@ -142,4 +144,14 @@ async fn forward(
             std::future::pending::<()>().await;
         }
     }
+}
+
+/// Asks the member `name` at `address` to admit a member. With an empty name, any member may answer.
+pub(crate) async fn register(
+    registration: Registration,
+    (name, address): (&str, &str),
+    connect: &Connect,
+) -> Result<Cluster, Status> {
+    let mut client = PeerClient::new(channel(name, address, connect));
+    Ok(client.register(registration).await?.into_inner())
 }

@@ -2,24 +2,24 @@
 
 mod connection;
 mod grpc;
-mod service;
 mod snapshot;
 
 use std::io;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
 use raft::eraftpb::{ConfState, Message};
 use tokio::io::{AsyncRead, AsyncWrite};
+use tonic::Status;
 
 use crate::members::Members;
 use crate::proto::peerpb::{Member, peer_message};
 use crate::state::State;
 
-pub(crate) use connection::{channel, endpoint_channel};
+pub(crate) use connection::{channel, endpoint_channel, register};
 pub(crate) use grpc::GrpcPeers;
-pub(crate) use service::{PeerService, ResponseStream, register};
-pub(crate) use snapshot::add_part;
+pub(crate) use snapshot::{add_part, snapshot_parts};
 
 /// Sends messages to other members. A message may be lost; raft repeats what matters.
 pub(crate) trait Peers: Send + Sync {
@@ -61,3 +61,6 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Connection for S {}
 pub type Connect = Arc<
     dyn Fn(String, String) -> BoxFuture<'static, io::Result<Box<dyn Connection>>> + Send + Sync,
 >;
+
+/// The answers to one request.
+pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;

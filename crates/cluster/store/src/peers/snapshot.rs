@@ -10,7 +10,7 @@ use crate::state::{Change, Record, State};
 const PART_BYTES: usize = 256 << 10;
 
 /// The parts of a snapshot. The first has the encoded message of raft that announces it.
-pub(super) fn snapshot_parts(
+pub(crate) fn snapshot_parts(
     route: Option<Route>,
     message: Vec<u8>,
     state: &State,

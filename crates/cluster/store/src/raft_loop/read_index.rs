@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::node::{Read, ReadKind, random_id};
+use crate::node::{Read, ReadKind};
+use crate::random::random_id;
 
 /// raft drops a request if there is no leader. After this time, it is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(300);

@@ -2,7 +2,8 @@
 
 use std::collections::HashMap;
 
-use crate::node::{ProposeError, ResponseSender, random_id};
+use crate::node::{ProposeError, ResponseSender};
+use crate::random::random_id;
 
 /// The channels of the responses, by request ID.
 pub(super) struct Responses {

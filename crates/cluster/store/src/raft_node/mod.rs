@@ -14,8 +14,9 @@ use raft::eraftpb::{
 use raft::{Config, RawNode, Ready, SnapshotStatus, StateRole};
 
 use crate::Error;
-use crate::node::random_id;
 use log_cache::LogCache;
+
+use crate::random::random_id;
 
 /// The number of ticks without a heartbeat after which a member starts an election. The actual
 /// number is random between this and twice as many.

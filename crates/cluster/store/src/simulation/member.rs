@@ -15,7 +15,8 @@ use crate::node::{LocalMember, Node, Retention};
 use crate::proto::storepb::Identity;
 use crate::raft_loop::RaftLoop;
 use crate::raft_node::InitialState;
-use crate::{DEFAULT_QUOTA_BYTES, Error, MemoryLog, Place, cluster};
+use crate::replica::keep_registered;
+use crate::{DEFAULT_QUOTA_BYTES, Error, MemoryLog, Place};
 
 /// A member with its disk.
 #[derive(Clone)]
@@ -90,7 +91,7 @@ impl Member {
             crashed: CancellationToken::new(),
         };
         network.connect(process.id, Arc::clone(&node));
-        tokio::spawn(cluster::keep_registered(Arc::clone(&node)));
+        tokio::spawn(keep_registered(Arc::clone(&node)));
         let running = process.clone();
         let task = tokio::spawn(async move {
             let ended = running.run(Box::pin(raft_loop.run())).await;

@@ -2,17 +2,14 @@
 
 use std::sync::Arc;
 
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, StreamExt as _};
 use prost_raft::Message as _;
 use raft::eraftpb::Message;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Connect;
-use super::connection::channel;
-use super::snapshot::{add_part, snapshot_parts};
 use crate::node::{self, Node, ReceivedSnapshot};
-use crate::proto::peerpb::peer_client::PeerClient;
+use crate::peers::{ResponseStream, add_part, snapshot_parts};
 use crate::proto::peerpb::peer_server::Peer;
 use crate::proto::peerpb::{
     Batch, Beat, Cluster, DescribeRequest, Description, ExportRequest, IdentifyRequest, Member,
@@ -20,9 +17,6 @@ use crate::proto::peerpb::{
 };
 use crate::state::State;
 use crate::{attendance, members};
-
-/// The answers to one request.
-pub(crate) type ResponseStream<T> = BoxStream<'static, Result<T, Status>>;
 
 /// The server of the protocol between members.
 pub(crate) struct PeerService {
@@ -192,14 +186,4 @@ impl PeerService {
 
 fn stopped() -> Status {
     Status::unavailable("the store has stopped")
-}
-
-/// Asks the member `name` at `address` to admit a member. With an empty name, any member may answer.
-pub(crate) async fn register(
-    registration: Registration,
-    (name, address): (&str, &str),
-    connect: &Connect,
-) -> Result<Cluster, Status> {
-    let mut client = PeerClient::new(channel(name, address, connect));
-    Ok(client.register(registration).await?.into_inner())
 }

@@ -1,0 +1,104 @@
+//! The clients that are attached to a copy.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+use crate::copies::Volunteer;
+use crate::proto::peerpb::Beat;
+
+/// The longest time between two beats. fleetd renews its lease a little more often, so that a client at
+/// rest sends nothing else.
+pub(crate) const MAX_PAUSE: Duration = Duration::from_millis(1_600);
+
+/// A client is silent after this time without a beat.
+const SILENT_AFTER: Duration = MAX_PAUSE.saturating_add(Duration::from_millis(300));
+
+/// The clients of a copy.
+#[derive(Default)]
+pub(crate) struct Clients {
+    by_name: Mutex<BTreeMap<String, Attached>>,
+    /// Notified when a client arrives.
+    pub(crate) arrived: Notify,
+    /// Held while a new member is admitted.
+    pub(crate) admission: tokio::sync::Mutex<()>,
+}
+
+struct Attached {
+    /// Its zone, unless it declines a copy.
+    zone: Option<String>,
+    heard: Instant,
+    /// Also tells a client's latest connection from earlier ones.
+    invitation: Arc<Notify>,
+}
+
+impl Attached {
+    fn is_heard(&self, now: Instant) -> bool {
+        now <= self.heard + SILENT_AFTER
+    }
+}
+
+impl Clients {
+    /// Whether a client with this name has sent a beat lately.
+    pub(crate) fn is_heard(&self, name: &str) -> bool {
+        let clients = self.lock();
+        clients
+            .get(name)
+            .is_some_and(|it| it.is_heard(Instant::now()))
+    }
+
+    pub(crate) fn note(&self, beat: Beat, invitation: &Arc<Notify>) {
+        let client = Attached {
+            zone: (!beat.declines_copy).then_some(beat.zone),
+            heard: Instant::now(),
+            invitation: Arc::clone(invitation),
+        };
+        let mut clients = self.lock();
+        clients.insert(beat.name, client);
+        if clients.len() == 1 {
+            self.arrived.notify_one();
+        }
+    }
+
+    pub(crate) fn forget(&self, name: &str, invitation: &Arc<Notify>) {
+        let mut clients = self.lock();
+        if clients
+            .get(name)
+            .is_some_and(|it| Arc::ptr_eq(&it.invitation, invitation))
+        {
+            clients.remove(name);
+        }
+    }
+
+    /// The names of the clients that are heard, and those of them that could take a copy.
+    pub(crate) fn heard(&self) -> (Vec<String>, Vec<Volunteer>) {
+        let (clients, now) = (self.lock(), Instant::now());
+        let heard = || clients.iter().filter(|(_, client)| client.is_heard(now));
+        let volunteers = heard().filter_map(|(name, client)| {
+            let (name, zone) = (name.clone(), client.zone.clone()?);
+            Some(Volunteer { name, zone })
+        });
+        (
+            heard().map(|it| it.0.clone()).collect(),
+            volunteers.collect(),
+        )
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+
+    /// Asks a client to take a copy.
+    pub(crate) fn invite(&self, name: &str) {
+        if let Some(client) = self.lock().get(name) {
+            client.invitation.notify_one();
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Attached>> {
+        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use etcd_client::{
     Client, Error as EtcdError, GetOptions, GetResponse, ResponseHeader, Txn, TxnResponse,
 };
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -107,7 +107,7 @@ impl Etcd {
 
     /// Returns the time since etcd last answered any request. `None` if it never did.
     pub fn last_contact(&self) -> Option<Duration> {
-        self.lock_last_contact().map(|time| time.elapsed())
+        self.last_contact.lock().map(|time| time.elapsed())
     }
 
     /// Returns how many requests were sent whose outcome is unknown. etcd may still execute them,
@@ -355,16 +355,10 @@ impl Etcd {
 
     /// Records that etcd has just answered.
     pub(crate) fn record_contact(&self) {
-        let previous = self.lock_last_contact().replace(Instant::now());
+        let previous = self.last_contact.lock().replace(Instant::now());
         if previous.is_none_or(|time| time.elapsed() > OUTAGE) {
             self.recovered.notify_waiters();
         }
-    }
-
-    fn lock_last_contact(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.last_contact
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

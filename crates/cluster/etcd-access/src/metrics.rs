@@ -1,8 +1,9 @@
 //! Statistics of calls, by operation.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
+
+use parking_lot::Mutex;
 
 /// Statistics of one operation, such as "reading a lease".
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -22,7 +23,7 @@ pub(crate) struct Metrics(Mutex<BTreeMap<&'static str, OperationStats>>);
 impl Metrics {
     /// Adds a completed call.
     pub(crate) fn record(&self, operation: &'static str, duration: Duration, failed: bool) {
-        let mut operations = self.lock();
+        let mut operations = self.0.lock();
         let stats = operations.entry(operation).or_default();
         stats.count += 1;
         stats.failures += u64::from(failed);
@@ -31,10 +32,6 @@ impl Metrics {
 
     /// Returns a copy of the statistics.
     pub(crate) fn snapshot(&self) -> BTreeMap<&'static str, OperationStats> {
-        self.lock().clone()
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<&'static str, OperationStats>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock().clone()
     }
 }

@@ -1,7 +1,6 @@
 //! Detection of an etcd that was restored to an earlier state.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -32,12 +31,12 @@ struct State {
 impl RollbackDetector {
     /// Returns the highest revision that is known since the last rollback; 0 if none is.
     pub fn revision(&self) -> i64 {
-        self.lock().revision
+        self.state.lock().revision
     }
 
     /// Returns when the last rollback was detected. `None` if there was none.
     pub fn last_rollback(&self) -> Option<Instant> {
-        self.lock().last_rollback
+        self.state.lock().last_rollback
     }
 
     /// Returns the number of detected rollbacks, which may be higher than the number of restores:
@@ -62,7 +61,7 @@ impl RollbackDetector {
     /// stream.
     pub(crate) fn observe(&self, revision: i64) {
         let leapt = {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             let leapt = state.revision > 0 && revision - state.revision > MAX_ADVANCE;
             state.revision = state.revision.max(revision);
             leapt
@@ -85,15 +84,11 @@ impl RollbackDetector {
     /// Records that etcd was rolled back and is at `revision` now.
     pub(crate) fn record_rollback(&self, revision: i64) {
         {
-            let mut state = self.lock();
+            let mut state = self.state.lock();
             state.revision = revision;
             state.last_rollback = Some(Instant::now());
         }
         self.rollbacks.send_modify(|rollbacks| *rollbacks += 1);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,7 +5,7 @@
 //! any server had committed before: if it has applied fewer than one reported earlier, the log is
 //! another one.
 
-use std::sync::{Mutex, PoisonError};
+use parking_lot::Mutex;
 
 use crate::error::attempt;
 use crate::server::Server;
@@ -40,12 +40,12 @@ pub(crate) struct KnownLog(Mutex<Option<RaftLog>>);
 
 impl KnownLog {
     fn get(&self) -> Option<RaftLog> {
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.0.lock()
     }
 
     /// Remembers a later state of the same log, or with `is_new` the state of another one.
     fn update(&self, log: RaftLog, is_new: bool) {
-        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.0.lock();
         let is_later =
             |known: &RaftLog| known.cluster == log.cluster && known.applied < log.applied;
         if is_new || known.as_ref().is_none_or(is_later) {

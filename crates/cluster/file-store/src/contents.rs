@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, Weak};
+use std::sync::{Arc, Weak};
 
 use api_types::v2::MissingContent;
 use futures_util::{Stream, stream};
 use members::ClusterHandle;
 use model::MachineId;
 use model::content::{Content, Copies, Digest};
+use parking_lot::Mutex;
 use records::Registry;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;

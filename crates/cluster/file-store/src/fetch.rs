@@ -14,7 +14,6 @@ use model::files::Manifest;
 use tokio::sync::{OwnedMutexGuard, oneshot};
 use tokio::time::timeout;
 
-use crate::store::lock;
 use crate::{Contents, Error, plan};
 
 /// The bytes that are received before they are stored. It bounds the memory of a fetch.
@@ -105,7 +104,7 @@ impl Contents {
             return Ok(());
         }
         let (request, done) = oneshot::channel();
-        lock(&self.0.space_requests).push(request);
+        self.0.space_requests.lock().push(request);
         self.0.wake.notify_one();
         // the second check tells whether it has helped
         _ = timeout(SPACE_TIMEOUT, done).await;
@@ -124,7 +123,7 @@ impl Contents {
 
     async fn turn_to_fetch(&self, manifest: Digest) -> OwnedMutexGuard<()> {
         let turn = {
-            let mut fetching = lock(&self.0.fetching);
+            let mut fetching = self.0.fetching.lock();
             fetching.retain(|_, turn| turn.strong_count() > 0);
             let entry = fetching.entry(manifest).or_default();
             let turn = entry.upgrade().unwrap_or_default();

@@ -16,7 +16,6 @@ use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::plan::{ABANDONED, Local, Plan, Situation, ZONE_CANDIDATES, candidates, lacks_copies};
-use crate::store::lock;
 use crate::{Contents, Error, Holding};
 
 /// Interval at which failed steps are repeated, timers are compared and files are checked.
@@ -120,11 +119,11 @@ impl Contents {
 impl Reconciler {
     async fn reconcile(&mut self, membership: Option<Membership>) {
         let shared = self.contents.0.clone();
-        let space_requests = std::mem::take(&mut *lock(&shared.space_requests));
+        let space_requests = std::mem::take(&mut *shared.space_requests.lock());
         let holdings = self.contents.on_disk(|store| store.holdings()).await;
         let is_involved = shared.copies.borrow().is_some()
             || !holdings.is_empty()
-            || !lock(&shared.reservations).is_empty();
+            || !shared.reservations.lock().is_empty();
         let has_zone = membership
             .as_ref()
             .is_some_and(|it| !it.machine.zone.is_empty());
@@ -172,7 +171,7 @@ impl Reconciler {
         holdings: &BTreeMap<Digest, Holding>,
     ) -> BTreeMap<Digest, Local> {
         let (shared, now) = (&self.contents.0, Instant::now());
-        let mut reservations = lock(&shared.reservations);
+        let mut reservations = shared.reservations.lock();
         reservations.retain(|_, reservation| now < reservation.until);
         for (manifest, reservation) in reservations.iter_mut() {
             reservation.is_fulfilled |= copies.named.contains(manifest);

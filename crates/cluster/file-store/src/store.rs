@@ -18,16 +18,18 @@ mod sweep;
 mod write;
 
 use std::collections::{BTreeMap, HashSet};
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+use std::sync::{OnceLock, PoisonError, RwLock, RwLockReadGuard};
 
 use api_types::v2::MissingContent;
 use model::content::{Content, Digest};
 use model::files::Manifest;
 use model::limits::MANIFEST;
 use nix::sys::statvfs::statvfs;
+use os::file::sync_parent;
+use parking_lot::{Mutex, MutexGuard};
 
 use self::index::{Index, MANIFESTS};
 pub use self::read::PartReader;
@@ -81,7 +83,7 @@ impl ContentStore {
 
     /// Returns the figures without waiting for the disk. They are zero before the first use.
     pub fn usage(&self) -> Usage {
-        let index = self.index.get().map(lock);
+        let index = self.index.get().map(Mutex::lock);
         Usage {
             bytes: index.as_ref().map_or(0, |index| index.bytes()),
             quota: self.quota,
@@ -223,7 +225,7 @@ impl ContentStore {
 
     fn index(&self) -> MutexGuard<'_, Index> {
         let load = || Mutex::new(Index::load(&self.directory));
-        lock(self.index.get_or_init(load))
+        self.index.get_or_init(load).lock()
     }
 
     fn exclude_sweep(&self) -> RwLockReadGuard<'_, ()> {
@@ -242,24 +244,12 @@ pub(crate) fn check_manifest_size(manifest: Content) -> Result<(), Error> {
         })
 }
 
-/// Locks a mutex. Ignores poisoning: every content is verified when it is read.
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Creates the directory of a file so that it survives a power cut. Only fleetd's user can enter it.
 fn create_parent(path: &Path) -> io::Result<()> {
-    use std::os::unix::fs::DirBuilderExt;
     let Some(directory) = path.parent().filter(|directory| !directory.exists()) else {
         return Ok(());
     };
     create_parent(directory)?;
-    let mut builder = fs::DirBuilder::new();
-    builder.recursive(true).mode(0o700).create(directory)?;
+    os::file::create_directory(directory, 0o700)?;
     sync_parent(directory)
-}
-
-/// Makes the name of a file survive a power cut.
-fn sync_parent(path: &Path) -> io::Result<()> {
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }

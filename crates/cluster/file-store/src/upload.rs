@@ -14,7 +14,7 @@ use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
 use crate::fetch::total_bytes;
-use crate::store::{check_manifest_size, lock};
+use crate::store::check_manifest_size;
 use crate::{Contents, Error, plan};
 
 /// How long the cluster needs a manifest after a client's last request, unless a unit file names it.
@@ -96,7 +96,7 @@ impl Contents {
     }
 
     fn reserve(&self, manifest: Digest) {
-        let mut reservations = lock(&self.0.reservations);
+        let mut reservations = self.0.reservations.lock();
         let earlier = reservations.remove(&manifest);
         if earlier.as_ref().is_none_or(|earlier| earlier.is_fulfilled) {
             self.0.wake.notify_one();
@@ -150,7 +150,7 @@ impl Contents {
         missing: &[MissingContent],
         copies: &Copies,
     ) -> Option<CancellationToken> {
-        let mut reservations = lock(&self.0.reservations);
+        let mut reservations = self.0.reservations.lock();
         let gathered = &mut reservations.get_mut(&digest)?.gathered;
         let sources = plan::sources_for_upload(copies, &self.0.machine);
         if gathered.is_none() && !sources.is_empty() {

@@ -1,8 +1,9 @@
 //! What one login may use of this machine.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout};
 
@@ -54,7 +55,7 @@ impl Login {
     }
 
     pub(crate) fn admit_request(&self) -> Result<(), Error> {
-        if *self.spent_until() >= Instant::now() + BURST {
+        if *self.spent_until.lock() >= Instant::now() + BURST {
             return Err(Error::TooManyRequests);
         }
         self.spend(REQUEST_COST);
@@ -84,12 +85,7 @@ impl Login {
     }
 
     fn spend(&self, cost: Duration) {
-        let mut spent_until = self.spent_until();
+        let mut spent_until = self.spent_until.lock();
         *spent_until = Instant::now().max(*spent_until) + cost;
-    }
-
-    fn spent_until(&self) -> MutexGuard<'_, Instant> {
-        let locked = self.spent_until.lock();
-        locked.unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -1,10 +1,11 @@
 //! Checks tokens, and remembers the valid ones for some seconds.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -52,7 +53,7 @@ impl Logins {
 
     /// Returns the login of a token; `None` if the token is not valid.
     pub(crate) async fn check(&self, token: &Token) -> Result<Option<Arc<Login>>, Error> {
-        let checked = self.known().tokens.get(token).copied();
+        let checked = self.known.lock().tokens.get(token).copied();
         if checked.is_none_or(|time| time.elapsed() >= CHECK_INTERVAL) {
             // a known token does not wait behind those of strangers
             let _turn = match checked {
@@ -62,18 +63,14 @@ impl Logins {
             let now = Instant::now();
             let is_valid = self.passwords.accepts(token).await;
             if !is_valid.map_err(|Unavailable| Error::Unavailable)? {
-                self.known().tokens.remove(token);
+                self.known.lock().tokens.remove(token);
                 return Ok(None);
             }
-            self.known().tokens.insert(token.clone(), now);
+            self.known.lock().tokens.insert(token.clone(), now);
         }
-        let (mut known, name) = (self.known(), token.login());
+        let (mut known, name) = (self.known.lock(), token.login());
         let login = known.logins.entry(name.to_owned());
         let login = login.or_insert_with(|| Arc::new(Login::new(name)));
         Ok(Some(login.clone()))
-    }
-
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

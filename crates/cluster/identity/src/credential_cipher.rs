@@ -1,11 +1,12 @@
 //! Encryption of the cluster's credentials.
 
+use hex::FromHex;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::{Error, hex, random};
+use crate::{Error, random};
 
 /// Separates this key from others that may be derived from the CA's.
 const PURPOSE: &[u8] = b"fleet credentials";
@@ -31,7 +32,7 @@ impl CredentialCipher {
     pub fn new(authority_key: &str, retired: &[String]) -> Result<Self, Error> {
         let retired = retired
             .iter()
-            .map(|text| usable_key(&hex::decode(text).ok_or(Error::Credential)?));
+            .map(|text| usable_key(&FromHex::from_hex(text).map_err(|_| Error::Credential)?));
         Ok(CredentialCipher {
             key: usable_key(&derive_key(authority_key)?)?,
             retired: retired.collect::<Result<_, _>>()?,
@@ -105,7 +106,7 @@ fn usable_key(bytes: &[u8; KEY_LENGTH]) -> Result<LessSafeKey, Error> {
 /// # Errors
 /// If the text has no private key.
 pub fn retire_credential_key(authority_key: &str) -> Result<String, Error> {
-    derive_key(authority_key).map(|key| hex::encode(&key))
+    derive_key(authority_key).map(hex::encode)
 }
 
 /// What the encryption binds a value to, so that values cannot be exchanged in the records.
@@ -118,7 +119,7 @@ pub fn credential_label(name: &str, version: &str) -> String {
 /// # Errors
 /// If the operating system returns no random bytes.
 pub fn new_credential_version() -> Result<String, Error> {
-    random::<8>().map(|bytes| hex::encode(&bytes))
+    random::<8>().map(hex::encode)
 }
 
 #[cfg(test)]

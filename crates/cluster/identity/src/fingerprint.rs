@@ -3,11 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hex::FromHex;
 use ring::digest::{SHA256, SHA256_OUTPUT_LEN, digest};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
-use crate::{Error, hex};
+use crate::Error;
 
 /// The SHA-256 digest of a certificate, as 64 hexadecimal digits.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -44,13 +45,13 @@ impl From<[u8; SHA256_OUTPUT_LEN]> for Fingerprint {
 
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
 impl fmt::Debug for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&hex::encode(&self.0))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -58,8 +59,8 @@ impl FromStr for Fingerprint {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        hex::decode(text)
+        FromHex::from_hex(text)
             .map(Fingerprint)
-            .ok_or_else(|| Error::Fingerprint(text.to_owned()))
+            .map_err(|_| Error::Fingerprint(text.to_owned()))
     }
 }

@@ -3,13 +3,14 @@
 use std::fmt;
 use std::str::FromStr;
 
+use hex::FromHex;
 use ring::digest::{SHA256, digest};
 use ring::hmac;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, ParsedExtension, X509Certificate};
 
-use crate::{Error, Fingerprint, hex, random};
+use crate::{Error, Fingerprint, random};
 
 /// Length of the secret in bytes.
 const SECRET_LENGTH: usize = 16;
@@ -36,7 +37,7 @@ impl JoinToken {
     /// If the operating system returns no random bytes.
     pub fn new(ca: Fingerprint) -> Result<Self, Error> {
         Ok(JoinToken {
-            secret: hex::encode(&random::<SECRET_LENGTH>()?),
+            secret: hex::encode(random::<SECRET_LENGTH>()?),
             ca: Some(ca),
         })
     }
@@ -106,14 +107,14 @@ impl FromStr for JoinToken {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self, Error> {
-        if hex::decode::<CHOSEN_LENGTH>(text).is_some() {
+        if <[u8; CHOSEN_LENGTH]>::from_hex(text).is_ok() {
             return Ok(JoinToken {
                 secret: text.to_owned(),
                 ca: None,
             });
         }
         let (secret, ca) = text.split_once('.').ok_or(Error::JoinToken)?;
-        hex::decode::<SECRET_LENGTH>(secret).ok_or(Error::JoinToken)?;
+        <[u8; SECRET_LENGTH]>::from_hex(secret).map_err(|_| Error::JoinToken)?;
         Ok(JoinToken {
             secret: secret.to_owned(),
             ca: Some(ca.parse().map_err(|_| Error::JoinToken)?),

@@ -26,7 +26,6 @@ mod authority;
 mod credential_cipher;
 mod error;
 mod fingerprint;
-mod hex;
 mod join_token;
 mod key_pair;
 mod lineage;

@@ -1,7 +1,7 @@
 //! The files that make a machine a member of a cluster.
 
 use std::fmt;
-use std::fs::{DirBuilder, File, OpenOptions};
+use std::fs::{DirBuilder, File};
 use std::io::{self, ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
@@ -168,8 +168,7 @@ impl MachineIdentity {
         let empty = String::new();
         files.extend(self.is_new_member.then_some((NEW_MEMBER_FILE, &empty)));
         for (name, text) in files {
-            let path = new.join(name);
-            write_private_file(&path, text).map_err(Error::write(&path))?;
+            crate::write_private_file(&new.join(name), text.as_bytes(), true)?;
         }
         sync_directory(&new)?;
         replace_directory(directory, &new)
@@ -228,12 +227,9 @@ impl MachineIdentity {
     pub fn remove(directory: &Path) -> Result<(), Error> {
         let unused = with_suffix(directory, ".new");
         remove_directory(&unused)?;
-        match std::fs::rename(directory, &unused) {
-            Err(error) if error.kind() != ErrorKind::NotFound => {
-                Err(Error::write(directory)(error))
-            }
-            _ => remove_directory(&unused),
-        }
+        os::file::if_exists(std::fs::rename(directory, &unused))
+            .map_err(Error::write(directory))?;
+        remove_directory(&unused)
     }
 
     /// The machine that the certificate names.
@@ -283,16 +279,6 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)
 }
 
-fn write_private_file(path: &Path, text: &str) -> io::Result<()> {
-    let mut file = OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)?;
-    file.write_all(text.as_bytes())?;
-    file.sync_all()
-}
-
 /// Moves the directory `new` to `path`, and deletes the one that was there.
 fn replace_directory(path: &Path, new: &Path) -> Result<(), Error> {
     if path.try_exists().map_err(Error::read(path))? {
@@ -307,17 +293,12 @@ fn replace_directory(path: &Path, new: &Path) -> Result<(), Error> {
 
 pub(crate) fn remove_file(directory: &Path, name: &str) -> Result<(), Error> {
     let path = directory.join(name);
-    match std::fs::remove_file(&path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::write(&path)(error)),
-        _ => sync_directory(directory),
-    }
+    os::file::remove(&path).map_err(Error::write(&path))?;
+    sync_directory(directory)
 }
 
 fn remove_directory(path: &Path) -> Result<(), Error> {
-    match std::fs::remove_dir_all(path) {
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(Error::write(path)(error)),
-        _ => Ok(()),
-    }
+    os::file::remove_all(path).map_err(Error::write(path))
 }
 
 /// Makes the creation and deletion of files in a directory survive a power loss.

@@ -3,17 +3,15 @@
 //! The records may be unreadable when they are needed most: the members must accept each other
 //! before they can elect a leader. A copy of the last known list is therefore kept on the disk.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fs::OpenOptions;
-use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::collections::BTreeSet;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use identity::{CertificateOwner, Subject};
 use model::MachineId;
-use records::{AccessList, CaReplacementRecord, MemberRecord, UserRecord};
-use serde::{Deserialize, Serialize};
+use os::time::unix_time;
+use records::{AccessList, MemberRecord};
 use tokio::sync::{Notify, watch};
 
 use super::Caller;
@@ -68,7 +66,8 @@ impl CurrentAccessList {
             return;
         }
         let (file, saved) = (self.file.clone(), list.clone());
-        let written = tokio::task::spawn_blocking(move || write(&file, &saved)).await;
+        let write = move || os::file::replace_durably(&file, serde_json::to_vec(&saved)?, 0o600);
+        let written = tokio::task::spawn_blocking(write).await;
         if let Ok(Err(error)) = written {
             let file = self.file.display();
             tracing::warn!(%file, %error, "saving the access list failed: retrying when it changes");
@@ -181,11 +180,6 @@ async fn expired(owner: &CertificateOwner) {
     }
 }
 
-/// The time since the Unix epoch.
-pub(super) fn unix_time() -> Duration {
-    SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
-}
-
 /// Returns the caller if the certificate counts.
 ///
 /// A list without `this_machine` is older than its certificate. Every member is accepted then,
@@ -235,27 +229,15 @@ fn read(file: &Path) -> io::Result<AccessList> {
     Ok(serde_json::from_slice(&std::fs::read(file)?)?)
 }
 
-/// Writes the file so that an interruption leaves the old or the new one.
-fn write(file: &Path, saved: &AccessList) -> io::Result<()> {
-    let new_file = file.with_extension("new");
-    let mut options = OpenOptions::new();
-    let mut writer = options
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&new_file)?;
-    writer.write_all(&serde_json::to_vec(saved)?)?;
-    writer.sync_all()?;
-    std::fs::rename(&new_file, file)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
 
+    use std::collections::BTreeMap;
+
     use api_types::v2::Role;
     use identity::Fingerprint;
+    use records::UserRecord;
 
     use super::*;
 

@@ -6,10 +6,10 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use identity::CertificateOwner;
 use model::MachineId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -44,7 +44,7 @@ struct Addresses {
 impl AddressBook {
     /// Notes that a machine has been found at an address.
     pub(super) fn saw(&self, machine: &MachineId, address: &str) {
-        let mut machines = self.machines();
+        let mut machines = self.machines.lock();
         let known = machines.get(machine);
         if known.is_some_and(|known| known.seen.first().is_some_and(|first| first == address)) {
             return;
@@ -66,7 +66,7 @@ impl AddressBook {
 
     /// Notes what another member has told.
     pub(super) fn heard(&self, machine: &MachineId, address: &str) {
-        let mut machines = self.machines();
+        let mut machines = self.machines.lock();
         let known = machines.entry(machine.clone()).or_default();
         if known.all().any(|it| it == address) {
             return;
@@ -79,7 +79,7 @@ impl AddressBook {
 
     /// Notes the address of a machine that the access list does not contain.
     pub(super) fn saw_unlisted(&self, owner: &CertificateOwner, address: String) {
-        let mut unlisted = self.unlisted.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unlisted = self.unlisted.lock();
         unlisted.retain(|(_, known)| *known != address);
         unlisted.insert(0, (owner.clone(), address));
         unlisted.truncate(MAX_ADDRESSES);
@@ -87,33 +87,31 @@ impl AddressBook {
 
     /// The latest machines that the access list did not contain, with their addresses.
     pub(super) fn unlisted(&self) -> Vec<(CertificateOwner, String)> {
-        self.unlisted
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+        self.unlisted.lock().clone()
     }
 
     /// Notes that a machine has sent a request.
     pub(super) fn note_request(&self, machine: &MachineId) {
-        let mut machines = self.machines();
+        let mut machines = self.machines.lock();
         machines.entry(machine.clone()).or_default().last_request = Some(Instant::now());
     }
 
     /// When a machine last sent a request.
     pub(super) fn last_request(&self, machine: &MachineId) -> Option<Instant> {
-        self.machines().get(machine)?.last_request
+        self.machines.lock().get(machine)?.last_request
     }
 
     /// The addresses at which a machine may be, the most likely ones first.
     pub(super) fn of(&self, machine: &MachineId) -> Vec<String> {
-        let machines = self.machines();
+        let machines = self.machines.lock();
         let known = machines.get(machine);
         known.map_or_else(Vec::new, |known| known.all().cloned().collect())
     }
 
     /// The addresses of all machines.
     pub(super) fn all(&self) -> Vec<String> {
-        self.machines()
+        self.machines
+            .lock()
             .values()
             .flat_map(Addresses::all)
             .cloned()
@@ -122,7 +120,7 @@ impl AddressBook {
 
     /// Where each machine was found last.
     pub(super) fn last_seen(&self) -> BTreeMap<MachineId, String> {
-        let machines = self.machines();
+        let machines = self.machines.lock();
         let seen = machines.iter().filter_map(|(id, known)| {
             let last = known.seen.first()?;
             Some((id.clone(), last.clone()))
@@ -137,14 +135,14 @@ impl AddressBook {
 
     /// The address from which this machine has last reached another one, if it still has it.
     pub fn own(&self) -> Option<IpAddr> {
-        *self.own.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.own.lock()
     }
 
     /// Notes from which address this machine has reached another one.
     pub(super) fn set_own(&self, address: IpAddr) {
         let address = address.to_canonical();
         if !address.is_loopback() {
-            *self.own.lock().unwrap_or_else(PoisonError::into_inner) = Some(address);
+            *self.own.lock() = Some(address);
         }
     }
 
@@ -156,10 +154,6 @@ impl AddressBook {
     /// Notes which machine leads the store.
     pub fn set_leader(&self, leader: Option<MachineId>) {
         self.leader.send_replace(leader);
-    }
-
-    fn machines(&self) -> MutexGuard<'_, BTreeMap<MachineId, Addresses>> {
-        self.machines.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,11 +6,12 @@
 use std::collections::HashMap;
 use std::fmt;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use hyper::body::Bytes;
 use model::limits::{CONNECTIONS, LOCAL_CONNECTIONS, Limit, MEMORY, REQUESTS};
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::timeout;
 
@@ -83,7 +84,7 @@ pub struct Clients(Mutex<HashMap<Client, Weak<ClientLimits>>>);
 impl Clients {
     /// Returns the limits of a client, which all its connections share.
     pub fn get(&self, client: Client) -> Arc<ClientLimits> {
-        let mut clients = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut clients = self.0.lock();
         if let Some(limits) = clients.get(&client).and_then(Weak::upgrade) {
             return limits;
         }

@@ -17,6 +17,7 @@ use hyper::server::conn::{http1, http2};
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use identity::{CertificateOwner, Subject};
+use os::time::unix_time;
 use tokio::net::TcpStream;
 use tokio::sync::{OwnedSemaphorePermit, SetOnce};
 use tokio::time::sleep;
@@ -25,7 +26,6 @@ use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use tower::ServiceExt;
 
-use super::access_list::unix_time;
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_expiry, check_grpc_access, is_etcd_method};
 use super::{

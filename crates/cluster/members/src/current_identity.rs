@@ -1,11 +1,12 @@
 //! The certificate that this machine uses now. It changes while fleetd runs if the CA is replaced.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::v2::missed_ca_replacement;
 use identity::{CertificateOwner, Error, Lineage, MachineIdentity, NextIdentity, tls};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -72,14 +73,10 @@ impl CurrentIdentity {
     /// Keeps the certificates of the CAs that this machine trusts in a file that every user can read.
     /// Applications verify the cluster's port with it, including while the CA is replaced.
     pub async fn publish_authority(self: Arc<Self>, path: PathBuf) {
-        let (mut changes, new) = (self.subscribe(), path.with_extension("new"));
+        let mut changes = self.subscribe();
         loop {
             let authority = changes.borrow_and_update().identity.ca.clone();
-            let written = async {
-                tokio::fs::write(&new, authority).await?;
-                tokio::fs::rename(&new, &path).await
-            };
-            if let Err(error) = written.await {
+            if let Err(error) = os::file::replace(&path, authority) {
                 tracing::warn!(path = %path.display(), %error, "cannot write the CA's certificate");
             }
             // fails only if the sender is dropped, which `self` owns
@@ -103,7 +100,7 @@ impl CurrentIdentity {
     ) -> Result<(), Error> {
         let this = self.clone();
         let changed = tokio::task::spawn_blocking(move || {
-            let _exclusive = this.files.lock().unwrap_or_else(PoisonError::into_inner);
+            let _exclusive = this.files.lock();
             change(&this.directory)?;
             if let Some(identity) = MachineIdentity::load(&this.directory)? {
                 let loaded = Loaded::new(identity, &this.directory)?;

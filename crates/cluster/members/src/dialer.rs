@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use nix::sys::socket::{ControlMessageOwned, MsgFlags, recvmsg, setsockopt, sockopt};
+use parking_lot::Mutex;
 use tokio::net::{TcpSocket, TcpStream, lookup_host};
 use tokio::time::Instant;
 
@@ -67,7 +67,7 @@ impl Dialer {
             (error, queued_error(&errors).is_some_and(is_prohibited))
         };
         if is_rejected {
-            let mut rejections = self.rejections();
+            let mut rejections = self.rejections.lock();
             rejections.retain(|_, time| time.elapsed() < REJECTION_LIFETIME);
             rejections.insert(address, Instant::now());
         }
@@ -76,14 +76,8 @@ impl Dialer {
 
     /// Whether a firewall has just prohibited a connection to an address.
     pub(super) fn is_rejected(&self, address: SocketAddr) -> bool {
-        let rejection = self.rejections().get(&address).copied();
+        let rejection = self.rejections.lock().get(&address).copied();
         rejection.is_some_and(|time| time.elapsed() < REJECTION_LIFETIME)
-    }
-
-    fn rejections(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Instant>> {
-        self.rejections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -9,11 +9,11 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use identity::MachineIdentity;
 use model::MachineId;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -75,7 +75,7 @@ impl Instances {
         published: Option<String>,
         ask: impl Fn(String) -> F,
     ) -> Result<CancellationToken, String> {
-        let previous = lock(&self.admitted).get(machine).map(|it| it.0.clone());
+        let previous = self.admitted.lock().get(machine).map(|it| it.0.clone());
         let is_known = previous.as_ref().is_some_and(|it| it.id == instance.id);
         let mut addresses = Vec::from_iter(published);
         addresses.extend(previous.map(|previous| previous.address));
@@ -92,9 +92,9 @@ impl Instances {
         }
         if let Ok(address) = instance.address.parse::<SocketAddr>() {
             // a copy has replaced the member
-            lock(&self.copies).remove(&(machine.clone(), address.ip()));
+            self.copies.lock().remove(&(machine.clone(), address.ip()));
         }
-        let mut admitted = lock(&self.admitted);
+        let mut admitted = self.admitted.lock();
         let replaced = match admitted.remove(machine) {
             Some((previous, replaced)) if previous.id == instance.id => replaced,
             previous => {
@@ -108,13 +108,13 @@ impl Instances {
 
     /// The address of the latest connection with a machine's admitted instance.
     pub(super) fn address(&self, machine: &MachineId) -> Option<String> {
-        let admitted = lock(&self.admitted);
+        let admitted = self.admitted.lock();
         Some(admitted.get(machine)?.0.address.clone())
     }
 
     /// Notes that a copy of a machine has reported itself.
     pub(super) fn note_copy(&self, machine: &MachineId, address: IpAddr) {
-        let mut copies = lock(&self.copies);
+        let mut copies = self.copies.lock();
         copies.retain(|_, reported| reported.elapsed() < REPORT_LIFETIME);
         let earlier = copies.insert((machine.clone(), address), Instant::now());
         if earlier.is_none() {
@@ -124,7 +124,7 @@ impl Instances {
 
     /// The copies of members that are kept out, with their addresses.
     pub fn copies(&self) -> Vec<(MachineId, IpAddr)> {
-        let copies = lock(&self.copies);
+        let copies = self.copies.lock();
         let current = copies.iter().filter(|it| it.1.elapsed() < REPORT_LIFETIME);
         current.map(|(copy, _)| copy.clone()).collect()
     }
@@ -152,10 +152,6 @@ impl Instances {
         // fails only if the sender is dropped, which `self` owns
         _ = self.original.subscribe().wait_for(Option::is_some).await;
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// Maximum number of connections without a certificate.
@@ -27,7 +28,7 @@ impl PendingConnections {
     /// Adds a connection.
     pub(super) fn add(self: &Arc<Self>, address: IpAddr) -> PendingConnection {
         let closing = Arc::new(CancellationToken::new());
-        let mut queue = self.lock();
+        let mut queue = self.0.lock();
         if queue.len() >= MAX_PENDING {
             let busiest = busiest_address(&queue);
             let oldest = queue
@@ -43,10 +44,6 @@ impl PendingConnections {
             closing,
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, VecDeque<(IpAddr, Arc<CancellationToken>)>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 impl PendingConnection {
@@ -58,7 +55,7 @@ impl PendingConnection {
 
 impl Drop for PendingConnection {
     fn drop(&mut self) {
-        let mut queue = self.all.lock();
+        let mut queue = self.all.0.lock();
         queue.retain(|(_, closing)| !Arc::ptr_eq(closing, &self.closing));
     }
 }
@@ -89,6 +86,6 @@ mod tests {
         assert!(closed(&busy[0]));
         assert!(!others.iter().chain(&busy[1..]).any(closed));
         drop((others, busy));
-        assert!(all.lock().is_empty());
+        assert!(all.0.lock().is_empty());
     }
 }

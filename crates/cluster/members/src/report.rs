@@ -7,6 +7,7 @@ use axum::http::Request;
 use futures_util::future::join_all;
 use http_body_util::Full;
 use model::MachineId;
+use os::time::unix_millis;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout};
 
@@ -51,7 +52,7 @@ impl ClusterHandle {
 
     /// Tests this machine's disk, and its links to members.
     pub async fn report(&self, request: &ReportRequest) -> TimedReport {
-        let began = unix_millis();
+        let began = now();
         let members = request.members.iter().take(MAX_LINKS);
         let links = join_all(members.map(|id| self.test_link(id)));
         let disk = async { self.store.as_ref()?.test_disk(LIMIT).await };
@@ -69,7 +70,7 @@ impl ClusterHandle {
         };
         TimedReport {
             began,
-            ended: unix_millis(),
+            ended: now(),
             report,
         }
     }
@@ -95,12 +96,12 @@ impl ClusterHandle {
         let request = Request::post(PATH).body(body).ok()?;
         let connect = self.connector.connect(Some(id), "");
         let stream = timeout(LIMIT, connect).await.ok()?.ok()?;
-        let sent = unix_millis();
+        let sent = now();
         let answer = async { send_on(stream, request).await?.json(MAX_ANSWER_BYTES).await };
         let answer: TimedReport = timeout(ANSWER_TIMEOUT, answer).await.ok()?.ok()?;
         Some(MemberReport {
             machine_id: id.to_string(),
-            clock_ahead_millis: clock_ahead([sent, answer.began, answer.ended, unix_millis()]),
+            clock_ahead_millis: clock_ahead([sent, answer.began, answer.ended, now()]),
             ..answer.report
         })
     }
@@ -113,9 +114,8 @@ fn clock_ahead([sent, began, ended, received]: [i64; 4]) -> i64 {
     0.max(least).min(most)
 }
 
-fn unix_millis() -> i64 {
-    let since_1970 = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    i64::try_from(since_1970.as_millis()).unwrap_or(i64::MAX)
+fn now() -> i64 {
+    unix_millis(SystemTime::now()).cast_signed()
 }
 
 #[cfg(test)]

@@ -4,8 +4,7 @@
 //! the machine ignores the schedule until a leader has begun a new *epoch* and decided the schedule
 //! again.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 /// The earliest epoch whose schedule this machine follows.
@@ -72,7 +71,7 @@ impl RequiredEpoch {
 
     /// Returns the state after taking new rollbacks into account.
     fn current_state(&self) -> MutexGuard<'_, State> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut state = self.state.lock();
         let rollbacks = *self.rollbacks.borrow();
         if rollbacks > state.rollbacks {
             state.rollbacks = rollbacks;

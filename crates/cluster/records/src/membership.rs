@@ -3,17 +3,17 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
-use etcd_access::{Error, LeaseExpired, Range, RangeUpdate, RangeWatch};
+use etcd_access::{Error, LeaseExpired};
 use etcd_client::{Compare, CompareOp, Txn};
 use model::event::{Event, EventKind};
 use model::{LostMachine, Machine};
+use os::time::unix_millis;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use crate::events::unix_time;
 use crate::unit_states::WriteSequence;
 use crate::{Registry, records};
 
@@ -103,7 +103,7 @@ impl Membership {
     fn leave_txn(&self) -> Txn {
         let (id, keyspace) = (&self.machine.id, &self.registry.keyspace);
         let lost = LostMachine {
-            since: Duration::from_millis(unix_time()),
+            since: Duration::from_millis(unix_millis(SystemTime::now())),
             announced: true,
             ..LostMachine::default()
         };

@@ -1,10 +1,9 @@
 //! What a copy does for its clients: it renews their leases and tells them who leads. The leader also
 //! notices which of them fall silent, and asks for the changes that [`copies`] decides.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -16,7 +15,6 @@ use tonic::{Status, Streaming};
 
 use crate::copies::{self, CopyChange, CopyState, Holder, Volunteer, wanted_copies};
 use crate::node::{Node, ProposeError, REQUEST_TIMEOUT};
-use crate::parts::Shared;
 use crate::proto::peerpb::{
     Beat, Dismissal, LeaseRequest, LeaseResponse, Member, Pulse, peer_message,
 };

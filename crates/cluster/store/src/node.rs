@@ -4,7 +4,7 @@
 //! state contains everything that was committed before.
 
 mod clients;
-mod disk;
+pub(crate) mod disk;
 mod leadership;
 mod leases;
 
@@ -12,10 +12,10 @@ pub(crate) use clients::{Clients, MAX_PAUSE};
 pub(crate) use leadership::Leadership;
 pub(crate) use leases::REPEAT_AFTER;
 
-use std::hash::{BuildHasher, Hasher, RandomState};
+use std::hash::Hasher;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 use std::time::Duration;
 
 use prost::Message as _;
@@ -36,6 +36,7 @@ use crate::quota::Quota;
 use crate::state::{Reply, RequestError, State, check};
 use crate::watch::WatcherGroup;
 use leases::LeaseCalls;
+use parking_lot::{Mutex, MutexGuard};
 
 use crate::random::random_id;
 
@@ -373,9 +374,7 @@ impl Node {
 
     /// The deadlines of the leases, which only the leader enforces.
     pub(crate) fn lease_queue(&self) -> MutexGuard<'_, LeaseQueue> {
-        self.lease_queue
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        self.lease_queue.lock()
     }
 
     /// Records the index of the last entry applied.

@@ -6,10 +6,11 @@
 
 use std::convert::Infallible;
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -135,7 +136,7 @@ impl Store {
 impl Shared {
     /// The parts, and a token that is cancelled when they change.
     pub(crate) fn current_parts(&self) -> (Parts, CancellationToken) {
-        let replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        let replaced = self.replaced.lock();
         (self.parts.borrow().clone(), replaced.clone())
     }
 
@@ -156,7 +157,7 @@ impl Shared {
     }
 
     fn set_parts(&self, parts: Parts) {
-        let mut replaced = self.replaced.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut replaced = self.replaced.lock();
         self.parts.send_replace(parts);
         std::mem::take(&mut *replaced).cancel();
         self.update_copy();

@@ -5,14 +5,13 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::time::SystemTime;
 
+use os::time::unix_time;
 use prost::Message as _;
 use raft::eraftpb::{Entry, EntryType};
 
 use crate::incarnation::SKIPPED_REVISIONS;
 use crate::log::{DiskLog, NewFile, run_blocking};
-use crate::node::Node;
 use crate::parts::Server;
 use crate::proto::etcdserverpb::{CompactionRequest, DeleteRangeRequest, PutRequest, RangeRequest};
 use crate::proto::storepb::Command;
@@ -44,7 +43,7 @@ impl Store {
                 reason: status.message().to_owned(),
             })?,
         };
-        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let now = unix_time();
         state.replay(&Op::Put(PutRequest {
             key: format!("{HIDDEN_PREFIX}{TIME_KEY}").into(),
             value: now.as_secs().to_string().into(),

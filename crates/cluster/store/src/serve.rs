@@ -3,12 +3,13 @@
 use std::convert::Infallible;
 use std::future::Future;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, Stream, StreamExt as _};
 use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, DuplexStream};
 use tokio::net::{TcpListener, UnixListener};
 use tokio::sync::mpsc;
@@ -21,7 +22,7 @@ use tonic::service::Routes;
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Server, Uri};
 use tower::util::BoxCloneSyncService;
-use tower::{BoxError, Layer as _, Service as _, ServiceExt as _};
+use tower::{BoxError, Service as _, ServiceExt as _};
 
 use crate::grpc::{Access, peer_routes, routes, unimplemented_reason};
 use crate::node::Node;
@@ -136,7 +137,7 @@ impl Store {
         let shared = Arc::clone(&self.shared);
         let cache = Mutex::new(None::<(CancellationToken, Service)>);
         let current = Arc::new(move || {
-            let mut cache = cache.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut cache = cache.lock();
             cache.take_if(|(replaced, _)| replaced.is_cancelled());
             let (_, service) = cache.get_or_insert_with(|| {
                 let (parts, replaced) = shared.current_parts();

@@ -143,10 +143,7 @@ impl AddressFiles {
         let Some(_lock) = self.lock(FlockArg::LockExclusiveNonblock)? else {
             return Ok(false);
         };
-        match fs::remove_file(path) {
-            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
-            _ => Ok(true),
-        }
+        os::file::remove(path).map(|()| true)
     }
 
     /// Returns the grant of an address.
@@ -192,10 +189,7 @@ impl AddressFiles {
 
     /// The addresses that have a file with this suffix.
     fn list(&self, suffix: &str) -> impl Iterator<Item = IpAddr> {
-        let entries = fs::read_dir(&self.directory)
-            .into_iter()
-            .flatten()
-            .flatten();
+        let entries = os::file::entries(&self.directory);
         entries.filter_map(move |entry| {
             entry
                 .file_name()
@@ -253,9 +247,7 @@ impl AddressFiles {
     /// Writes a file under another name and renames it, so that readers never see half of it.
     fn write(&self, name: &str, content: &impl Serialize) -> io::Result<()> {
         fs::create_dir_all(&self.directory)?;
-        let temporary = self.directory.join(format!("{name}.new"));
-        fs::write(&temporary, serde_json::to_vec(content)?)?;
-        fs::rename(temporary, self.directory.join(name))
+        os::file::replace(&self.directory.join(name), serde_json::to_vec(content)?)
     }
 }
 

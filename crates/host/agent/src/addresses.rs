@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use address::{AddressFiles, Grant};
@@ -25,6 +25,7 @@ mod granted;
 mod service;
 
 use granted::{GrantedAddress, Problem};
+use parking_lot::Mutex;
 use service::{AddressService, CHECK_PAUSE};
 
 /// Pause between two checks of an address that cannot be added for the time being.
@@ -59,19 +60,15 @@ impl<S: Systemd> Addresses<S> {
         }
     }
 
-    fn needed(&self) -> MutexGuard<'_, Needed> {
-        self.needed.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Uses the grant of an address, which cannot be revoked meanwhile. None if it has none.
     fn with_grant<T>(&self, ip: IpAddr, f: impl FnOnce(&mut GrantedAddress) -> T) -> Option<T> {
-        self.needed().get_mut(&ip)?.as_mut().map(f)
+        self.needed.lock().get_mut(&ip)?.as_mut().map(f)
     }
 
     /// Returns the addresses that the units of this machine need, and whether the machine has them.
     pub(crate) fn states(&self) -> BTreeMap<IpAddr, bool> {
         let state = |ip: &IpAddr| (*ip, self.files.report(*ip).added);
-        self.needed().keys().map(state).collect()
+        self.needed.lock().keys().map(state).collect()
     }
 
     /// Returns why the machine does not have an address that it has claimed.
@@ -126,7 +123,7 @@ impl<S: Systemd> Addresses<S> {
             is_reported,
             problem,
         };
-        self.needed().insert(ip, Some(granted));
+        self.needed.lock().insert(ip, Some(granted));
         self.claims.confirm(claim, tenure);
         Ok(())
     }
@@ -134,7 +131,7 @@ impl<S: Systemd> Addresses<S> {
     /// Tells the service of an address that a unit needs it, before this machine has claimed it.
     fn write_need(&self, need: &Grant) {
         let ip = need.address.ip();
-        self.needed().entry(ip).or_default();
+        self.needed.lock().entry(ip).or_default();
         if self.files.read_grant(ip).is_none()
             && let Err(error) = self.files.grant(need)
         {
@@ -194,7 +191,7 @@ impl<S: Systemd> Addresses<S> {
 
     /// Renews the grants of all addresses, for a machine that leaves the cluster. Never returns.
     pub(crate) async fn renew_granted(&self) {
-        let addresses = Vec::from_iter(self.needed().keys().copied());
+        let addresses = Vec::from_iter(self.needed.lock().keys().copied());
         let renewals = addresses.into_iter().map(|ip| self.serve(ip, || ()));
         futures_util::future::join_all(renewals).await;
         std::future::pending().await
@@ -202,7 +199,7 @@ impl<S: Systemd> Addresses<S> {
 
     /// Releases the addresses of a unit that is down, or runs on another machine.
     pub(crate) async fn release_of(&self, unit: &UnitName) {
-        let addresses = Vec::from_iter(self.needed().keys().copied());
+        let addresses = Vec::from_iter(self.needed.lock().keys().copied());
         for ip in addresses {
             if self.with_grant(ip, |it| it.unit == *unit) == Some(true) {
                 self.release(ip).await;
@@ -224,7 +221,7 @@ impl<S: Systemd> Addresses<S> {
 
     /// Revokes the grant of an address and waits until the machine does not have the address.
     async fn revoke(&self, ip: IpAddr) {
-        self.needed().remove(&ip);
+        self.needed.lock().remove(&ip);
         let files = &self.files;
         while !files.revoke(ip).unwrap_or(false) || !files.is_gone(ip) {
             sleep(CHECK_PAUSE).await;

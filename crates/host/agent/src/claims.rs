@@ -4,12 +4,12 @@
 //! the machine's lease.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use agent_plan::{Claim, Failure, Subject, Wait};
 use model::Assignment;
 use model::address::address_of_service;
+use parking_lot::Mutex;
 use records::{Backoff, ClaimOutcome, Membership, Registry};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -49,13 +49,13 @@ impl Claims {
 
     /// Begins a run of the agent, which confirms all claims again.
     pub(crate) fn follow(&self, memberships: watch::Receiver<Membership>) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.memberships = Some(memberships);
         state.held.values_mut().for_each(|used| *used = None);
     }
 
     pub(crate) fn membership(&self) -> Result<Membership, Failure> {
-        let state = self.lock();
+        let state = self.state.lock();
         let membership = state.memberships.as_ref().map(|it| it.borrow().clone());
         membership.ok_or_else(|| Failure::transient("this machine is not a member of the cluster"))
     }
@@ -69,7 +69,7 @@ impl Claims {
     }
 
     pub(crate) fn is_current(&self, tenure: &Tenure) -> bool {
-        self.is_current_in(&self.lock(), tenure)
+        self.is_current_in(&self.state.lock(), tenure)
     }
 
     fn is_current_in(&self, state: &ClaimsState, tenure: &Tenure) -> bool {
@@ -80,7 +80,7 @@ impl Claims {
 
     /// Returns all claims, with the details of those that are confirmed.
     pub(crate) fn held(&self) -> BTreeMap<UnitName, Option<Claim>> {
-        let state = self.lock();
+        let state = self.state.lock();
         let held = state.held.iter().map(|(name, used)| {
             let current = used.as_ref().filter(|it| self.is_current_in(&state, &it.1));
             (name.clone(), current.map(|(claim, _)| claim.clone()))
@@ -89,11 +89,11 @@ impl Claims {
     }
 
     pub(crate) fn holds(&self, name: &UnitName) -> bool {
-        self.lock().held.contains_key(name)
+        self.state.lock().held.contains_key(name)
     }
 
     pub(crate) fn has_fenced_units(&self) -> bool {
-        let state = self.lock();
+        let state = self.state.lock();
         state.held.keys().any(|it| address_of_service(it).is_none())
     }
 
@@ -101,7 +101,7 @@ impl Claims {
     /// planner releases it, because the machine may still have it.
     pub(crate) async fn read(&self) -> Result<(), Failure> {
         let recorded = self.membership()?.claims().await.map_err(unanswered)?;
-        let held = &mut self.lock().held;
+        let held = &mut self.state.lock().held;
         held.retain(|name, _| recorded.contains_key(name) || address_of_service(name).is_some());
         for name in recorded.into_keys() {
             held.entry(name).or_default();
@@ -129,7 +129,7 @@ impl Claims {
         };
         match outcome.map_err(unanswered)? {
             ClaimOutcome::Held(token) => {
-                self.lock().held.entry(name.clone()).or_default();
+                self.state.lock().held.entry(name.clone()).or_default();
                 Ok(token)
             }
             ClaimOutcome::HeldBy(machine) => {
@@ -155,12 +155,12 @@ impl Claims {
     /// Notes that the subject of a claim is bound to the lease.
     pub(crate) fn confirm(&self, claim: &Claim, tenure: Tenure) {
         let used = Some((claim.clone(), tenure));
-        self.lock().held.insert(claim.name.clone(), used);
+        self.state.lock().held.insert(claim.name.clone(), used);
     }
 
     /// Returns whether the machine has had the claim.
     pub(crate) fn forget(&self, name: &UnitName) -> bool {
-        self.lock().held.remove(name).is_some()
+        self.state.lock().held.remove(name).is_some()
     }
 
     /// Deletes the claim on a subject that the machine has given up.
@@ -178,10 +178,6 @@ impl Claims {
             tracing::warn!(problem = failure.problem, "cannot {what} yet");
             self.registry.back_off(&mut backoff).await;
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ClaimsState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Converts between the clocks of this process and the planner's time.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use agent_plan::Time;
+use os::time::unix_time;
 use tokio::time::Instant;
 
 /// The longest sleep. Deadlines may be beyond what an [`Instant`] can hold.
@@ -20,7 +21,7 @@ impl Clock {
     pub(crate) fn now(self) -> Time {
         Time {
             monotonic: self.0.elapsed(),
-            unix: unix_time(SystemTime::now()),
+            unix: unix_time(),
         }
     }
 
@@ -28,8 +29,4 @@ impl Clock {
     pub(crate) fn instant(self, time: Duration) -> Instant {
         self.0 + time.min(self.0.elapsed() + LONGEST_SLEEP)
     }
-}
-
-pub(crate) fn unix_time(time: SystemTime) -> Duration {
-    time.duration_since(UNIX_EPOCH).unwrap_or_default()
 }

@@ -1,10 +1,10 @@
 //! Events about this machine's units that have not been published yet.
 
 use std::collections::BTreeMap;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::UnitState;
 use model::event::{Event, EventKind, MAX_UNSUMMARIZED, UnitEventRecorder, summarize};
+use os::time::unix_time;
 use records::{EventBatch, Membership};
 use unitfile::UnitName;
 
@@ -49,7 +49,7 @@ impl EventQueue {
             Cause::Known(reason) => Some(reason),
             Cause::InState | Cause::Pending => None,
         };
-        match self.recorder.record(unit, state, reason, time_of_day()) {
+        match self.recorder.record(unit, state, reason, unix_time()) {
             Some(event) if event.kind == EventKind::Failed && cause == Cause::Pending => {
                 self.unexplained.insert(unit.clone(), event);
             }
@@ -69,7 +69,7 @@ impl EventQueue {
     /// Records something that is not the state of a unit.
     pub(crate) fn push(&mut self, event: Event) {
         self.events.push(Event {
-            time: Some(time_of_day()),
+            time: Some(unix_time()),
             ..event
         });
     }
@@ -84,7 +84,7 @@ impl EventQueue {
         if active_units > 0 {
             self.events.push(Event {
                 count: active_units,
-                time: Some(time_of_day()),
+                time: Some(unix_time()),
                 ..Event::new(EventKind::Adopted).with_reason("running when fleetd started")
             });
         }
@@ -103,9 +103,4 @@ impl EventQueue {
     pub(crate) fn written(&mut self) {
         self.pending_batch = None;
     }
-}
-
-fn time_of_day() -> Duration {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    since_epoch.unwrap_or_default()
 }

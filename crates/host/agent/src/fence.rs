@@ -7,9 +7,10 @@
 mod claims;
 mod lease;
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -58,31 +59,27 @@ impl<S> Fence<S> {
     /// Returns whether systemd has stopped the fenced units because the lease had expired, once for
     /// each time.
     pub(crate) fn take_lease_expired(&self) -> bool {
-        std::mem::take(&mut self.lock().lease_expired)
+        std::mem::take(&mut self.state.lock().lease_expired)
     }
 
     /// Whether this machine has claimed the unit, but systemd is stopping it because the lease was
     /// not renewed.
     pub(crate) fn is_stopped_by_timer(&self, name: &UnitName) -> bool {
-        let armed_until = self.lock().armed_until;
+        let armed_until = self.state.lock().armed_until;
         armed_until.is_some_and(|end| end <= Instant::now()) && self.claims.holds(name)
     }
 
     /// Whether systemd must reload its files before a fenced unit may start.
     pub(crate) fn needs_reload(&self) -> bool {
-        !self.lock().files_loaded
+        !self.state.lock().files_loaded
     }
 
     /// systemd has reloaded its files.
     pub(crate) fn reloaded(&self) {
-        self.lock().files_loaded = true;
+        self.state.lock().files_loaded = true;
     }
 
     fn files_changed(&self) {
-        self.lock().files_loaded = false;
-    }
-
-    fn lock(&self) -> MutexGuard<'_, FenceState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock().files_loaded = false;
     }
 }

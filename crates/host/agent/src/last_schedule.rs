@@ -5,7 +5,7 @@
 //! on the file.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::blocking::run_blocking;
 use crate::failure::with_causes;
-use crate::unit_files::{Directories, FileError, UnitFiles};
+use crate::unit_files::{Directories, FileError, OrFileError, UnitFiles};
 
 /// Shortest time between two writes.
 const SAVE_INTERVAL: Duration = Duration::from_secs(1);
@@ -145,24 +145,8 @@ impl LastSchedule {
     /// Replaces the file. It is on the disk when this returns.
     fn write(&self, directories: &Directories) -> Result<(), FileError> {
         let path = path(directories);
-        let temporary = path.with_extension("new");
-        let replace = || {
-            let mut file = OpenOptions::new()
-                .write(true)
-                .create(true)
-                .truncate(true)
-                .mode(0o600)
-                .open(&temporary)?;
-            file.write_all(&serde_json::to_vec(self)?)?;
-            file.sync_all()?;
-            fs::rename(&temporary, &path)?;
-            File::open(&directories.receipts)?.sync_all()
-        };
-        replace().map_err(|source| FileError::Io {
-            operation: "write",
-            path: path.clone(),
-            source,
-        })
+        let replace = || os::file::replace_durably(&path, serde_json::to_vec(self)?, 0o600);
+        replace().or_file_error("write", &path)
     }
 }
 

@@ -1,7 +1,6 @@
 //! Finds out whether the reconciler still works.
 
-use std::sync::{Mutex, PoisonError};
-
+use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot};
 
 use crate::task_result::TaskResult;
@@ -16,7 +15,7 @@ pub(crate) struct Liveness {
 impl Liveness {
     /// A new reconciler runs.
     pub(crate) fn set_reconciler(&self, results: mpsc::UnboundedSender<TaskResult>) {
-        *self.lock() = Some(results);
+        *self.reconciler.lock() = Some(results);
     }
 
     /// The reconciler repeats a call because systemd does not answer. A restart of fleetd would not
@@ -28,7 +27,7 @@ impl Liveness {
     /// Implements [`Agent::responds`](crate::Agent::responds).
     pub(crate) async fn probe(&self) {
         let (reply, answer) = oneshot::channel();
-        let reconciler = self.lock().clone();
+        let reconciler = self.reconciler.lock().clone();
         let is_asked = reconciler.is_some_and(|it| it.send(TaskResult::Probe(reply)).is_ok());
         if is_asked {
             tokio::select! {
@@ -37,11 +36,5 @@ impl Liveness {
                 () = self.waits_for_systemd.notified() => {}
             }
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, Option<mpsc::UnboundedSender<TaskResult>>> {
-        self.reconciler
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
     }
 }

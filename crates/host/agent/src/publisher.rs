@@ -6,11 +6,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use model::UnitState;
 use model::event::Event;
+use parking_lot::Mutex;
 use records::{Backoff, EventBatch, MemberError, Membership};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
@@ -93,12 +94,12 @@ impl Publisher {
 
     /// Keeps the next state of a job that has finished earlier from being reported as another run.
     pub(crate) fn set_finished(&self, name: &UnitName) {
-        self.lock().events.set_finished(name);
+        self.content.lock().events.set_finished(name);
     }
 
     /// Sets the state of a unit; none if the unit was removed.
     pub(crate) fn set_state(&self, name: &UnitName, state: Option<UnitState>, cause: Cause) {
-        let mut content = self.lock();
+        let mut content = self.content.lock();
         if content.states.get(name) == state.as_ref() {
             return;
         }
@@ -113,14 +114,14 @@ impl Publisher {
 
     /// Publishes an event that is not a new state of a unit.
     pub(crate) fn push_event(&self, event: Event) {
-        self.lock().events.push(event);
+        self.content.lock().events.push(event);
         self.changed.notify_one();
     }
 
     /// Sets the completed removals whose orders are still in the schedule, with the revisions of
     /// these orders.
     pub(crate) fn set_completed_removals(&self, removals: BTreeMap<UnitName, i64>) {
-        let mut content = self.lock();
+        let mut content = self.content.lock();
         if content.removals == removals {
             return;
         }
@@ -136,18 +137,18 @@ impl Publisher {
 
     /// All states at the start of the agent are set. From now on, changes are events.
     pub(crate) fn end_baseline(&self) {
-        self.lock().events.end_baseline();
+        self.content.lock().events.end_baseline();
         self.changed.notify_one();
     }
 
     /// Returns all states as they are or will be published.
     pub(crate) fn states(&self) -> BTreeMap<UnitName, UnitState> {
-        self.lock().states.clone()
+        self.content.lock().states.clone()
     }
 
     /// Returns the units whose state is not published yet.
     pub(crate) fn unpublished(&self) -> BTreeSet<UnitName> {
-        self.lock().changed.clone()
+        self.content.lock().changed.clone()
     }
 
     /// Publishes everything again, because the records may have been rolled back.
@@ -165,7 +166,7 @@ impl Publisher {
         loop {
             let membership = memberships.borrow_and_update().clone();
             self.mark_all_changed(&membership.inherited_states);
-            self.lock().files = Arc::new(read_files());
+            self.content.lock().files = Arc::new(read_files());
             tokio::select! {
                 () = self.publish_changes(&membership, &read_files) => {}
                 () = next_membership(&mut memberships) => {}
@@ -190,7 +191,7 @@ impl Publisher {
             }
             // a machine with constant changes must check, too
             if next_check <= Instant::now() {
-                self.lock().files = Arc::new(read_files());
+                self.content.lock().files = Arc::new(read_files());
                 self.compare_with_records(membership).await;
                 next_check = Instant::now() + check_intervals.next_delay();
             }
@@ -219,7 +220,7 @@ impl Publisher {
         };
         match published.await {
             Ok(()) => {
-                self.lock().published(&files, &removals);
+                self.content.lock().published(&files, &removals);
                 backoff.reset();
                 self.collect_changes().await;
             }
@@ -228,7 +229,7 @@ impl Publisher {
                 let error = with_causes(&error);
                 tracing::warn!(error, "cannot publish unit states; retrying");
                 let names = states.into_iter().map(|(name, _)| name);
-                self.lock().changed.extend(names);
+                self.content.lock().changed.extend(names);
                 backoff.wait().await;
             }
         }
@@ -239,7 +240,7 @@ impl Publisher {
         let written = Instant::now();
         loop {
             tokio::time::sleep(BATCH_INTERVAL).await;
-            if written.elapsed() >= self.lock().batch_interval() {
+            if written.elapsed() >= self.content.lock().batch_interval() {
                 return;
             }
         }
@@ -251,7 +252,7 @@ impl Publisher {
     /// No write may be in progress meanwhile, or its states would count as lost.
     async fn compare_with_records(&self, membership: &Membership) {
         match membership.published_units().await {
-            Ok(recorded) => self.lock().compare_with(&recorded),
+            Ok(recorded) => self.content.lock().compare_with(&recorded),
             // a lost membership shows at the next write
             Err(error) => {
                 let error = with_causes(&error);
@@ -262,7 +263,7 @@ impl Publisher {
 
     async fn next_batch(&self, membership: &Membership) -> PublishBatch {
         loop {
-            let batch = self.lock().take_batch(membership);
+            let batch = self.content.lock().take_batch(membership);
             if !batch.is_empty() {
                 return batch;
             }
@@ -272,14 +273,10 @@ impl Publisher {
 
     /// Marks all units as changed, including those that an earlier agent has published.
     fn mark_all_changed(&self, published: &BTreeSet<UnitName>) {
-        let mut content = self.lock();
+        let mut content = self.content.lock();
         let names: Vec<UnitName> = content.states.keys().chain(published).cloned().collect();
         content.changed.extend(names);
         self.changed.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Content> {
-        self.content.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -5,14 +5,14 @@
 
 use std::fs;
 use std::path::PathBuf;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use records::{Membership, Registry};
 use tokio::sync::watch;
 
 use crate::blocking::wait_for_disk;
 use crate::failure::with_causes;
-use crate::unit_files::{Directories, FileError};
+use crate::unit_files::{Directories, FileError, OrFileError};
 
 /// The file with the highest revision of etcd and the epoch that this machine knows.
 #[derive(Debug)]
@@ -70,21 +70,13 @@ impl RevisionFile {
             revision: registry.revision(),
             epoch: registry.epoch(),
         };
-        let mut saved = self.saved.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut saved = self.saved.lock();
         if *saved == Some(progress) {
             return Ok(());
         }
-        let temporary = self.path.with_extension("new");
         let Progress { revision, epoch } = progress;
-        let replace = || {
-            fs::write(&temporary, format!("{revision} {epoch}\n"))?;
-            fs::rename(&temporary, &self.path)
-        };
-        wait_for_disk(replace).map_err(|source| FileError::Io {
-            operation: "write",
-            path: self.path.clone(),
-            source,
-        })?;
+        let replace = || os::file::replace(&self.path, format!("{revision} {epoch}\n"));
+        wait_for_disk(replace).or_file_error("write", &self.path)?;
         *saved = Some(progress);
         Ok(())
     }

@@ -9,14 +9,7 @@ mod resume;
 mod stamps;
 mod writer;
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 pub(crate) use observer::RunObserver;
 pub(crate) use resume::resume;
 pub(crate) use stamps::remove_stamp;
 pub(crate) use writer::RunWriter;
-
-fn unix_millis(time: SystemTime) -> u64 {
-    let since_epoch = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    u64::try_from(since_epoch.as_millis()).unwrap_or(u64::MAX)
-}

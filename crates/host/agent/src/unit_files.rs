@@ -29,7 +29,7 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use agent_plan::{FileState, Found, Phase, Version};
 use dns::NameFiles;
@@ -39,8 +39,9 @@ use unitfile::{Hash, UnitFile, UnitName};
 
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
-use error::OrFileError as _;
+pub(crate) use error::OrFileError as _;
 pub use history::UnitHistory;
+use parking_lot::Mutex;
 pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
 pub(crate) use trees::Reservation;
@@ -116,9 +117,6 @@ pub(crate) struct UnitFiles {
     /// The ports in the drop-ins of units with `Port=NAME:auto`.
     ports: Mutex<BTreeMap<UnitName, model::requirements::AutoPorts>>,
 }
-
-/// The name under which a file is written before it is renamed. systemd ignores it.
-const TEMPORARY_NAME: &str = ".fleet-unit.new";
 
 impl UnitFiles {
     /// Creates the directories that are missing. `in_unit_path`: systemd looks for unit files in
@@ -204,7 +202,7 @@ impl UnitFiles {
 
     /// Like [`write`](Self::write), with the text that systemd is to read.
     pub(crate) fn write_as(&self, version: &Version, text: &str) -> Result<bool, FileError> {
-        let _lock = self.lock_unit_files();
+        let _lock = self.unit_file_lock.lock();
         let Version { hash, file, spec } = version;
         let (name, hash) = (&spec.names.record, *hash);
         let path = self.path(name);
@@ -238,7 +236,7 @@ impl UnitFiles {
         if !self.is_managed(name) {
             return Ok(());
         }
-        let _lock = self.lock_unit_files();
+        let _lock = self.unit_file_lock.lock();
         remove_file(&self.path(name))?;
         self.remove_fence(name)?;
         self.remove_addresses(name)?;
@@ -354,33 +352,17 @@ fn parse_receipt_name(receipt: &Path) -> Option<UnitName> {
 
 /// Creates a directory and those that contain it, if they are missing.
 fn create_directory(path: &Path, mode: u32) -> Result<(), FileError> {
-    DirBuilder::new()
-        .recursive(true)
-        .mode(mode)
-        .create(path)
-        .or_file_error("create directory", path)
+    os::file::create_directory(path, mode).or_file_error("create directory", path)
 }
 
 /// Writes a file under a temporary name and renames it, so that readers never see half of it.
 fn replace_file(path: &Path, text: &str) -> Result<(), FileError> {
-    let temporary = path.with_file_name(TEMPORARY_NAME);
-    OpenOptions::new()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o644)
-        .open(&temporary)
-        .and_then(|mut file| file.write_all(text.as_bytes()))
-        .and_then(|()| fs::rename(&temporary, path))
-        .or_file_error("write", path)
+    os::file::replace(path, text).or_file_error("write", path)
 }
 
 /// Removes a file, if it exists.
 fn remove_file(path: &Path) -> Result<(), FileError> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.or_file_error("remove", path),
-    }
+    os::file::remove(path).or_file_error("remove", path)
 }
 
 /// Removes a directory, if it exists and has no files.

@@ -4,9 +4,11 @@ use std::fs::{self, OpenOptions};
 use std::io;
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use model::names::Zone;
+use os::file::replace;
+use parking_lot::Mutex;
 
 /// A directory that a reboot empties, and that every user may read.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -56,13 +58,6 @@ impl NameFiles {
     }
 }
 
-/// Writes a file so that readers never see half of it.
-pub(crate) fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
-    let temporary = path.with_extension("new");
-    fs::write(&temporary, content)?;
-    fs::rename(temporary, path)
-}
-
 /// Changes a file in place, without a moment in which it is empty. Mounts refer to its inode.
 pub(crate) fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
     if fs::read(path).is_ok_and(|present| present == content) {
@@ -76,14 +71,6 @@ pub(crate) fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
         .open(path)?;
     file.write_all_at(content, 0)?;
     file.set_len(content.len() as u64)
-}
-
-/// Takes an expected error for success.
-pub(crate) fn unless(expected: io::ErrorKind, result: io::Result<()>) -> io::Result<()> {
-    match result {
-        Err(error) if error.kind() == expected => Ok(()),
-        result => result,
-    }
 }
 
 /// The content of a file, which is parsed again when the file has changed. A missing file is empty.
@@ -106,7 +93,7 @@ impl<T> ParsedFile<T> {
     pub(crate) fn get(&self) -> Arc<T> {
         let metadata = fs::metadata(&self.path).ok();
         let stamp = metadata.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()));
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.known.lock();
         if known.0 != stamp {
             match fs::read(&self.path) {
                 // the next call tries again

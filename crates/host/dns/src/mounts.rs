@@ -15,10 +15,11 @@ use address::Readable;
 use futures_util::stream::{self, StreamExt as _};
 use model::names::{RELAY_LINK_SERVICE, RESOLVER_SOCKET};
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use os::file::replace;
 use systemd::Tools;
 use tokio::time::timeout;
 
-use crate::files::{overwrite, replace};
+use crate::files::overwrite;
 use crate::resolv_conf::{self, PATH};
 use crate::{LOOPBACK, NameFiles};
 

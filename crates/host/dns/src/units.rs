@@ -3,16 +3,15 @@
 use std::fs;
 use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use model::names::{
     DOMAIN, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET,
 };
+use os::file::replace;
 use systemd::{JobResult, Systemd};
 use unitfile::UnitName;
 
-use crate::files::{replace, unless};
 use crate::{LOOPBACK, NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, link, resolv_conf};
 
 const SERVER_SOCKET: &str = "fleet-names.socket";
@@ -116,7 +115,7 @@ impl NameUnits {
         stop(systemd, &names).await?;
         let paths = names.iter().map(|name| self.directory.join(name));
         for path in paths.chain([self.link_wanted_by_resolved()]) {
-            unless(io::ErrorKind::NotFound, fs::remove_file(path))?;
+            os::file::remove(path)?;
         }
         fs::remove_dir_all(&self.files.directory)?;
         systemd.reload().await.map_err(io::Error::other)
@@ -138,8 +137,7 @@ impl NameUnits {
         }
         let link = self.link_wanted_by_resolved();
         link.parent().map_or(Ok(()), fs::create_dir_all)?;
-        let linked = symlink(self.directory.join(RESOLVED_LINK_SERVICE), link);
-        unless(io::ErrorKind::AlreadyExists, linked)?;
+        os::file::replace_link(&link, self.directory.join(RESOLVED_LINK_SERVICE))?;
         Ok(replaced)
     }
 

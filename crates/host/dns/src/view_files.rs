@@ -11,13 +11,13 @@
 use std::fs::{self, File};
 use std::io;
 use std::net::IpAddr;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 
 use model::names::PODMAN_VARIABLE;
+use os::file::replace;
 use unitfile::{Hash, UnitName};
 
-use crate::files::{ParsedFile, overwrite, replace, unless};
+use crate::files::{ParsedFile, overwrite};
 use crate::resolv_conf::{self, MAX_SERVERS};
 use crate::view::{MAX_VIEWS, addresses};
 use crate::{NameFiles, View};
@@ -57,10 +57,7 @@ impl NameFiles {
                 number
             }
         };
-        let temporary = link.with_extension("new");
-        unless(io::ErrorKind::NotFound, fs::remove_file(&temporary))?;
-        symlink(self.view_directory(number), &temporary)?;
-        fs::rename(temporary, &link)?;
+        os::file::replace_link(&link, self.view_directory(number))?;
         Ok(UnitView {
             resolv_conf: link.join(RESOLV_CONF),
             podman_environment: link.join(PODMAN_ENVIRONMENT),
@@ -78,8 +75,7 @@ impl NameFiles {
     /// # Errors
     /// Its link cannot be removed.
     pub fn remove_view(&self, unit: &UnitName) -> io::Result<()> {
-        let removed = fs::remove_file(self.unit_link(unit));
-        unless(io::ErrorKind::NotFound, removed)
+        os::file::remove(self.unit_link(unit))
     }
 
     /// Notes whether the relay can be reached, and leads the units to it or past it.
@@ -87,7 +83,7 @@ impl NameFiles {
         if is_up {
             fs::write(self.link_mark(), "")?;
         } else {
-            unless(io::ErrorKind::NotFound, fs::remove_file(self.link_mark()))?;
+            os::file::remove(self.link_mark())?;
         }
         self.update_views()
     }

@@ -1,3 +1,5 @@
 //! What all crates need of the operating system.
 
+pub mod file;
 pub mod program;
+pub mod time;

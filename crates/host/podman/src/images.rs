@@ -34,7 +34,7 @@ impl Podman {
 
     /// The images that fleetd has pulled at least `age` ago.
     pub fn pulled_images(&self, age: Duration) -> Vec<String> {
-        let entries = fs::read_dir(self.list()).into_iter().flatten().flatten();
+        let entries = os::file::entries(self.list());
         let old = entries.filter(|entry| {
             let time = entry.metadata().and_then(|file| file.modified());
             time.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))

@@ -242,7 +242,7 @@ fn repository(name: &str) -> &str {
 }
 
 fn size_of(directory: &Path) -> u64 {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let entries = os::file::entries(directory);
     let sizes = entries.map(|entry| match entry.metadata() {
         Ok(file) if file.is_dir() => size_of(&entry.path()),
         file => file.map_or(0, |file| file.len()),

@@ -1,8 +1,8 @@
 //! The units that have changed since the agent last looked.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use unitfile::UnitName;
 
@@ -29,7 +29,7 @@ impl ChangeQueue {
     /// Waits until the queue has entries, and takes all of them.
     pub async fn next(&self) -> ChangedUnits {
         loop {
-            let changed = std::mem::take(&mut *self.lock());
+            let changed = std::mem::take(&mut *self.pending.lock());
             if changed.all || !changed.names.is_empty() {
                 return changed;
             }
@@ -39,17 +39,13 @@ impl ChangeQueue {
 
     /// Adds a unit.
     pub fn push(&self, name: UnitName) {
-        self.lock().names.insert(name);
+        self.pending.lock().names.insert(name);
         self.wake.notify_one();
     }
 
     /// Marks all units as changed.
     pub fn push_all(&self) {
-        self.lock().all = true;
+        self.pending.lock().all = true;
         self.wake.notify_one();
-    }
-
-    fn lock(&self) -> MutexGuard<'_, ChangedUnits> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -7,10 +7,11 @@
 //! well-known name there, and zbus accepts only unique names.
 
 use std::num::NonZeroUsize;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use unitfile::UnitName;
 use zbus::{Connection, Message, MessageStream};
@@ -140,7 +141,7 @@ impl BusConnection {
 
     /// Returns the jobs that callers wait for.
     pub(crate) fn jobs(&self) -> MutexGuard<'_, PendingJobs> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner)
+        self.jobs.lock()
     }
 
     async fn reconnect(&self) -> MessageStream {

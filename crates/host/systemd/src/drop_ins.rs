@@ -66,7 +66,7 @@ fn shared_options(drop_in: &[u8], file: &UnitFile) -> Option<BTreeSet<String>> {
 }
 
 fn entries(directory: &Path) -> Vec<(String, PathBuf)> {
-    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let entries = os::file::entries(directory);
     let named = entries.filter_map(|it| Some((it.file_name().into_string().ok()?, it.path())));
     named.filter(|(name, _)| !name.starts_with('.')).collect()
 }

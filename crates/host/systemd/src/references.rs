@@ -1,8 +1,8 @@
 //! The units that systemd must not forget until the ending of their run was read.
 
 use std::collections::BTreeSet;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use unitfile::UnitName;
 
 /// The units to which a connection holds references. They are lost with the connection.
@@ -18,7 +18,7 @@ pub(crate) struct Held {
 
 impl References {
     pub(crate) fn lock(&self, connection: String) -> MutexGuard<'_, Held> {
-        let mut held = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut held = self.0.lock();
         if held.connection != connection {
             *held = Held {
                 connection,

@@ -50,10 +50,7 @@ impl TimerStamps {
     /// # Errors
     /// The file cannot be removed.
     pub fn remove(&self, timer: &UnitName) -> io::Result<()> {
-        match fs::remove_file(self.path(timer)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-            result => result,
-        }
+        os::file::remove(self.path(timer))
     }
 
     fn path(&self, timer: &UnitName) -> PathBuf {

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -277,7 +276,7 @@ fn scan(
 fn possible_names(watch: &impl Fn(&Path)) -> impl Iterator<Item = VolumeName> {
     let children = |directory: PathBuf| {
         watch(&directory);
-        let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        let entries = os::file::entries(directory);
         let directories = entries.filter(|it| it.path().is_dir());
         let names = directories.filter_map(|it| it.file_name().into_string().ok());
         names.filter(|it| !it.starts_with('.'))

@@ -1,11 +1,12 @@
 //! The machine's notes about its volumes. They outrank restored records.
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::fs::{self};
+use std::io::{self};
+use std::path::PathBuf;
 
 use model::volume::VolumeName;
+use os::file::replace_durably;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Mutex, watch};
 use unitfile::UnitName;
@@ -96,7 +97,8 @@ impl Ledger {
 
         if entries != *self.entries.borrow() {
             let (path, text) = (self.path.clone(), serde_json::to_vec_pretty(&entries)?);
-            let written = tokio::task::spawn_blocking(move || replace(&path, &text)).await?;
+            let written =
+                tokio::task::spawn_blocking(move || replace_durably(&path, text, 0o644)).await?;
             written.map_err(|it| self.error("write", &it))?;
             self.entries.send_replace(entries);
         }
@@ -106,15 +108,6 @@ impl Ledger {
     fn error(&self, verb: &str, error: &io::Error) -> io::Error {
         io::Error::other(format!("cannot {verb} {}: {error}", self.path.display()))
     }
-}
-
-fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(text)?;
-    file.sync_all()?;
-    fs::rename(&new, path)?;
-    File::open(path.parent().unwrap_or(path))?.sync_all()
 }
 
 #[cfg(test)]

@@ -38,7 +38,7 @@ mod requests;
 mod sessions;
 pub mod task;
 
-use std::time::{Duration, SystemTime};
+use os::time::{since_epoch, unix_time};
 
 pub use machine::{Options, Volumes};
 pub use sessions::Session;
@@ -49,20 +49,11 @@ const RUNTIME_DIRECTORY: &str = "/run/fleet";
 /// The locks of tasks, and the socket for their sessions.
 const TASK_DIRECTORY: &str = "/run/fleet/volume-tasks";
 
-fn unix_time() -> Duration {
-    since_epoch(SystemTime::now())
-}
-
-fn since_epoch(time: SystemTime) -> Duration {
-    let elapsed = time.duration_since(SystemTime::UNIX_EPOCH);
-    elapsed.unwrap_or_default()
-}
-
 /// Random bytes in hexadecimal digits.
 fn random_text(bytes: usize) -> anyhow::Result<String> {
     use ring::rand::SecureRandom;
     let mut random = vec![0; bytes];
     let filled = ring::rand::SystemRandom::new().fill(&mut random);
     filled.map_err(|_| anyhow::anyhow!("the kernel has no random numbers"))?;
-    Ok(random.iter().map(|it| format!("{it:02x}")).collect())
+    Ok(hex::encode(random))
 }

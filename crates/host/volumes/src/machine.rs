@@ -7,7 +7,7 @@ use std::io;
 use std::ops::Deref;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::{CredentialSource, VolumeLink};
@@ -15,6 +15,7 @@ use anyhow::{Context, Result};
 use members::ClusterHandle;
 use model::MachineId;
 use model::volume::{Access, VolumeName, VolumeRecord, VolumeRecords, permit_path};
+use parking_lot::Mutex;
 use records::{Membership, RecordKind, Registry};
 use tokio::sync::{OwnedMutexGuard, watch};
 use tokio::task::JoinSet;
@@ -303,7 +304,7 @@ impl Shared {
         locks: impl IntoIterator<Item = Lock>,
     ) -> Vec<OwnedMutexGuard<()>> {
         let mutexes = {
-            let mut all = self.locks.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.locks.lock();
             all.retain(|_, it| Arc::strong_count(it) > 1);
             let ordered = BTreeSet::from_iter(locks).into_iter();
             Vec::from_iter(ordered.map(|it| Arc::clone(all.entry(it).or_default())))

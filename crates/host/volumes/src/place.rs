@@ -160,7 +160,7 @@ impl Place {
 
     /// What was set aside, the oldest first.
     pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
-        let entries = fs::read_dir(&self.work).into_iter().flatten().flatten();
+        let entries = os::file::entries(&self.work);
         // a link leads nowhere until its image is mounted, and after that was lost
         let is_unmounted = || images::may_exist(&self.name) && !images::is_mounted(&self.name);
         let entries = entries.filter(|it| it.path().exists() || is_unmounted());

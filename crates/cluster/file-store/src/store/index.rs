@@ -5,11 +5,12 @@ use std::fs::{self, File};
 use std::io::{self, BufReader, Read};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Instant;
 
 use api_types::v2::MissingContent;
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER, Part};
+use parking_lot::Mutex;
 
 use super::Holding;
 

@@ -1,7 +1,6 @@
 //! Deletes the contents that no kept manifest lists, and looks for damaged ones.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fs;
 use std::io;
 use std::path::Path;
 use std::sync::PoisonError;
@@ -149,8 +148,5 @@ impl ContentStore {
 }
 
 fn remove(path: &Path) -> Result<(), Error> {
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io(path)(error)),
-        _ => Ok(()),
-    }
+    os::file::remove(path).map_err(Error::io(path))
 }

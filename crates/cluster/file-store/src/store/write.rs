@@ -7,9 +7,10 @@ use std::path::Path;
 use std::time::Instant;
 
 use model::content::{Content, Digest, Hasher, MAX_PART, PART_HEADER, Part};
+use os::file::sync_parent;
 
 use super::index::{FileId, INCOMING, Location, Stamp, StoredFile, incoming_path};
-use super::{ContentStore, create_parent, lock, sync_parent};
+use super::{ContentStore, create_parent};
 use crate::Error;
 
 /// A large content is flushed after this many bytes. One flush of gigabytes would delay the writes
@@ -83,7 +84,7 @@ impl ContentStore {
             let mut index = self.index();
             index.incoming.entry(content).or_default().hashed.clone()
         };
-        let mut hashed = lock(&shared);
+        let mut hashed = shared.lock();
         if self.missing_content(content).is_none() {
             // another transfer has completed it meanwhile
             self.index().incoming.remove(&content);

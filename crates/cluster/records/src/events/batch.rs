@@ -1,11 +1,12 @@
 //! Writing events in the transaction that causes them.
 
 use std::sync::atomic::Ordering;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::SystemTime;
 
 use etcd_client::{Txn, TxnOp};
 use model::MachineId;
 use model::event::{Event, MAX_UNSUMMARIZED, summarize};
+use os::time::unix_millis;
 
 use crate::records::{EventId, Events};
 use crate::{Membership, Registry};
@@ -62,7 +63,7 @@ impl EventBatch {
         }
         let number = registry.event_number.fetch_add(1, Ordering::Relaxed) % MAX_EVENT_NUMBER;
         let id = EventId {
-            time: unix_time(),
+            time: unix_millis(SystemTime::now()),
             machine: writer.clone(),
             number,
         };
@@ -73,10 +74,4 @@ impl EventBatch {
     pub(crate) fn put(&self, registry: &Registry) -> TxnOp {
         registry.keyspace.put(&self.id, &Events::new(&self.events))
     }
-}
-
-/// Returns the milliseconds since the Unix epoch, by the system clock.
-pub(crate) fn unix_time() -> u64 {
-    let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH);
-    u64::try_from(since_epoch.unwrap_or_default().as_millis()).unwrap_or(u64::MAX)
 }

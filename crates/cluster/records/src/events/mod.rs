@@ -10,5 +10,3 @@ pub use batch::EventBatch;
 pub use list::{EventList, EventRecord};
 pub use trimmer::{EventTrimmer, MAX_EVENT_RECORDS};
 pub use watch::EventWatch;
-
-pub(crate) use batch::unix_time;

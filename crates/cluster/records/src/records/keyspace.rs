@@ -1,13 +1,13 @@
 //! Keys below the cluster's prefix, and the records that are read from there.
 
 use std::collections::HashSet;
-use std::sync::{Mutex, PoisonError};
 
 use etcd_access::Range;
 use etcd_client::{KeyValue, PutOptions, TxnOp};
 use model::deployment::Content;
 use model::run::RunLog;
 use model::{Cluster, MachineId, RecordChange};
+use parking_lot::Mutex;
 use unitfile::UnitName;
 
 use super::{
@@ -222,7 +222,7 @@ impl Keyspace {
 
     /// Logs a malformed record the first time that it is seen.
     pub(crate) fn report_malformed(&self, record: &KeyValue, error: &DecodeError) {
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reported = self.reported.lock();
         let is_first = if reported.len() < MAX_REPORTED {
             reported.insert(record.key().to_vec())
         } else {

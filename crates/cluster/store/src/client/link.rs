@@ -2,10 +2,11 @@
 
 use std::collections::HashMap;
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until};
 use tokio_stream::wrappers::UnboundedReceiverStream;
@@ -95,7 +96,7 @@ impl Link {
     }
 
     pub(super) fn state(&self) -> LinkState {
-        self.lock().clone()
+        self.state.lock().clone()
     }
 
     /// Waits for an answer on the channel, until the link ends. A request that is queued just when the
@@ -171,15 +172,11 @@ impl Link {
     }
 
     fn set_state(&self, client: &Client, state: LinkState) {
-        let mut known = self.lock();
+        let mut known = self.state.lock();
         if *known != state {
             *known = state;
             client.changed.notify_one();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, LinkState> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -2,8 +2,8 @@
 //! answer of another member.
 
 use std::convert::Infallible;
-use std::fs::{self, File};
-use std::io::{self, Write as _};
+use std::fs::{self};
+use std::io::{self};
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;
@@ -53,9 +53,5 @@ pub(super) async fn follow(mut known: watch::Receiver<Known>, dir: PathBuf) -> I
 /// Writes the file so that an interruption leaves the old or the new one.
 fn write(dir: &Path, bytes: &[u8]) -> io::Result<()> {
     make_dir(dir)?;
-    let (new, path) = (dir.join(FILE).with_extension("new"), dir.join(FILE));
-    let mut file = File::create(&new)?;
-    file.write_all(bytes)?;
-    file.sync_all()?;
-    fs::rename(new, path)
+    os::file::replace_durably(&dir.join(FILE), bytes, 0o644)
 }

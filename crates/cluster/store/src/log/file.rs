@@ -3,7 +3,6 @@
 use std::fs;
 use std::io;
 use std::io::Write;
-use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use redb::{Database, DatabaseError, StorageError};
@@ -62,10 +61,7 @@ pub(super) fn create(dir: &Path, content: NewFile<'_>) -> Result<(), Error> {
 }
 
 pub(crate) fn make_dir(dir: &Path) -> io::Result<()> {
-    fs::DirBuilder::new()
-        .recursive(true)
-        .mode(0o700)
-        .create(dir)
+    os::file::create_directory(dir, 0o700)
 }
 
 /// Writes a new file, which only its owner can read. Replaces an existing file.
@@ -75,18 +71,9 @@ pub(super) fn make(path: &Path, content: NewFile<'_>) -> Result<(), Error> {
         path: path.to_owned(),
         source,
     };
-    match fs::remove_file(path) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(failed(error.into())),
-        _ => {}
-    }
+    os::file::remove(path).map_err(|error| failed(error.into()))?;
     // the database keeps the mode of an empty file
-    let mut options = fs::OpenOptions::new();
-    options
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(path)
-        .map_err(|error| failed(error.into()))?;
+    os::file::create(path, 0o600).map_err(|error| failed(error.into()))?;
     let database = builder()
         .create(path)
         .map_err(|error| open_error(path, error))?;
@@ -138,10 +125,7 @@ fn publish(new: &Path, path: &Path) -> io::Result<()> {
         Err(error) if error.kind() != io::ErrorKind::AlreadyExists => return Err(error),
         _ => fs::remove_file(new)?,
     }
-    match path.parent() {
-        Some(dir) => fs::File::open(dir)?.sync_all(),
-        None => Ok(()),
-    }
+    os::file::sync_parent(path)
 }
 
 pub(super) fn open_database(path: &Path) -> Result<Database, Error> {

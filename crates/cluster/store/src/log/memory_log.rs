@@ -1,7 +1,9 @@
 //! A log in memory, which survives its store but not the process.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
 
 use super::{Batch, Checkpoint, log_start};
 use crate::new_identity;
@@ -35,7 +37,7 @@ impl MemoryLog {
     /// Creates the log of a store with this state.
     pub(crate) fn with_state(state: State) -> Self {
         let log = Self::new();
-        log.lock().state = state;
+        log.kept.lock().state = state;
         log
     }
 
@@ -56,7 +58,7 @@ impl MemoryLog {
     pub fn copy(&self) -> Self {
         Self {
             identity: self.identity,
-            kept: Arc::new(Mutex::new(self.lock().clone())),
+            kept: Arc::new(Mutex::new(self.kept.lock().clone())),
         }
     }
 
@@ -66,30 +68,26 @@ impl MemoryLog {
 
     /// The data to start from.
     pub(crate) fn recover(&self) -> (InitialState, State) {
-        let Data { log, state, .. } = self.lock().clone();
+        let Data { log, state, .. } = self.kept.lock().clone();
         (log, state)
     }
 
     pub(crate) fn skipped(&self) -> BTreeSet<u64> {
-        self.lock().skipped.clone()
+        self.kept.lock().skipped.clone()
     }
 
     pub(crate) fn set_skipped(&self, skipped: BTreeSet<u64>) {
-        self.lock().skipped = skipped;
+        self.kept.lock().skipped = skipped;
     }
 
     pub(crate) fn commit(&self, batch: Batch) {
-        let mut kept = self.lock();
+        let mut kept = self.kept.lock();
         if let Some(save) = batch.save {
             kept.save(save);
         }
         if let Some(checkpoint) = batch.checkpoint {
             kept.apply_checkpoint(checkpoint);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Data> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

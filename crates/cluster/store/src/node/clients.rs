@@ -1,9 +1,10 @@
 //! The clients that are attached to a copy.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
@@ -44,7 +45,7 @@ impl Attached {
 impl Clients {
     /// Whether a client with this name has sent a beat lately.
     pub(crate) fn is_heard(&self, name: &str) -> bool {
-        let clients = self.lock();
+        let clients = self.by_name.lock();
         clients
             .get(name)
             .is_some_and(|it| it.is_heard(Instant::now()))
@@ -56,7 +57,7 @@ impl Clients {
             heard: Instant::now(),
             invitation: Arc::clone(invitation),
         };
-        let mut clients = self.lock();
+        let mut clients = self.by_name.lock();
         clients.insert(beat.name, client);
         if clients.len() == 1 {
             self.arrived.notify_one();
@@ -64,7 +65,7 @@ impl Clients {
     }
 
     pub(crate) fn forget(&self, name: &str, invitation: &Arc<Notify>) {
-        let mut clients = self.lock();
+        let mut clients = self.by_name.lock();
         if clients
             .get(name)
             .is_some_and(|it| Arc::ptr_eq(&it.invitation, invitation))
@@ -75,7 +76,7 @@ impl Clients {
 
     /// The names of the clients that are heard, and those of them that could take a copy.
     pub(crate) fn heard(&self) -> (Vec<String>, Vec<Volunteer>) {
-        let (clients, now) = (self.lock(), Instant::now());
+        let (clients, now) = (self.by_name.lock(), Instant::now());
         let heard = || clients.iter().filter(|(_, client)| client.is_heard(now));
         let volunteers = heard().filter_map(|(name, client)| {
             let (name, zone) = (name.clone(), client.zone.clone()?);
@@ -88,17 +89,13 @@ impl Clients {
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.lock().is_empty()
+        self.by_name.lock().is_empty()
     }
 
     /// Asks a client to take a copy.
     pub(crate) fn invite(&self, name: &str) {
-        if let Some(client) = self.lock().get(name) {
+        if let Some(client) = self.by_name.lock().get(name) {
             client.invitation.notify_one();
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<String, Attached>> {
-        self.by_name.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

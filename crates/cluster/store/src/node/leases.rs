@@ -1,9 +1,10 @@
 //! Renews leases. Only the leader knows when they expire, so that other members ask it.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep};
 
@@ -25,14 +26,10 @@ impl LeaseCalls {
     /// Adds a question. Returns its ID, which no earlier process has used, and its answer.
     fn add(&self) -> (u64, oneshot::Receiver<Vec<i64>>) {
         let (id, (sender, answer)) = (random_id().unsigned_abs(), oneshot::channel());
-        let mut waiting = self.waiting();
+        let mut waiting = self.waiting.lock();
         waiting.retain(|_, sender| !sender.is_closed());
         waiting.insert(id, sender);
         (id, answer)
-    }
-
-    fn waiting(&self) -> MutexGuard<'_, HashMap<u64, oneshot::Sender<Vec<i64>>>> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -110,7 +107,7 @@ impl Node {
 
     /// Receives the leader's answer.
     pub(crate) fn receive_lease_response(&self, response: LeaseResponse) {
-        if let Some(answer) = self.lease_calls.waiting().remove(&response.id) {
+        if let Some(answer) = self.lease_calls.waiting.lock().remove(&response.id) {
             _ = answer.send(response.seconds);
         }
     }

@@ -1,9 +1,9 @@
 //! Connections to all members over gRPC.
 
 use std::collections::HashMap;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use raft::eraftpb::{ConfState, Message};
 
 use super::connection::PeerConnection;
@@ -34,20 +34,10 @@ impl GrpcPeers {
         }
     }
 
-    fn connections(&self) -> MutexGuard<'_, HashMap<u64, PeerConnection>> {
-        self.connections
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn local(&self) -> MutexGuard<'_, Member> {
-        self.local.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn open(&self, member: &Member) -> PeerConnection {
         let route = Route {
             cluster_id: self.cluster_id,
-            from: Some(self.local().clone()),
+            from: Some(self.local.lock().clone()),
             to: member.id,
         };
         PeerConnection::new(member.clone(), route, &self.connect)
@@ -56,20 +46,20 @@ impl GrpcPeers {
 
 impl Peers for GrpcPeers {
     fn send(&self, to: u64, messages: Vec<peer_message::Kind>) {
-        if let Some(connection) = self.connections().get(&to) {
+        if let Some(connection) = self.connections.lock().get(&to) {
             connection.send(messages);
         }
     }
 
     fn send_snapshot(&self, to: u64, message: Message, state: State) -> BoxFuture<'static, bool> {
-        match self.connections().get(&to) {
+        match self.connections.lock().get(&to) {
             Some(connection) => connection.send_snapshot(&message, &state),
             None => Box::pin(std::future::ready(false)),
         }
     }
 
     fn set_members(&self, members: &Members, roles: &ConfState) {
-        let mut connections = self.connections();
+        let mut connections = self.connections.lock();
         connections.retain(|id, _| members.contains_key(id) || has_role(roles, *id));
         for (id, member) in members {
             let is_open = connections
@@ -82,7 +72,7 @@ impl Peers for GrpcPeers {
     }
 
     fn learn(&self, member: &Member) {
-        let mut connections = self.connections();
+        let mut connections = self.connections.lock();
         let known = connections.get(&member.id).map(|it| &it.member);
         if known != Some(member) {
             if known.is_some_and(|known| known.address != member.address) {
@@ -97,9 +87,9 @@ impl Peers for GrpcPeers {
     }
 
     fn set_registration(&self, member: &Member) {
-        *self.local() = member.clone();
+        *self.local.lock() = member.clone();
         // connections from the previous address are dead, and have it in their messages
-        for connection in self.connections().values_mut() {
+        for connection in self.connections.lock().values_mut() {
             *connection = self.open(&connection.member);
         }
     }

@@ -9,8 +9,8 @@ mod watcher_group;
 pub(crate) use watcher_group::WatcherGroup;
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 /// The watchers of one stream that have unread events.
@@ -24,7 +24,7 @@ pub(crate) struct UnsyncedWatchers {
 impl UnsyncedWatchers {
     /// Marks a watcher as unsynced from this revision on.
     pub(crate) fn mark(&self, watch: i64, revision: i64) {
-        let mut unread = self.unread.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut unread = self.unread.lock();
         let first = unread.entry(watch).or_insert(revision);
         *first = revision.min(*first);
         drop(unread);
@@ -33,7 +33,7 @@ impl UnsyncedWatchers {
 
     /// Takes the unsynced watchers with the revisions of their first unread events.
     pub(crate) fn take(&self) -> BTreeMap<i64, i64> {
-        std::mem::take(&mut *self.unread.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut *self.unread.lock())
     }
 
     /// Waits until a watcher is marked.

@@ -4,8 +4,9 @@
 //! lookups, even with thousands of watchers.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use prost::bytes::Bytes;
 
 use super::UnsyncedWatchers;
@@ -42,7 +43,7 @@ impl WatcherGroup {
             unsynced: Arc::clone(unsynced),
             watch,
         };
-        let (mut index, prefix) = (self.lock(), range.common_prefix());
+        let (mut index, prefix) = (self.index.lock(), range.common_prefix());
         if !range.is_single() {
             *index.lengths.entry(prefix.len()).or_default() += 1;
         }
@@ -53,7 +54,7 @@ impl WatcherGroup {
     /// Removes a watcher.
     pub(crate) fn remove(&self, range: &KeyRange, unsynced: &Arc<UnsyncedWatchers>, watch: i64) {
         let is_same = |l: &Watcher| l.watch == watch && Arc::ptr_eq(&l.unsynced, unsynced);
-        let (mut index, prefix) = (self.lock(), range.common_prefix());
+        let (mut index, prefix) = (self.index.lock(), range.common_prefix());
         if !range.is_single() {
             index.remove_prefix_length(prefix.len());
         }
@@ -62,20 +63,16 @@ impl WatcherGroup {
 
     /// Marks the watchers of a key that was written.
     pub(crate) fn written(&self, key: &[u8], revision: i64) {
-        for watcher in self.lock().watchers_of(key) {
+        for watcher in self.index.lock().watchers_of(key) {
             watcher.unsynced.mark(watcher.watch, revision);
         }
     }
 
     /// Marks all watchers, after the whole state was replaced.
     pub(crate) fn replaced(&self, revision: i64) {
-        let index = self.lock();
+        let index = self.index.lock();
         let watchers = index.keys.values().chain(index.prefixes.values()).flatten();
         watchers.for_each(|watcher| watcher.unsynced.mark(watcher.watch, revision));
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Index> {
-        self.index.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -167,6 +164,8 @@ mod tests {
         }
         watchers.written(b"a", 2);
         assert_eq!(marked(&unsynced), []);
-        assert!(watchers.lock().lengths.is_empty() && watchers.lock().prefixes.is_empty());
+        assert!(
+            watchers.index.lock().lengths.is_empty() && watchers.index.lock().prefixes.is_empty()
+        );
     }
 }

@@ -1,10 +1,11 @@
 //! Finds the digest behind a tag for a client, which asks again until the pull has ended.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::v2::PullState;
+use parking_lot::Mutex;
 use quadlet::{Image, REGISTRY_LOGIN};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -23,12 +24,9 @@ const OUTCOME_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Resolutions(Mutex<BTreeMap<Image, watch::Receiver<PullState>>>);
 
 impl Resolutions {
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<Image, watch::Receiver<PullState>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn end(&self, image: &Image, state: &watch::Receiver<PullState>) {
-        self.lock()
+        self.0
+            .lock()
             .retain(|known, other| known != image || !other.same_channel(state));
     }
 }
@@ -50,6 +48,7 @@ impl Containers {
         };
         let mut state = self
             .resolutions
+            .0
             .lock()
             .entry(image.clone())
             .or_insert_with(start)

@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use unitfile::UnitName;
 
 use super::Driver;
-use crate::clock::unix_time;
 use crate::failure::with_causes;
 use crate::templates::template_status;
 
@@ -99,7 +98,7 @@ impl<S: Systemd> Driver<S> {
             {
                 tracing::warn!(unit = %name, error = %with_causes(&error), "cannot write launch mark");
             }
-            let since = times.remove(&name).map(unix_time);
+            let since = times.remove(&name).map(os::time::since_epoch);
             let reading = Reading {
                 status,
                 since,

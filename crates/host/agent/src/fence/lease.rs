@@ -69,7 +69,7 @@ impl<S: Systemd> Fence<S> {
         }
         let _change = self.change.lock().await;
         self.arm_lease_timer().await?;
-        if self.lock().lease_expired {
+        if self.state.lock().lease_expired {
             // wakes the reconciler, which may have ended
             let _ = results.send(TaskResult::Observed(Vec::new()));
         }
@@ -81,7 +81,7 @@ impl<S: Systemd> Fence<S> {
         let not_renewed = || Failure::transient("this machine's lease is not being renewed");
         let membership = self.claims.membership()?;
         let lease_end = *membership.renewals().borrow() + membership.ttl;
-        let previous = self.lock().armed_until;
+        let previous = self.state.lock().armed_until;
         if lease_end <= Instant::now() {
             return Err(not_renewed());
         }
@@ -100,7 +100,7 @@ impl<S: Systemd> Fence<S> {
             .arm_lease_timer(lease_end)
             .await
             .map_err(|error| systemd_failure("fence", &error))?;
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.armed_until = Some(lease_end);
         state.lease_expired |= has_elapsed;
         if lease_end <= Instant::now() {
@@ -115,11 +115,11 @@ impl<S: Systemd> Fence<S> {
     /// Writes the units of the lease if a file was added to or removed from their directory.
     fn write_lease_units(&self) -> Result<(), FileError> {
         let changed_at = self.files.lease_units_directory_changed_at();
-        if changed_at.is_none() || self.lock().lease_units_checked != changed_at {
+        if changed_at.is_none() || self.state.lock().lease_units_checked != changed_at {
             if self.files.write_lease_units()? {
                 self.files_changed();
             }
-            self.lock().lease_units_checked = changed_at;
+            self.state.lock().lease_units_checked = changed_at;
         }
         Ok(())
     }

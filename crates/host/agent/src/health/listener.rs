@@ -4,7 +4,6 @@
 //! socket, and the checked unit has none. A listener of systemd or of a container engine, and a port
 //! that the firewall forwards, prove nothing.
 
-use std::fs;
 use std::net::{SocketAddr, UdpSocket};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -49,7 +48,7 @@ fn owners(peer: SocketAddr) -> Option<Vec<PathBuf>> {
     let (mut owners, mut unvisited) = (Vec::new(), vec![root.to_path_buf()]);
     while let Some(cgroup) = unvisited.pop() {
         // a cgroup may be removed at any time
-        let entries = fs::read_dir(&cgroup).into_iter().flatten().flatten();
+        let entries = os::file::entries(&cgroup);
         let children = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
         unvisited.extend(children.map(|entry| entry.path()));
         // the ID of a cgroup is the inode of its directory
@@ -88,7 +87,7 @@ mod tests {
         let peer = listener.local_addr().unwrap();
         let found = owners(peer).unwrap();
         assert_eq!(found.len(), 1, "{found:?}");
-        let processes = fs::read_to_string(found[0].join("cgroup.procs")).unwrap();
+        let processes = std::fs::read_to_string(found[0].join("cgroup.procs")).unwrap();
         let pid = std::process::id().to_string();
         assert!(processes.lines().any(|line| line == pid));
         let other_address = SocketAddr::from(([127, 0, 0, 2], peer.port()));

@@ -1,16 +1,18 @@
 //! Notices new runs of jobs, and new stamps of timers.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::SystemTime;
 
 use agent_plan::Version;
 use model::UnitSpec;
 use model::run::{Run, RunResult, RunUpdate};
+use os::time::unix_millis;
+use parking_lot::Mutex;
 use systemd::Systemd;
 use unitfile::{UnitName, UnitType};
 
-use super::{RunWriter, unix_millis};
+use super::RunWriter;
 use crate::failure::with_causes;
 
 /// Passes what has changed in systemd on to a [`RunWriter`].
@@ -44,7 +46,7 @@ impl RunObserver {
             })
         };
         of_type(UnitType::Timer).for_each(|timer| self.observe_timer(systemd, timer));
-        let has_timer = |name: &UnitName| self.lock().timers.values().any(|unit| unit == name);
+        let has_timer = |name: &UnitName| self.seen.lock().timers.values().any(|unit| unit == name);
         let jobs = of_type(UnitType::Service)
             .filter(|it| it.kind.is_job() || has_timer(&it.names.systemd));
         let jobs: Vec<UnitName> = jobs.map(|spec| spec.names.record.clone()).collect();
@@ -65,7 +67,7 @@ impl RunObserver {
 
     /// Forgets a unit that has left the machine.
     pub(crate) fn forget(&self, name: &UnitName) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         seen.latest.remove(name);
         seen.timers.remove(name);
         if name.unit_type() == UnitType::Timer {
@@ -76,7 +78,7 @@ impl RunObserver {
     fn observe_timer(&self, systemd: &impl Systemd, spec: &UnitSpec) {
         let timer = &spec.names.record;
         if let Some(unit) = spec.kind.activated_unit() {
-            self.lock().timers.insert(timer.clone(), unit.clone());
+            self.seen.lock().timers.insert(timer.clone(), unit.clone());
         }
         if spec.has_shared_stamp()
             && let Some(stamp) = systemd.timer_stamps().and_then(|stamps| stamps.get(timer))
@@ -92,7 +94,8 @@ impl RunObserver {
     /// Returns the latest run of a job that systemd has removed from memory. If it was running, it
     /// has just succeeded: systemd keeps failed units.
     fn forgotten_run(&self, job: &UnitName) -> Option<Run> {
-        let Some(RunUpdate::Latest(Some(mut run))) = self.lock().latest.get(job).cloned() else {
+        let Some(RunUpdate::Latest(Some(mut run))) = self.seen.lock().latest.get(job).cloned()
+        else {
             return None;
         };
         if run.ended.is_none() {
@@ -103,7 +106,7 @@ impl RunObserver {
     }
 
     fn report(&self, name: &UnitName, update: RunUpdate) {
-        let mut seen = self.lock();
+        let mut seen = self.seen.lock();
         let previous = seen.latest.insert(name.clone(), update.clone());
         if let (Some(RunUpdate::Latest(Some(run))), RunUpdate::Latest(Some(next))) =
             (&previous, &update)
@@ -115,9 +118,5 @@ impl RunObserver {
         if previous.as_ref() != Some(&update) {
             self.writer.push(name, update);
         }
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Seen> {
-        self.seen.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -6,11 +6,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use agent_plan::{Outcome, Version, Wait};
 use model::run::{Launch, RunUpdate};
 use model::{Assignment, Ending};
+use os::time::unix_millis;
 use records::{Registry, UnitSnapshot};
 use systemd::TimerStamps;
 use unitfile::{UnitName, UnitType};
 
-use super::{RunWriter, unix_millis};
+use super::RunWriter;
 use crate::failure::with_causes;
 use crate::unit_files::UnitFiles;
 

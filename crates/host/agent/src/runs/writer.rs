@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use model::MachineId;
 use model::run::{MAX_RUNS, Run, RunResult, RunUpdate};
+use parking_lot::Mutex;
 use records::{Backoff, Registry};
 use systemd::Systemd;
 use tokio::sync::Notify;
@@ -52,7 +52,7 @@ impl RunWriter {
     }
 
     pub(super) fn push(&self, unit: &UnitName, update: RunUpdate) {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         let updates = pending.updates.entry(unit.clone()).or_default();
         push_bounded(updates, update, MAX_UPDATES);
         self.has_work.notify_one();
@@ -61,14 +61,14 @@ impl RunWriter {
     /// Adds the result of a run from the journal. A timer that is overdue starts its job again before
     /// the agent can read the result from systemd.
     pub(super) fn look_up_result(&self, unit: &UnitName, period: Range<u64>) {
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         let periods = pending.without_result.entry(unit.clone()).or_default();
         push_bounded(periods, period, MAX_RUNS);
     }
 
     /// Removes the stamp of a timer when it is recorded, unless the timer is to return.
     pub(super) fn timer_removed(&self, timer: &UnitName) {
-        self.lock().removed_timers.insert(timer.clone());
+        self.pending.lock().removed_timers.insert(timer.clone());
         self.has_work.notify_one();
     }
 
@@ -87,10 +87,10 @@ impl RunWriter {
     /// Writes all updates so far. Cancel safe.
     pub(crate) async fn flush(&self, machine: &MachineId) -> Result<(), records::Error> {
         let _writing = self.writing.lock().await;
-        let batch = self.lock().updates.clone();
+        let batch = self.pending.lock().updates.clone();
         let updates = Vec::from_iter(batch.clone());
         let changed = Box::pin(self.registry.update_run_logs(machine, &updates)).await?;
-        let mut pending = self.lock();
+        let mut pending = self.pending.lock();
         let is_written = |unit: &UnitName, update: &RunUpdate| {
             batch
                 .get(unit)
@@ -124,13 +124,16 @@ impl RunWriter {
         machine: &MachineId,
         systemd: &impl Systemd,
     ) -> Result<(), records::Error> {
-        let timers = Vec::from_iter(self.lock().removed_timers.clone());
+        let timers = Vec::from_iter(self.pending.lock().removed_timers.clone());
         self.flush(machine).await?;
         if let Some(stamps) = systemd.timer_stamps() {
             Box::pin(remove_leftovers(&timers, machine, &self.registry, &stamps)).await?;
         }
-        self.lock().removed_timers.retain(|it| !timers.contains(it));
-        let without_result = std::mem::take(&mut self.lock().without_result);
+        self.pending
+            .lock()
+            .removed_timers
+            .retain(|it| !timers.contains(it));
+        let without_result = std::mem::take(&mut self.pending.lock().without_result);
         for (unit, periods) in without_result {
             for period in periods {
                 if let Some(run) = systemd.logged_run(&unit, period).await {
@@ -138,7 +141,7 @@ impl RunWriter {
                 }
             }
         }
-        let without_line = std::mem::take(&mut self.lock().without_line);
+        let without_line = std::mem::take(&mut self.pending.lock().without_line);
         for (unit, runs) in without_line {
             for run in runs {
                 if let Some(line) = systemd.last_line(&unit, &run).await {
@@ -147,10 +150,6 @@ impl RunWriter {
             }
         }
         self.flush(machine).await
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Pending> {
-        self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

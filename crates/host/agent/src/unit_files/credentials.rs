@@ -208,10 +208,7 @@ impl UnitFiles {
         let runtime_directory = self.directories.credentials.ancestors().nth(2);
         let earlier = runtime_directory.map(|it| it.join("credstore").join(name.as_str()));
         for directory in [Some(directory), earlier].into_iter().flatten() {
-            match fs::remove_dir_all(&directory) {
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                removed => removed.or_file_error("remove directory", &directory)?,
-            }
+            os::file::remove_all(&directory).or_file_error("remove directory", &directory)?;
         }
         Ok(())
     }
@@ -223,11 +220,7 @@ impl UnitFiles {
 
 /// Writes a new file that only root can read.
 fn write_secret(path: &Path, value: &[u8]) -> Result<(), FileError> {
-    OpenOptions::new()
-        .write(true)
-        .create_new(true)
-        .mode(0o400)
-        .open(path)
+    os::file::create(path, 0o400)
         .and_then(|mut file| file.write_all(value))
         .or_file_error("write", path)
 }

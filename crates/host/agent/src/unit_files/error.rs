@@ -44,7 +44,7 @@ impl FileError {
 }
 
 /// Adds the operation and the path to an I/O error.
-pub(super) trait OrFileError<T> {
+pub(crate) trait OrFileError<T> {
     fn or_file_error(self, operation: &'static str, path: &Path) -> Result<T, FileError>;
 }
 

@@ -6,9 +6,10 @@ use std::fmt::Write as _;
 use std::fs::{self, OpenOptions};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::sync::Arc;
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use unitfile::UnitName;
 
 /// The file beside the receipts of the unit files. It has a line for each time at which a unit came
@@ -70,7 +71,7 @@ impl UnitHistory {
 
     /// Notes that the machine has a unit now.
     pub(super) fn begin(&self, name: &UnitName) {
-        let mut history = self.lock();
+        let mut history = self.0.lock();
         if !history.has(name.as_str()) {
             history.begin(name, now());
             history.append('+', name);
@@ -79,7 +80,7 @@ impl UnitHistory {
 
     /// Notes that the machine does not have a unit any more.
     pub(super) fn end(&self, name: &UnitName) {
-        let mut history = self.lock();
+        let mut history = self.0.lock();
         if let Some(period) = history.last_period(name.as_str()) {
             period.until.get_or_insert(now());
             history.append('-', name);
@@ -88,18 +89,18 @@ impl UnitHistory {
 
     /// Whether the machine has a unit of this name from the cluster, or the template of an instance.
     pub fn is_present(&self, name: &str) -> bool {
-        let history = self.lock();
+        let history = self.0.lock();
         names(name).any(|name| history.has(&name))
     }
 
     /// Whether the machine has the file of exactly this unit from the cluster.
     pub fn has_file(&self, name: &str) -> bool {
-        self.lock().has(name)
+        self.0.lock().has(name)
     }
 
     /// Whether a unit of this name belonged to the cluster at a time since the Unix epoch.
     pub fn covers(&self, name: &str, time: Duration) -> bool {
-        let (history, now) = (self.lock(), now());
+        let (history, now) = (self.0.lock(), now());
         let mut periods =
             names(name).flat_map(|name| history.units.get(&name).cloned().unwrap_or_default());
         // the clock may have been set back
@@ -107,10 +108,6 @@ impl UnitHistory {
             period.from.min(now) <= time.as_secs()
                 && period.until.is_none_or(|until| time.as_secs() <= until)
         })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, History> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -155,9 +152,7 @@ impl History {
                 }
             }
         }
-        let temporary = self.file.with_extension("new");
-        fs::write(&temporary, text)?;
-        fs::rename(&temporary, &self.file)
+        os::file::replace(&self.file, text)
     }
 
     fn append(&self, sign: char, name: &UnitName) {
@@ -204,8 +199,7 @@ fn parse(text: &str) -> BTreeMap<String, Vec<Period>> {
 }
 
 fn now() -> u64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.unwrap_or_default().as_secs()
+    os::time::unix_time().as_secs()
 }
 
 #[cfg(test)]

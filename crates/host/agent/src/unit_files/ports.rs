@@ -29,7 +29,7 @@ const RANGE: Range<u16> = 20_000..30_000;
 impl UnitFiles {
     /// Returns the ports that this machine has chosen for a unit.
     pub(crate) fn ports(&self, name: &UnitName) -> AutoPorts {
-        self.lock_ports().get(name).cloned().unwrap_or_default()
+        self.ports.lock().get(name).cloned().unwrap_or_default()
     }
 
     /// Reads the choices of an earlier agent.
@@ -43,7 +43,7 @@ impl UnitFiles {
             });
             Some((name.clone(), ports.collect()))
         };
-        self.lock_ports().extend(units.into_iter().filter_map(read));
+        self.ports.lock().extend(units.into_iter().filter_map(read));
     }
 
     /// Chooses the ports that a unit lacks. Returns whether systemd must reload its files.
@@ -53,7 +53,7 @@ impl UnitFiles {
             return self.remove_ports(unit);
         }
         let directory = self.lasting_drop_in_directory(unit);
-        let mut all = self.lock_ports();
+        let mut all = self.ports.lock();
         let mut ports = all.get(unit).cloned().unwrap_or_default();
         ports.retain(|name, _| wanted.contains(name));
         let mut drop_in = "# written by fleetd because of Port=\n[Service]\n".to_owned();
@@ -83,9 +83,9 @@ impl UnitFiles {
     /// Replaces the ports on which a program listens. The unit must be down. Returns whether systemd must
     /// reload its files.
     pub(crate) fn replace_taken_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
-        let _lock = self.lock_unit_files();
+        let _lock = self.unit_file_lock.lock();
         let unit = &spec.names.record;
-        if let Some(ports) = self.lock_ports().get_mut(unit) {
+        if let Some(ports) = self.ports.lock().get_mut(unit) {
             ports.retain(|name, port| {
                 let is_taken = is_in_use(*port);
                 if is_taken {
@@ -100,12 +100,8 @@ impl UnitFiles {
     /// Frees the ports of a unit. Returns whether it had any.
     pub(super) fn remove_ports(&self, unit: &UnitName) -> Result<bool, FileError> {
         let was_there = self.remove_lasting_drop_in(unit, DROP_IN)?;
-        self.lock_ports().remove(unit);
+        self.ports.lock().remove(unit);
         Ok(was_there)
-    }
-
-    fn lock_ports(&self) -> MutexGuard<'_, BTreeMap<UnitName, AutoPorts>> {
-        self.ports.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,17 +3,12 @@
 use std::fs;
 use std::io;
 use std::path::Path;
-use std::sync::{MutexGuard, PoisonError};
 
 use agent_plan::Version;
 use quadlet::Installed;
 use unitfile::UnitName;
 
-use super::error::OrFileError as _;
-use super::{FileError, UnitFiles};
-
-/// Another name than that for other files, which are written at the same time.
-const TEMPORARY_NAME: &str = ".fleet-quadlet.new";
+use super::{FileError, UnitFiles, replace_file};
 
 /// Reads the text of a unit file as the cluster has stored it.
 pub(super) fn read_stored_text(path: &Path) -> io::Result<String> {
@@ -29,7 +24,7 @@ impl UnitFiles {
 
     /// Replaces the service of a version, unless the unit has another version by now.
     pub(crate) fn replace_generated(&self, version: &Version, text: &str) -> Result<(), FileError> {
-        let _lock = self.lock_unit_files();
+        let _lock = self.unit_file_lock.lock();
         let name = &version.spec.names.record;
         if self
             .installed_quadlet(name)
@@ -37,15 +32,6 @@ impl UnitFiles {
         {
             return Ok(());
         }
-        let path = self.path(name);
-        let temporary = path.with_file_name(TEMPORARY_NAME);
-        let written = fs::write(&temporary, text).and_then(|()| fs::rename(&temporary, &path));
-        written.or_file_error("write", &path)
-    }
-
-    pub(super) fn lock_unit_files(&self) -> MutexGuard<'_, ()> {
-        self.unit_file_lock
-            .lock()
-            .unwrap_or_else(PoisonError::into_inner)
+        replace_file(&self.path(name), text)
     }
 }

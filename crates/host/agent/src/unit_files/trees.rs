@@ -16,13 +16,13 @@ mod tree;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 
 use model::UnitSpec;
 use model::content::Digest;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
@@ -34,8 +34,6 @@ const VERSIONS: &str = ".versions";
 const PREVIOUS: &str = ".previous";
 /// A process may have resolved the link at its start, and read that tree for as long as it runs.
 const STARTED: &str = ".started";
-/// The name under which a link is created before it is renamed.
-const NEW_LINK: &str = ".new";
 /// The extension of a tree that is being deleted.
 const DELETED: &str = "deleted";
 /// Among the marks of this boot: one for each tree whose files were verified.
@@ -77,7 +75,7 @@ impl Trees {
     }
 
     pub(crate) fn reserve(&self, manifest: Digest) -> Reservation {
-        let mut reservations = self.lock();
+        let mut reservations = self.reservations.lock();
         let known = reservations.entry(manifest).or_default();
         let reservation = known.upgrade().unwrap_or_default();
         *known = Arc::downgrade(&reservation);
@@ -108,7 +106,7 @@ impl Trees {
         manifest: Digest,
         keeps_running: bool,
     ) -> Result<(), FileError> {
-        let _lock = self.lock();
+        let _lock = self.reservations.lock();
         let (path, tree) = (self.link_path(unit), self.tree(manifest));
         if !tree.is_verified() {
             return Err(FileError::NotFetched(tree.path));
@@ -175,7 +173,7 @@ impl Trees {
 
     /// Renames the unused trees. Deleting them takes too long to hold the lock.
     fn retire_unused(&self, versions: &Path) -> Result<(), FileError> {
-        let mut reservations = self.lock();
+        let mut reservations = self.reservations.lock();
         reservations.retain(|_, reservation| reservation.strong_count() > 0);
         let mut used: BTreeSet<Digest> = reservations.keys().copied().collect();
         for directory in [
@@ -201,11 +199,6 @@ impl Trees {
     fn earlier_link_path(&self, kind: &str, unit: &UnitName) -> PathBuf {
         self.root.join(kind).join(unit.stem())
     }
-
-    fn lock(&self) -> MutexGuard<'_, Reservations> {
-        let locked = self.reservations.lock();
-        locked.unwrap_or_else(PoisonError::into_inner)
-    }
 }
 
 /// Returns the manifest of the tree that a link leads to; none for anything that fleetd has not created.
@@ -219,11 +212,7 @@ fn manifest_named(path: &Path) -> Option<Digest> {
 }
 
 fn replace_link(path: &Path, target: &str) -> Result<(), FileError> {
-    let temporary = path.with_file_name(NEW_LINK);
-    remove_file(&temporary)?;
-    symlink(target, &temporary)
-        .and_then(|()| fs::rename(&temporary, path))
-        .or_file_error("write", path)
+    os::file::replace_link(path, target).or_file_error("write", path)
 }
 
 /// Returns the paths in a directory, which need not exist.

@@ -12,7 +12,6 @@ mod tests;
 use std::collections::BTreeSet;
 use std::fs;
 use std::io;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -88,9 +87,8 @@ impl Target {
     /// Writes `source` as the encrypted form of the backup `path`, and removes `source`.
     async fn encrypt(&self, source: &Path, path: &Path) -> anyhow::Result<PathBuf> {
         let mut plaintext = fs::File::open(source)?;
-        let mut options = fs::OpenOptions::new();
-        let options = options.write(true).create_new(true).mode(0o600);
-        let (file, recipients) = (options.open(self.incomplete())?, self.recipients.clone());
+        let file = os::file::create(&self.incomplete(), 0o600)?;
+        let recipients = self.recipients.clone();
         let encrypt = move || {
             let mut output = Output::new(&file, &recipients)?;
             io::copy(&mut plaintext, &mut output)?;

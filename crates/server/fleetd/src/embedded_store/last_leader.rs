@@ -21,7 +21,7 @@ pub(super) fn age(dir: &Path) -> Duration {
 
 /// Takes the time of the last write if an earlier release has left no file. Opening the store changes it.
 pub(super) fn inherit(dir: &Path) {
-    let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    let entries = os::file::entries(dir);
     let times = entries.filter_map(|entry| entry.metadata().ok()?.modified().ok());
     if let Some(time) = times.max().filter(|_| !dir.join(FILE).exists()) {
         write(dir, time);

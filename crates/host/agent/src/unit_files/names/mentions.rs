@@ -48,7 +48,7 @@ pub(super) fn in_tree(root: &Path, search: Search) -> bool {
     let mut open = VecDeque::from([root.to_owned()]);
     let paths = std::iter::from_fn(|| {
         let path = open.pop_front()?;
-        let entries = fs::read_dir(&path).into_iter().flatten().flatten();
+        let entries = os::file::entries(&path);
         let mut entries = Vec::from_iter(entries.map(|entry| entry.path()));
         entries.sort();
         open.extend(entries);

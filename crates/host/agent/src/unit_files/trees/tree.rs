@@ -4,7 +4,7 @@
 //! as verified only until the machine reboots. After that, its files are read again, and those that a
 //! power failure has damaged are replaced. Within one boot, a file is read again if it was modified.
 
-use std::fs::{self, File, OpenOptions, Permissions};
+use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
@@ -248,9 +248,7 @@ fn copy(
     executable: bool,
     path: &Path,
 ) -> Result<(), FileError> {
-    let mut options = OpenOptions::new();
-    let file = options.write(true).create_new(true).mode(0o400).open(path);
-    let copied = file.and_then(|mut file| {
+    let copied = os::file::create(path, 0o400).and_then(|mut file| {
         source.copy_to(content, &mut file)?;
         file.set_permissions(Permissions::from_mode(mode(executable)))
     });
@@ -265,10 +263,7 @@ pub(super) fn remove_any(path: &Path) -> Result<(), FileError> {
     if !path.symlink_metadata().is_ok_and(|found| found.is_dir()) {
         return remove_file(path);
     }
-    match fs::remove_dir_all(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        removed => removed.or_file_error("remove directory", path),
-    }
+    os::file::remove_all(path).or_file_error("remove directory", path)
 }
 
 /// Gives the files the labels that SELinux's policy has for their paths, such as `bin_t` below `bin/`.

@@ -9,7 +9,6 @@ use address::{AddressFiles, boot_time};
 use model::UnitState;
 use records::Registry;
 use systemd::{Systemd, SystemdError};
-use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use unitfile::UnitName;
 
@@ -25,8 +24,6 @@ use crate::own_units::{OwnUnitGuard, OwnUnits};
 use crate::publisher::Publisher;
 use crate::revision_file::RevisionFile;
 use crate::runs::{RunObserver, RunWriter};
-use crate::start_stop::StartStop;
-use crate::task_result::TaskResult;
 use crate::unit_files::exec::remove_leftovers;
 use crate::unit_files::{Directories, FileError, UnitFiles, UnitHistory};
 use crate::volumes::VolumeLink;
@@ -203,18 +200,5 @@ impl<S: Systemd> Agent<S> {
         let addresses = versions.flat_map(|version| &version.spec.requirements.addresses);
         let mut grants = addresses.filter_map(|address| files.read_grant(address.ip()));
         grants.any(|grant| grant.until > boot_time())
-    }
-
-    pub(crate) fn start_stop<'a>(
-        &'a self,
-        results: &'a UnboundedSender<TaskResult>,
-    ) -> StartStop<'a, S> {
-        StartStop {
-            systemd: &self.systemd,
-            files: &self.files,
-            runs: &self.runs,
-            counters: &self.counters,
-            results,
-        }
     }
 }

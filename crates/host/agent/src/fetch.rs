@@ -2,48 +2,42 @@
 
 mod time;
 
-use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use agent_plan::{Failure, FailureKind};
 use model::content::Digest;
-use records::Registry;
+use systemd::Systemd;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
+use crate::Agent;
 use crate::blocking::run_blocking;
 use crate::content_source::ContentSource;
 use crate::failure::with_causes;
-use crate::unit_files::{FileError, Reservation, UnitFiles};
+use crate::unit_files::{FileError, Reservation};
 
-/// The fetch of the files of one unit.
-pub(crate) struct FileFetch {
-    pub(crate) unit: UnitName,
-    pub(crate) manifest: Digest,
-    pub(crate) reservation: Reservation,
-    pub(crate) files: Arc<UnitFiles>,
-    pub(crate) registry: Registry,
-    pub(crate) source: Option<Arc<dyn ContentSource>>,
-}
-
-impl FileFetch {
+impl<S: Systemd> Agent<S> {
     /// Makes the tree of the manifest complete. An intact one needs no other machine.
-    pub(crate) async fn run(self) -> Result<(), Failure> {
+    pub(crate) async fn fetch_tree(
+        &self,
+        unit: &UnitName,
+        manifest: Digest,
+        reservation: Reservation,
+    ) -> Result<(), Failure> {
         let trees = &self.files.trees;
-        trees.check_place(&self.unit).map_err(file_failure)?;
+        trees.check_place(unit).map_err(file_failure)?;
         let requested = Instant::now();
-        let mut verified_at = self.reservation.lock_owned().await;
+        let mut verified_at = reservation.lock_owned().await;
         // the instances of a template wait here together
         if verified_at.is_some_and(|began| began > requested) {
             return Ok(());
         }
-        let (tree, began) = (trees.tree(self.manifest), Instant::now());
-        let (present, previous) = (tree.clone(), trees.tree_of(&self.unit));
+        let (tree, began) = (trees.tree(manifest), Instant::now());
+        let (present, previous) = (tree.clone(), trees.tree_of(unit));
         let known = tree.time();
         let mut time = known;
         if previous.as_ref() != Some(&tree) {
-            let submitted =
-                Box::pin(time::submitted(&self.registry, &self.unit, self.manifest)).await;
+            let submitted = Box::pin(time::submitted(&self.registry, unit, manifest)).await;
             // after a rollback, the earlier files must look newer than those that they replace
             let replaced = previous
                 .as_ref()
@@ -60,10 +54,10 @@ impl FileFetch {
             *verified_at = Some(began);
             return Ok(());
         }
-        let source = self.source.ok_or_else(|| {
+        let source = self.contents.clone().ok_or_else(|| {
             failure("cannot fetch its files: this machine is not a member of a cluster")
         })?;
-        let fetched = source.fetch(self.manifest).await;
+        let fetched = source.fetch(manifest).await;
         let manifest = fetched.map_err(|error| failure(with_causes(&*error)))?;
         // the work continues if the fetch is abandoned, and keeps the lock until it ends
         let unpacked = blocking(move || {

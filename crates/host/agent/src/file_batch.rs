@@ -21,7 +21,6 @@ use crate::failure::{systemd_failure, with_causes};
 use crate::runs::{remove_stamp, resume};
 use crate::unit_files::UnitFiles;
 use results::Results;
-use write::FileWriter;
 
 /// The actions of a batch, in the order in which they are carried out. [`agent_plan::Action`] describes
 /// them.
@@ -58,20 +57,8 @@ impl FileBatch {
         let mut results = Results::default();
         remove::remove_files(systemd, files, &agent.runs, &self.removals, &mut results).await;
         self.mark_outdated(files);
-        let writer = FileWriter {
-            files,
-            running: &self.running,
-            own_units: &agent.own_units,
-            containers: &agent.containers,
-            credentials: agent.credentials.as_deref(),
-        };
-        self.must_reload |= writer.write(&self.writes, &mut results).await;
-        let linker = install::Linker {
-            systemd,
-            files,
-            in_unit_path: agent.in_unit_path,
-        };
-        let mut new_links = linker.create_links(&self.writes, &mut results).await;
+        self.must_reload |= agent.write_files(&self, &mut results).await;
+        let mut new_links = agent.create_links(&self.writes, &mut results).await;
         agent.own_units.remove_taken_aliases(&mut new_links);
         check::check_files(files, &self.checks, &mut results).await;
 

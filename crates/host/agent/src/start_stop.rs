@@ -12,11 +12,9 @@ use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
 use unitfile::UnitName;
 
-use crate::counters::Counters;
+use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
-use crate::runs::RunObserver;
 use crate::task_result::TaskResult;
-use crate::unit_files::UnitFiles;
 
 /// A unit to stop.
 pub(crate) struct Stop {
@@ -26,27 +24,27 @@ pub(crate) struct Stop {
 }
 
 /// Asks systemd for starts and stops, and reports each result as soon as it is known.
-pub(crate) struct StartStop<'a, S> {
-    pub(crate) systemd: &'a S,
-    pub(crate) files: &'a UnitFiles,
-    pub(crate) runs: &'a RunObserver,
-    pub(crate) counters: &'a Counters,
-    pub(crate) results: &'a UnboundedSender<TaskResult>,
+pub(crate) struct StartStop<S> {
+    pub(crate) agent: Arc<Agent<S>>,
+    pub(crate) results: UnboundedSender<TaskResult>,
 }
 
-impl<S: Systemd> StartStop<'_, S> {
+impl<S: Systemd> StartStop<S> {
     /// Stops units concurrently. Sockets, timers and paths are first, so that they do not start their
     /// services again.
     pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
         let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
         for unit in versions.iter().map(|version| &version.spec.names.record) {
             // if this process ends first, the next agent must know that the unit was stopped
-            if let Err(error) = self.files.mark_stopping(unit) {
+            if let Err(error) = self.agent.files.mark_stopping(unit) {
                 tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
             }
         }
         // a stop lets systemd forget a job that has just ended
-        self.runs.observe(self.systemd, &versions).await;
+        self.agent
+            .runs
+            .observe(self.agent.systemd(), &versions)
+            .await;
         let is_trigger = |stop: &Stop| stop.version.spec.kind.activated_unit().is_some();
         let (triggers, others): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_trigger);
         let requested_at = SystemTime::now();
@@ -59,8 +57,8 @@ impl<S: Systemd> StartStop<'_, S> {
     async fn queue_stop(&self, stop: &Stop) -> Result<Queued, SystemdError> {
         let names = &stop.version.spec.names;
         tracing::info!(unit = %names.record, "stopping unit");
-        self.counters.stops.fetch_add(1, Relaxed);
-        self.systemd.stop(&names.systemd).await
+        self.agent.counters.stops.fetch_add(1, Relaxed);
+        self.agent.systemd.stop(&names.systemd).await
     }
 
     /// Stops a unit, unless its stop is queued already, and waits until it is down.
@@ -79,14 +77,16 @@ impl<S: Systemd> StartStop<'_, S> {
         // such as "umount: /srv: target is busy."
         if let Err(failure) = &mut stopped
             && let Some(line) = self
+                .agent
                 .systemd
                 .explain_failure(&names.systemd, requested_at)
                 .await
         {
             failure.problem = format!("{}: {line}", failure.problem);
         }
-        self.runs
-            .observe(self.systemd, std::slice::from_ref(&stop.version))
+        self.agent
+            .runs
+            .observe(self.agent.systemd(), std::slice::from_ref(&stop.version))
             .await;
         self.report(&names.record, UnitEvent::Stopped(stopped));
     }
@@ -100,12 +100,13 @@ impl<S: Systemd> StartStop<'_, S> {
         let stop_failed = |error| systemd_failure("stop", &error);
         let result = queued.map_err(stop_failed)?.result().await;
         let status = self
+            .agent
             .systemd
             .status(std::slice::from_ref(&names.systemd))
             .await;
         match status.map_err(stop_failed)?.remove(&names.systemd) {
             Some(status) if !status.is_up() || stop.may_return && result == JobResult::Done => {
-                self.files.remove_launch_mark(&names.record)?;
+                self.agent.files.remove_launch_mark(&names.record)?;
                 Ok(status)
             }
             _ => Err(Failure::transient(format!(
@@ -136,10 +137,10 @@ impl<S: Systemd> StartStop<'_, S> {
     async fn queue_start(&self, version: &Version) -> Option<Queued> {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
-        self.counters.starts.fetch_add(1, Relaxed);
-        let (queued, result) = match self.systemd.start(&names.systemd).await {
+        self.agent.counters.starts.fetch_add(1, Relaxed);
+        let (queued, result) = match self.agent.systemd.start(&names.systemd).await {
             Ok(queued) => {
-                let marked = self.files.mark_launched(&names.record);
+                let marked = self.agent.files.mark_launched(&names.record);
                 (Some(queued), marked.map_err(Failure::from))
             }
             Err(error) => (None, Err(systemd_failure("start", &error))),
@@ -153,7 +154,12 @@ impl<S: Systemd> StartStop<'_, S> {
             return;
         };
         let names = &version.spec.names;
-        let result = match self.systemd.start_outcome(&names.systemd, queued).await {
+        let result = match self
+            .agent
+            .systemd
+            .start_outcome(&names.systemd, queued)
+            .await
+        {
             JobResult::Done => StartResult::Succeeded,
             JobResult::Failed(reason) => StartResult::Failed(reason),
             JobResult::Canceled | JobResult::Skipped | JobResult::Lost => StartResult::Inconclusive,

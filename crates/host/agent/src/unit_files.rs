@@ -7,6 +7,7 @@
 
 mod addresses;
 mod credentials;
+mod drop_in;
 mod error;
 pub(crate) mod exec;
 mod fence;
@@ -125,18 +126,13 @@ impl UnitFiles {
         directories: Directories,
         in_unit_path: bool,
     ) -> Result<UnitFiles, FileError> {
-        let Directories {
+        let (units, runtime_units) = (&directories.units, &directories.runtime_units);
+        for path in [
             units,
-            receipts,
-            marks,
+            &directories.receipts,
+            &directories.marks,
             runtime_units,
-            credentials: _,
-            addresses: _,
-            files: _,
-            podman: _,
-            names: _,
-        } = &directories;
-        for path in [units, receipts, marks, runtime_units] {
+        ] {
             create_directory(path, 0o755)?;
         }
         let lasting_drop_ins = if in_unit_path {
@@ -303,36 +299,6 @@ impl UnitFiles {
             FileState::Uncertain(version)
         }
     }
-
-    /// Removes a drop-in that fleetd has written, if it exists. Returns whether it did.
-    fn remove_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
-        let directory = self.drop_in_directory(name);
-        let path = directory.join(drop_in);
-        if !path.exists() {
-            return Ok(false);
-        }
-        remove_file(&path)?;
-        remove_empty_directory(&directory).map(|()| true)
-    }
-
-    /// Removes a drop-in that survives a reboot, if it exists. Returns whether it did.
-    fn remove_lasting_drop_in(&self, name: &UnitName, drop_in: &str) -> Result<bool, FileError> {
-        let directory = self.lasting_drop_in_directory(name);
-        let path = directory.join(drop_in);
-        if !path.exists() {
-            return Ok(false);
-        }
-        remove_file(&path)?;
-        remove_empty_directory(&directory).map(|()| true)
-    }
-
-    fn lasting_drop_in_directory(&self, name: &UnitName) -> PathBuf {
-        self.lasting_drop_ins.join(format!("{name}.d"))
-    }
-
-    fn drop_in_directory(&self, name: &UnitName) -> PathBuf {
-        self.directories.runtime_units.join(format!("{name}.d"))
-    }
 }
 
 fn parse_receipt_name(receipt: &Path) -> Option<UnitName> {
@@ -363,15 +329,6 @@ fn replace_file(path: &Path, text: &str) -> Result<(), FileError> {
 /// Removes a file, if it exists.
 fn remove_file(path: &Path) -> Result<(), FileError> {
     os::file::remove(path).or_file_error("remove", path)
-}
-
-/// Removes a directory, if it exists and has no files.
-fn remove_empty_directory(path: &Path) -> Result<(), FileError> {
-    use io::ErrorKind::{DirectoryNotEmpty, NotFound};
-    match fs::remove_dir(path) {
-        Err(error) if matches!(error.kind(), NotFound | DirectoryNotEmpty) => Ok(()),
-        removed => removed.or_file_error("remove directory", path),
-    }
 }
 
 /// Writes a file unless it has this content already. Returns whether it was written.

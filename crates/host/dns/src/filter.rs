@@ -3,6 +3,7 @@
 
 use std::net::IpAddr;
 
+use model::address::IpNetwork;
 use serde::{Deserialize, Serialize};
 
 /// The lists of a service and of its slices. systemd combines them all.
@@ -13,7 +14,7 @@ pub struct AddressFilter {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Network(IpAddr, u32);
+struct Network(IpAddr, u8);
 
 impl AddressFilter {
     /// Adds the values that one unit has for the two options. An empty value resets its list.
@@ -61,22 +62,13 @@ impl Network {
     fn parse(text: &str) -> Option<Network> {
         let (ip, prefix) = text.split_once('/').unzip();
         let ip = ip.unwrap_or(text).parse().ok()?;
-        let (_, width) = bits(ip);
+        let width = IpNetwork::host(ip).prefix;
         let prefix = prefix.map_or(Some(width), |prefix| prefix.parse().ok())?;
         (prefix <= width).then_some(Network(ip, prefix))
     }
 
     fn contains(self, ip: IpAddr) -> bool {
-        let ((own, width), (other, other_width)) = (bits(self.0), bits(ip));
-        let difference = (own ^ other).checked_shr(width.saturating_sub(self.1));
-        width == other_width && difference.unwrap_or(0) == 0
-    }
-}
-
-/// An address as a number, and its width.
-fn bits(ip: IpAddr) -> (u128, u32) {
-    match ip {
-        IpAddr::V4(ip) => (ip.to_bits().into(), u32::BITS),
-        IpAddr::V6(ip) => (ip.to_bits(), u128::BITS),
+        let Network(own, prefix) = self;
+        IpNetwork { ip: own, prefix }.contains(ip)
     }
 }

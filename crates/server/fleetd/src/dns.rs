@@ -23,9 +23,9 @@ pub(crate) async fn provide(
     systemd: &impl Systemd,
     tasks: &TaskGroup,
 ) -> Option<NameFiles> {
-    let files = NameFiles::new(paths.names.as_ref()?);
+    let files = paths.directories.names.clone()?;
     let units = NameUnits {
-        directory: paths.runtime_units.clone(),
+        directory: paths.directories.runtime_units.clone(),
         program: os::program::own_program(),
         files: files.clone(),
         addresses: config.dns_listen.clone(),

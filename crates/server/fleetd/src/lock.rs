@@ -1,12 +1,11 @@
 //! A lock that allows one fleetd on each machine. The kernel releases it when its process ends.
 
-use std::fs::{File, OpenOptions, Permissions};
-use std::io::{self, Read, Seek, Write};
+use std::fs::{File, OpenOptions, Permissions, TryLockError};
+use std::io::{self, Read, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use nix::errno::Errno;
-use nix::fcntl::{Flock, FlockArg};
+use anyhow::{Context, bail};
 
 /// The mode of the lock file. Anyone who can open it can lock it, and so prevent fleetd from
 /// starting.
@@ -15,28 +14,7 @@ const FILE_MODE: u32 = 0o600;
 /// Holds the lock until it is dropped.
 #[derive(Debug)]
 pub struct MachineLock {
-    _file: Flock<File>,
-}
-
-/// Why fleetd cannot get the lock.
-#[derive(Debug, thiserror::Error)]
-pub enum LockError {
-    /// Another fleetd holds it.
-    #[error("another fleetd (pid {pid}) runs on this machine and holds {}", .path.display())]
-    Held {
-        /// The lock file.
-        path: PathBuf,
-        /// The process that holds it.
-        pid: String,
-    },
-    /// The lock file cannot be created, locked or written.
-    #[error("locking {}", .path.display())]
-    Io {
-        /// The lock file.
-        path: PathBuf,
-        /// The error of the operating system.
-        source: io::Error,
-    },
+    _file: File,
 }
 
 impl MachineLock {
@@ -44,23 +22,23 @@ impl MachineLock {
     ///
     /// # Errors
     /// Another process holds it, or the file is unusable.
-    pub fn acquire(path: &Path) -> Result<Self, LockError> {
-        let io_error = |source| LockError::Io {
-            path: path.into(),
-            source,
-        };
-        let file = open(path).map_err(io_error)?;
-        match Flock::lock(file, FlockArg::LockExclusiveNonblock) {
-            Ok(mut file) => {
-                write_pid(&mut file).map_err(io_error)?;
-                Ok(MachineLock { _file: file })
+    pub fn acquire(path: &Path) -> anyhow::Result<Self> {
+        let locking = || format!("locking {}", path.display());
+        let mut file = open(path).with_context(locking)?;
+        match file.try_lock() {
+            Err(TryLockError::WouldBlock) => {
+                let text = io::read_to_string(file).unwrap_or_default();
+                let pid = text.split_whitespace().next().unwrap_or("unknown");
+                bail!(
+                    "another fleetd (pid {pid}) runs on this machine and holds {}",
+                    path.display()
+                );
             }
-            Err((file, Errno::EWOULDBLOCK)) => Err(LockError::Held {
-                path: path.into(),
-                pid: read_pid(file),
-            }),
-            Err((_, errno)) => Err(io_error(errno.into())),
+            locked => locked.with_context(locking)?,
         }
+        file.set_len(0).with_context(locking)?;
+        writeln!(file, "{}", std::process::id()).with_context(locking)?;
+        Ok(MachineLock { _file: file })
     }
 }
 
@@ -78,20 +56,6 @@ fn open(path: &Path) -> io::Result<File> {
     // earlier versions created a file that everybody could read
     file.set_permissions(Permissions::from_mode(FILE_MODE))?;
     Ok(file)
-}
-
-fn write_pid(file: &mut File) -> io::Result<()> {
-    file.set_len(0)?;
-    file.rewind()?;
-    writeln!(file, "{}", std::process::id())
-}
-
-fn read_pid(mut file: File) -> String {
-    let mut content = String::new();
-    match file.read_to_string(&mut content) {
-        Ok(_) if !content.trim().is_empty() => content.trim().to_owned(),
-        _ => "unknown".to_owned(),
-    }
 }
 
 #[cfg(test)]

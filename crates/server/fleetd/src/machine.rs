@@ -6,7 +6,7 @@ use std::num::NonZero;
 use std::path::{Path, PathBuf};
 
 use address::{AddressFiles, Interfaces};
-use model::machine::MachineIdError;
+use anyhow::{Context, ensure};
 use model::{Machine, MachineId, Resources};
 
 use crate::hardware::hardware_id;
@@ -50,30 +50,6 @@ impl Default for MachineFacts {
     }
 }
 
-/// Why the machine cannot be identified.
-#[derive(Debug, thiserror::Error)]
-pub enum IdentityError {
-    /// A file cannot be read.
-    #[error("reading {}", .path.display())]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// The error of the operating system.
-        source: std::io::Error,
-    },
-    /// The machine ID is empty, as in an image that has not been booted yet.
-    #[error("{} is empty: run systemd-machine-id-setup", .0.display())]
-    NoMachineId(PathBuf),
-    /// The machine ID is malformed.
-    #[error("reading {}", .path.display())]
-    BadMachineId {
-        /// The file.
-        path: PathBuf,
-        /// The error in its content.
-        source: MachineIdError,
-    },
-}
-
 impl MachineFacts {
     /// Returns the machine as it will be registered. `public_ip` overrides the detected address.
     ///
@@ -83,7 +59,7 @@ impl MachineFacts {
         &self,
         public_ip: &str,
         metadata: BTreeMap<String, String>,
-    ) -> Result<Machine, IdentityError> {
+    ) -> anyhow::Result<Machine> {
         let interfaces = Interfaces::read(&self.unit_addresses).unwrap_or_default();
         let address = match public_ip {
             "" => self.detect_address(&interfaces).unwrap_or_default(),
@@ -106,7 +82,7 @@ impl MachineFacts {
 
     /// Returns an ID that changes with every boot. Containers share their kernel's boot ID, so that
     /// the start time of the first process is a part of it.
-    fn boot_id(&self) -> Result<String, IdentityError> {
+    fn boot_id(&self) -> anyhow::Result<String> {
         let kernel_boot_id = read(&self.boot_id)?;
         let init_stat = read(&self.init_stat).ok();
         Ok(match init_stat.as_deref().and_then(start_time) {
@@ -129,13 +105,15 @@ impl MachineFacts {
     ///
     /// # Errors
     /// It is missing, empty or malformed.
-    pub fn machine_id(&self) -> Result<MachineId, IdentityError> {
+    pub fn machine_id(&self) -> anyhow::Result<MachineId> {
         let path = self.machine_id.clone();
         let id = read(&path)?;
-        if id.is_empty() {
-            return Err(IdentityError::NoMachineId(path));
-        }
-        MachineId::parse(&id).map_err(|source| IdentityError::BadMachineId { path, source })
+        ensure!(
+            !id.is_empty(),
+            "{} is empty: run systemd-machine-id-setup",
+            path.display()
+        );
+        MachineId::parse(&id).with_context(|| format!("reading {}", path.display()))
     }
 
     /// Returns the machine's first own global unicast IPv4 address on the interface with the default
@@ -163,11 +141,9 @@ fn start_time(stat: &str) -> Option<u64> {
     fields.split_ascii_whitespace().nth(19)?.parse().ok()
 }
 
-fn read(path: &Path) -> Result<String, IdentityError> {
-    let text = std::fs::read_to_string(path).map_err(|source| IdentityError::Unreadable {
-        path: path.into(),
-        source,
-    })?;
+fn read(path: &Path) -> anyhow::Result<String> {
+    let text =
+        std::fs::read_to_string(path).with_context(|| format!("reading {}", path.display()))?;
     Ok(text.trim().to_owned())
 }
 

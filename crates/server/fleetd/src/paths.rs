@@ -5,7 +5,9 @@
 
 use std::path::PathBuf;
 
+use agent::Directories;
 use anyhow::{Context, bail};
+use dns::NameFiles;
 use podman::Podman;
 
 use crate::config::Config;
@@ -23,20 +25,8 @@ pub struct Paths {
     pub authority: PathBuf,
     /// The embedded store's socket, for `etcdctl`.
     pub store_socket: PathBuf,
-    /// The units that have been launched since the machine booted.
-    pub launched_units: PathBuf,
-    /// The unit directory that systemd reads and a reboot empties.
-    pub runtime_units: PathBuf,
-    /// Copies of the credentials that this machine's units read.
-    pub credentials: PathBuf,
-    /// The addresses that this machine may have.
-    pub addresses: PathBuf,
-    /// The files that travel with units (`Files=`).
-    pub files: PathBuf,
-    /// The podman for Quadlets. A user has none.
-    pub podman: Podman,
-    /// The files of the name servers. A user has none: they need port 53 and mounts.
-    pub names: Option<PathBuf>,
+    /// Those of the agent. A user has no directory for DNS names.
+    pub directories: Directories,
 }
 
 impl Paths {
@@ -56,13 +46,12 @@ impl Paths {
                 identity: "/var/lib/fleet/identity".into(),
                 authority: "/run/fleet/ca.pem".into(),
                 store_socket: "/run/fleet/store.sock".into(),
-                launched_units: "/run/fleet/launched".into(),
-                runtime_units: "/run/systemd/system".into(),
-                credentials: "/run/fleet/credentials".into(),
-                addresses: "/run/fleet/addresses".into(),
-                files: model::files::DIRECTORY.into(),
-                podman: Podman::default(),
-                names: Some("/run/fleet/names".into()),
+                directories: Directories {
+                    units: config.units_directory.clone(),
+                    receipts: config.state_directory.clone(),
+                    names: Some(NameFiles::new("/run/fleet/names")),
+                    ..Directories::default()
+                },
             });
         }
         let Some(runtime_dir) = environment("XDG_RUNTIME_DIR") else {
@@ -92,13 +81,17 @@ impl Paths {
             identity: state_home.join("fleet/identity"),
             authority: runtime_dir.join("fleet/ca.pem"),
             store_socket: runtime_dir.join("fleet/store.sock"),
-            launched_units: runtime_dir.join("fleet/launched"),
-            runtime_units: runtime_dir.join("systemd/user"),
-            credentials: runtime_dir.join("fleet/credentials"),
-            addresses: runtime_dir.join("fleet/addresses"),
-            files: state_home.join("fleet/files"),
-            podman: Podman::in_directory(&state_home.join("fleet")),
-            names: None,
+            directories: Directories {
+                units: config.units_directory.clone(),
+                receipts: config.state_directory.clone(),
+                marks: runtime_dir.join("fleet/launched"),
+                runtime_units: runtime_dir.join("systemd/user"),
+                credentials: runtime_dir.join("fleet/credentials"),
+                addresses: runtime_dir.join("fleet/addresses"),
+                files: state_home.join("fleet/files"),
+                podman: Podman::in_directory(&state_home.join("fleet")),
+                names: None,
+            },
         })
     }
 }

@@ -21,7 +21,7 @@ use crate::config::{self, Config, LoadedConfig};
 use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
-use crate::machine::{IdentityError, MachineFacts};
+use crate::machine::MachineFacts;
 use crate::network_changes::{NetworkChanges, set_member_address};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
@@ -161,7 +161,7 @@ impl Process {
     /// Whether fleetd has not run since the machine booted.
     fn is_first_start(&self) -> bool {
         // the agent creates the directory, and a reboot deletes it
-        !self.paths.launched_units.exists()
+        !self.paths.directories.marks.exists()
     }
 
     /// Opens the store. With an identity, it replicates the records with the other members.
@@ -224,15 +224,8 @@ impl Process {
             systemd,
             tools: Tools::new(bus),
             directories: Directories {
-                units: config.units_directory.clone(),
-                receipts: config.state_directory.clone(),
-                marks: self.paths.launched_units.clone(),
-                runtime_units: self.paths.runtime_units.clone(),
-                credentials: self.paths.credentials.clone(),
-                addresses: self.paths.addresses.clone(),
-                files: self.paths.files.clone(),
-                podman: self.paths.podman.clone(),
                 names,
+                ..self.paths.directories.clone()
             },
             content_dir: Some(config.content_dir.clone()),
             keeps_volumes: !config.systemd_user,
@@ -309,7 +302,7 @@ impl Process {
         Ok((self.describe_machine(&loaded.config)?, loaded))
     }
 
-    fn describe_machine(&self, config: &Config) -> Result<Machine, IdentityError> {
+    fn describe_machine(&self, config: &Config) -> anyhow::Result<Machine> {
         let machine = self
             .facts()
             .describe(&config.public_ip, config.metadata.clone())?;
@@ -328,7 +321,7 @@ impl Process {
 
     fn facts(&self) -> MachineFacts {
         MachineFacts {
-            unit_addresses: AddressFiles::new(&self.paths.addresses),
+            unit_addresses: AddressFiles::new(&self.paths.directories.addresses),
             ..MachineFacts::default()
         }
     }

@@ -6,11 +6,17 @@ use std::time::Duration;
 
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
-use rustls::{DigitallySignedStruct, DistinguishedName, Error, OtherError, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore,
+    SignatureScheme,
+};
 
-use crate::Lineage;
+use crate::{JoinToken, Lineage};
 
 /// The server's certificate is of a later CA of the client's cluster.
 #[derive(Debug, thiserror::Error)]
@@ -29,14 +35,20 @@ impl AuthorityReplaced {
     }
 }
 
-/// Verifies a member as usual, and fails with [`AuthorityReplaced`] where that applies.
+/// Which servers a client accepts.
 #[derive(Debug)]
-pub(super) struct MemberVerifier {
-    pub(super) usual: Arc<WebPkiServerVerifier>,
-    pub(super) trusted: Vec<Lineage>,
+pub(super) enum ServerTrust {
+    /// The members of a cluster. One with a later CA than those in `trusted` is [`AuthorityReplaced`].
+    Cluster {
+        usual: Arc<WebPkiServerVerifier>,
+        trusted: Vec<Lineage>,
+    },
+    /// A member that sends the certificate of the token's CA along with its own.
+    Token(JoinToken),
+    Any,
 }
 
-impl ServerCertVerifier for MemberVerifier {
+impl ServerCertVerifier for ServerTrust {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -45,16 +57,28 @@ impl ServerCertVerifier for MemberVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let is_later = |issuer: Lineage| self.trusted.iter().all(|it| issuer.succeeds(*it));
-        self.usual
-            .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now)
-            .map_err(|error| {
-                if Lineage::of_later_issuer(end_entity).is_some_and(is_later) {
-                    Error::Other(OtherError(Arc::new(AuthorityReplaced)))
-                } else {
-                    error
-                }
-            })
+        let verify = |usual: &WebPkiServerVerifier, chain| {
+            usual.verify_server_cert(end_entity, chain, server_name, ocsp_response, now)
+        };
+        match self {
+            ServerTrust::Cluster { usual, trusted } => {
+                verify(usual, intermediates).map_err(|error| {
+                    let is_later = |issuer: Lineage| trusted.iter().all(|it| issuer.succeeds(*it));
+                    if Lineage::of_later_issuer(end_entity).is_some_and(is_later) {
+                        Error::Other(OtherError(Arc::new(AuthorityReplaced)))
+                    } else {
+                        error
+                    }
+                })
+            }
+            ServerTrust::Token(token) => {
+                let ca = intermediates.iter().find(|it| token.is_for_der(it));
+                let mut roots = RootCertStore::empty();
+                roots.add(ca.ok_or(CertificateError::UnknownIssuer)?.clone())?;
+                verify(&*usual_verifier(roots)?, &[])
+            }
+            ServerTrust::Any => Ok(ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(
@@ -63,7 +87,7 @@ impl ServerCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, cert, signature)
+        verify_tls12_signature(message, cert, signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -72,12 +96,27 @@ impl ServerCertVerifier for MemberVerifier {
         cert: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, cert, signature)
+        verify_tls13_signature(message, cert, signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
+        algorithms().supported_schemes()
     }
+}
+
+pub(super) fn provider() -> Arc<CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    provider().signature_verification_algorithms
+}
+
+pub(super) fn usual_verifier(roots: RootCertStore) -> Result<Arc<WebPkiServerVerifier>, Error> {
+    let builder = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider());
+    builder
+        .build()
+        .map_err(|error| Error::General(error.to_string()))
 }
 
 /// Verifies a client as usual, but accepts an expired certificate. The server checks the expiry for

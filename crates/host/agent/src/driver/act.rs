@@ -17,7 +17,7 @@ use crate::failure::with_causes;
 use crate::file_batch::FileBatch;
 use crate::health::{log_health, restart_unhealthy};
 use crate::lookup::{Asker, fetch_files};
-use crate::start_stop::{Stop, reload_unit};
+use crate::start_stop::{StartStop, Stop, reload_unit};
 use crate::task_result::TaskResult;
 
 /// The actions of a plan, grouped into the tasks that carry them out.
@@ -146,14 +146,14 @@ impl<S: Systemd> Driver<S> {
         }
         if !stops.is_empty() {
             let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-            self.spawn(async move { agent.start_stop(&results).stop_units(stops).await });
+            self.spawn(async move { StartStop { agent, results }.stop_units(stops).await });
         }
         if !batch.is_empty() {
             self.run(|agent| async move { TaskResult::of_units(batch.apply(&agent).await) });
         }
         if !starts.is_empty() {
             let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-            self.spawn(async move { agent.start_stop(&results).start_units(starts).await });
+            self.spawn(async move { StartStop { agent, results }.start_units(starts).await });
         }
     }
 

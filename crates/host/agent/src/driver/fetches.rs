@@ -10,7 +10,6 @@ use unitfile::{Hash, UnitName};
 use super::Driver;
 use crate::blocking::run_blocking;
 use crate::failure::with_causes;
-use crate::fetch::FileFetch;
 use crate::task_result::TaskResult;
 use crate::unit_files::Reservation;
 
@@ -29,29 +28,21 @@ impl Drop for Fetch {
 
 impl<S: Systemd> Driver<S> {
     pub(super) fn start_fetch(&mut self, unit: UnitName, version: &Arc<Version>) {
-        let files = version.spec.requirements.files.map(|manifest| FileFetch {
-            unit: unit.clone(),
-            manifest,
-            reservation: self.agent.files.trees.reserve(manifest),
-            files: Arc::clone(&self.agent.files),
-            registry: self.agent.registry.clone(),
-            source: self.agent.contents.clone(),
-        });
-        let reservation = files.as_ref().map(|it| Arc::clone(&it.reservation));
+        let manifest = version.spec.requirements.files;
+        let reservation = manifest.map(|it| self.agent.files.trees.reserve(it));
+        let files = manifest.zip(reservation.clone());
         let (name, hash, results) = (unit.clone(), version.hash, self.result_sender());
-        let (containers, version) = (Arc::clone(&self.agent.containers), Arc::clone(version));
+        let (agent, version) = (Arc::clone(&self.agent), Arc::clone(version));
         let task = self.tasks.spawn(async move {
             let report = |event| drop(results.send(TaskResult::of_units([(name.clone(), event)])));
             let progress = |line| report(UnitEvent::Fetching(hash, line));
-            let fetched = match files {
-                Some(files) => files.run().await,
-                None => Ok(()),
+            let fetch = async {
+                if let Some((manifest, reservation)) = files {
+                    agent.fetch_tree(&name, manifest, reservation).await?;
+                }
+                agent.containers.fetch(&version, &progress).await
             };
-            let fetched = match fetched {
-                Ok(()) => Box::pin(containers.fetch(&version, &progress)).await,
-                failed => failed,
-            };
-            report(UnitEvent::Fetched(hash, fetched));
+            report(UnitEvent::Fetched(hash, Box::pin(fetch).await));
         });
         let fetch = Fetch {
             version: hash,

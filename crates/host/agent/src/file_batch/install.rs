@@ -8,17 +8,10 @@ use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::results::Results;
+use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
-use crate::unit_files::UnitFiles;
 
-pub(super) struct Linker<'a, S> {
-    pub(super) systemd: &'a S,
-    pub(super) files: &'a UnitFiles,
-    /// Whether systemd looks for unit files in the directory that fleetd writes to.
-    pub(super) in_unit_path: bool,
-}
-
-impl<S: Systemd> Linker<'_, S> {
+impl<S: Systemd> Agent<S> {
     /// Creates the links of the files that were written, and returns those that are new.
     pub(super) async fn create_links(
         &self,

@@ -7,24 +7,13 @@ use agent_plan::{Failure, FileChange, Outcome, Version};
 use systemd::Systemd;
 use unitfile::UnitName;
 
+use super::FileBatch;
 use super::results::Results;
+use crate::Agent;
 use crate::blocking::run_blocking;
-use crate::containers::Containers;
-use crate::credential_source::CredentialSource;
 use crate::credentials::read_credentials;
 use crate::failure::systemd_failure;
-use crate::own_units::OwnUnitGuard;
 use crate::unit_files::{Credentials, UnitFiles};
-
-/// The parts of an agent that put unit files and their credentials in place.
-pub(super) struct FileWriter<'a, S> {
-    pub(super) files: &'a Arc<UnitFiles>,
-    /// The units that stay started.
-    pub(super) running: &'a BTreeMap<UnitName, bool>,
-    pub(super) own_units: &'a OwnUnitGuard<S>,
-    pub(super) containers: &'a Containers,
-    pub(super) credentials: Option<&'a dyn CredentialSource>,
-}
 
 /// What a machine writes for a Quadlet.
 struct Generated {
@@ -32,9 +21,10 @@ struct Generated {
     login: Option<Vec<u8>>,
 }
 
-impl<S: Systemd> FileWriter<'_, S> {
+impl<S: Systemd> Agent<S> {
     /// Returns whether systemd must reload its files, because it may not notice the changes.
-    pub(super) async fn write(&self, versions: &[Arc<Version>], results: &mut Results) -> bool {
+    pub(super) async fn write_files(&self, batch: &FileBatch, results: &mut Results) -> bool {
+        let versions = &batch.writes;
         let name = |version: &Arc<Version>| version.spec.names.record.clone();
         self.refuse_own_units(versions.iter().map(name), results)
             .await;
@@ -45,8 +35,9 @@ impl<S: Systemd> FileWriter<'_, S> {
             return false;
         }
         let names: Vec<UnitName> = accepted.iter().map(name).collect();
-        let credentials = read_credentials(self.credentials, self.files, &accepted).await;
-        let (files, running) = (Arc::clone(self.files), self.running.clone());
+        let credentials =
+            read_credentials(self.credentials.as_deref(), &self.files, &accepted).await;
+        let (files, running) = (Arc::clone(&self.files), batch.running.clone());
         let written = run_blocking(move || {
             let none = Ok(Credentials::new());
             let write = |version: &Arc<Version>| {

@@ -11,9 +11,10 @@ use model::address::{ADDRESS_SERVICE, address_service};
 use os::program::own_program;
 use unitfile::UnitName;
 
-use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
+use super::drop_in::DropIn;
+use super::{FileError, UnitFiles, escape_specifiers, write_if_changed};
 
-const DROP_IN: &str = "zz-fleet-address.conf";
+const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-address.conf");
 
 impl UnitFiles {
     /// Binds a unit to its addresses. Returns whether systemd must reload its files.
@@ -41,14 +42,12 @@ impl UnitFiles {
             "# written by fleetd because of Address=: adds the addresses while the unit runs\n\
              [Unit]\n{dependency}={services}\nAfter={services}\n"
         );
-        let directory = self.lasting_drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(DROP_IN), &drop_in)
+        self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
     /// Removes what binds a unit to its addresses. Returns whether there was something.
     pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
-        self.remove_lasting_drop_in(name, DROP_IN)
+        self.remove_drop_in(name, DROP_IN)
     }
 
     /// Replaces the template of the services if another release has written it. Returns whether systemd

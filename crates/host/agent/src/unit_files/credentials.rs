@@ -6,9 +6,8 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::OpenOptionsExt;
+use std::fs::{self};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use agent_plan::FileState;
@@ -17,18 +16,19 @@ use model::UnitSpec;
 use model::credentials::{EnvironmentFile, UsedCredential, credential_id};
 use unitfile::UnitName;
 
+use super::drop_in::DropIn;
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
+use super::{FileError, UnitFiles, create_directory, escape_specifiers};
 
 /// The drop-in with the paths of the credentials.
-const DROP_IN: &str = "zz-fleet-credentials.conf";
+const DROP_IN: DropIn = DropIn::Runtime("zz-fleet-credentials.conf");
 
 /// The drop-in with the environment files. It replaces the list of the unit file, so it comes before
 /// the drop-ins of the machine.
-const ENVIRONMENT_DROP_IN: &str = "00-fleet-environment.conf";
+const ENVIRONMENT_DROP_IN: DropIn = DropIn::Runtime("00-fleet-environment.conf");
 
 /// The drop-in that names the login of a Quadlet's registries. It outlives a reboot, unlike the login.
-const LOGIN_DROP_IN: &str = "00-fleet-login.conf";
+const LOGIN_DROP_IN: DropIn = DropIn::Lasting("00-fleet-login.conf");
 /// The copy of that login. No credential can have this name.
 const LOGIN: &str = "podman@login";
 
@@ -87,8 +87,7 @@ impl UnitFiles {
                 escape_specifiers(&path)
             );
         }
-        create_directory(&self.drop_in_directory(name), 0o755)?;
-        write_if_changed(&self.drop_in_directory(name).join(DROP_IN), &drop_in)
+        self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
     /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
@@ -102,20 +101,16 @@ impl UnitFiles {
         let mut variables = version.file.values("Service", "Environment");
         let has_own = variables.any(|it| it.contains("REGISTRY_AUTH_FILE="));
         let Some(login) = login.filter(|_| !has_own && !name.is_template()) else {
-            return self.remove_lasting_drop_in(name, LOGIN_DROP_IN);
+            return self.remove_drop_in(name, LOGIN_DROP_IN);
         };
-        let (directory, drop_ins) = (
-            self.credential_directory(name),
-            self.lasting_drop_in_directory(name),
-        );
+        let directory = self.credential_directory(name);
         create_directory(&directory, 0o700)?;
         write_secret(&directory.join(LOGIN), login)?;
         // systemd escapes characters in the names of units with a backslash
         let path = escape_specifiers(&directory.join(LOGIN)).replace('\\', "\\\\");
         let drop_in =
             format!("# written by fleetd\n[Service]\nEnvironment=REGISTRY_AUTH_FILE={path}\n");
-        create_directory(&drop_ins, 0o755)?;
-        write_if_changed(&drop_ins.join(LOGIN_DROP_IN), &drop_in)
+        self.write_drop_in(name, LOGIN_DROP_IN, &drop_in)
     }
 
     /// Lets systemd read the credentials among a unit's environment files. Returns whether it must
@@ -142,9 +137,7 @@ impl UnitFiles {
             };
             drop_in.extend(["EnvironmentFile=", &value, "\n"]);
         }
-        let directory = self.drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(ENVIRONMENT_DROP_IN), &drop_in)
+        self.write_drop_in(name, ENVIRONMENT_DROP_IN, &drop_in)
     }
 
     /// The values that the units of this machine have got from the cluster.
@@ -166,20 +159,17 @@ impl UnitFiles {
     /// Removes the credentials of a unit.
     pub(super) fn remove_credentials(&self, name: &UnitName) -> Result<(), FileError> {
         self.remove_credential_values(name)?;
-        self.remove_lasting_drop_in(name, LOGIN_DROP_IN)?;
+        self.remove_drop_in(name, LOGIN_DROP_IN)?;
         self.remove_drop_in(name, ENVIRONMENT_DROP_IN)?;
         self.remove_drop_in(name, DROP_IN).map(drop)
     }
 
     /// Whether a unit file names credentials that are not there, as after a reboot.
     pub(super) fn lacks_credentials(&self, spec: &UnitSpec) -> bool {
-        let drop_in = || self.drop_in_directory(&spec.names.record).join(DROP_IN);
+        let drop_in = || self.drop_in_path(&spec.names.record, DROP_IN);
         let name = &spec.names.record;
         let lacks_login = spec.requirements.is_quadlet
-            && self
-                .lasting_drop_in_directory(name)
-                .join(LOGIN_DROP_IN)
-                .exists()
+            && self.drop_in_path(name, LOGIN_DROP_IN).exists()
             && !self.credential_directory(name).join(LOGIN).exists();
         lacks_login || (!spec.credentials.is_empty() && !drop_in().exists())
     }

@@ -13,17 +13,16 @@ use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use systemd::{LEASE_END_SERVICE, LEASE_TARGET};
 use unitfile::{UnitFile, UnitName};
 
+use super::drop_in::{DropIn, remove_empty_directory};
 use super::error::OrFileError as _;
-use super::{
-    FileError, UnitFiles, create_directory, escape_specifiers, remove_empty_directory, remove_file,
-    write_if_changed,
-};
+use super::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
 
 /// systemd reads drop-ins in the order of their names. This one is last, so its settings win.
-const DROP_IN: &str = "zz-fleet-fence.conf";
+const DROP_IN_NAME: &str = "zz-fleet-fence.conf";
+const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 /// The environment file with the fencing token. systemd ignores it as a drop-in because of its
 /// suffix.
-const TOKEN: &str = "fleet-fence.env";
+const TOKEN: DropIn = DropIn::Runtime("fleet-fence.env");
 /// Beside the launch marks: systemd may have stopped the fenced units, and no agent has restarted
 /// them.
 const LEASE_EXPIRED: &str = ".fleet-lease-expired";
@@ -37,9 +36,7 @@ const LEASE_END_FILE: &str = "# written by fleetd; started when the lease of thi
 impl UnitFiles {
     /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
     pub(super) fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
-        let directory = self.lasting_drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(DROP_IN), &self.drop_in(name, file))
+        self.write_drop_in(name, DROP_IN, &self.drop_in(name, file))
     }
 
     /// Brings the drop-ins in line with the units that are there. Returns whether systemd must reload
@@ -73,7 +70,7 @@ impl UnitFiles {
         let entries = fs::read_dir(directory).or_file_error("read directory", directory)?;
         let units = entries.flatten().filter_map(|entry| {
             let name = UnitName::parse(entry.file_name().to_str()?.strip_suffix(".d")?).ok()?;
-            entry.path().join(DROP_IN).exists().then_some(name)
+            self.drop_in_path(&name, DROP_IN).exists().then_some(name)
         });
         Ok(units.collect())
     }
@@ -86,36 +83,30 @@ impl UnitFiles {
         file: &UnitFile,
         token: i64,
     ) -> Result<bool, FileError> {
-        let directory = self.drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
         let environment = format!("FLEET_FENCING_TOKEN={token}\n");
-        write_if_changed(&directory.join(TOKEN), &environment)?;
+        self.write_drop_in(name, TOKEN, &environment)?;
         self.write_fence(name, file)
     }
 
     /// Removes what binds a unit to the machine's lease.
     pub(super) fn remove_fence(&self, name: &UnitName) -> Result<(), FileError> {
         // an earlier version of fleetd had its drop-ins beside the token
-        for directory in [
-            self.drop_in_directory(name),
-            self.lasting_drop_in_directory(name),
-        ] {
-            remove_file(&directory.join(TOKEN))?;
-            remove_file(&directory.join(DROP_IN))?;
-            remove_empty_directory(&directory)?;
-        }
-        Ok(())
+
+        self.remove_drop_in(name, DropIn::Runtime(DROP_IN_NAME))?;
+        self.remove_token(name)?;
+        remove_empty_directory(&self.drop_in_path(name, TOKEN).with_file_name(""))?;
+        self.remove_drop_in(name, DROP_IN).map(drop)
     }
 
     /// Whether the unit has a fencing token: this machine has claimed it since it booted, and has
     /// neither released it nor lost its lease for so long that another machine may have claimed it.
     pub(crate) fn has_token(&self, name: &UnitName) -> bool {
-        self.drop_in_directory(name).join(TOKEN).exists()
+        self.drop_in_path(name, TOKEN).exists()
     }
 
     /// Removes the fencing token, so that the unit cannot be started, not even with systemctl.
     pub(crate) fn remove_token(&self, name: &UnitName) -> Result<(), FileError> {
-        remove_file(&self.drop_in_directory(name).join(TOKEN))
+        remove_file(&self.drop_in_path(name, TOKEN))
     }
 
     /// Writes the units of the lease. Returns whether systemd must reload its files.
@@ -162,7 +153,7 @@ impl UnitFiles {
     /// The stop timeout in the unit file determines how long other machines wait. The drop-in
     /// repeats it, so that no other drop-in can extend it.
     fn drop_in(&self, name: &UnitName, file: &UnitFile) -> String {
-        let token = escape_specifiers(&self.drop_in_directory(name).join(TOKEN));
+        let token = escape_specifiers(&self.drop_in_path(name, TOKEN));
         let timeout = stop_timeout(file).unwrap_or(DEFAULT_STOP_TIMEOUT).as_secs();
         let total = max_stop_time(name, file)
             .unwrap_or(DEFAULT_STOP_TIMEOUT)

@@ -9,10 +9,11 @@ use model::Health;
 use model::requirements::Probe;
 use unitfile::{Hash, UnitName};
 
+use super::drop_in::DropIn;
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, remove_file, write_if_changed};
+use super::{FileError, UnitFiles, create_directory, remove_file};
 
-const DROP_IN: &str = "zz-fleet-health.conf";
+const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-health.conf");
 
 impl UnitFiles {
     /// Lets the command of a check share the `/tmp` of a unit with `DynamicUser=`. Since systemd 257, no
@@ -24,12 +25,10 @@ impl UnitFiles {
             && file.is_enabled("Service", "DynamicUser")
             && file.values("Service", "PrivateTmp").last() != Some("disconnected");
         if !is_needed {
-            return self.remove_lasting_drop_in(&spec.names.record, DROP_IN);
+            return self.remove_drop_in(&spec.names.record, DROP_IN);
         }
-        let directory = self.lasting_drop_in_directory(&spec.names.record);
-        create_directory(&directory, 0o755)?;
         let text = "# written by fleetd because of HealthCheck=\n[Service]\nPrivateTmp=yes\n";
-        write_if_changed(&directory.join(DROP_IN), text)
+        self.write_drop_in(&spec.names.record, DROP_IN, text)
     }
 
     /// Notes the health of a unit.
@@ -47,7 +46,7 @@ impl UnitFiles {
 
     /// Removes the mark, the drop-in, and the service of a check that an earlier agent was running.
     pub(super) fn remove_health_files(&self, name: &UnitName) -> Result<(), FileError> {
-        self.remove_lasting_drop_in(name, DROP_IN)?;
+        self.remove_drop_in(name, DROP_IN)?;
         if let Some(service) = self.check_service_name(name) {
             self.remove_check_service(&service)?;
         }

@@ -18,13 +18,13 @@ use model::requirements::{RESOLVE_NAMES, SECTION};
 use quadlet::Quadlet;
 use unitfile::{UnitFile, UnitName, UnitType};
 
+use super::drop_in::DropIn;
 use super::error::OrFileError as _;
 use super::tree_drop_in::shares_mounts;
-use super::{
-    Credentials, FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed,
-};
+use super::{Credentials, FileError, UnitFiles, escape_specifiers};
 
-const DROP_IN: &str = "zz-fleet-names.conf";
+const DROP_IN_NAME: &str = "zz-fleet-names.conf";
+const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 
 /// With nss-resolve, the C library ignores resolv.conf. It would ask systemd-resolved at a socket in this
 /// directory, and get the names of no namespace.
@@ -87,21 +87,19 @@ impl UnitFiles {
             None if namespace.is_some() => format!("{WITHOUT_RESOLVED}{}", service_options(&own)),
             None => service_options(&own),
         };
-        let directory = self.lasting_drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(DROP_IN), &drop_in)
+        self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
     /// Whether a unit has the drop-in without the files that it names, as after a boot.
     pub(crate) fn lacks_view(&self, name: &UnitName) -> bool {
         let files = self.directories.names.as_ref();
-        self.lasting_drop_in_directory(name).join(DROP_IN).exists()
+        self.drop_in_path(name, DROP_IN).exists()
             && !files.is_some_and(|files| files.has_view(name))
     }
 
     /// Removes the drop-in. Returns whether there was one.
     pub(super) fn remove_names(&self, name: &UnitName) -> Result<bool, FileError> {
-        let had_names = self.remove_lasting_drop_in(name, DROP_IN)?;
+        let had_names = self.remove_drop_in(name, DROP_IN)?;
         if let Some(files) = self.directories.names.as_ref().filter(|_| had_names) {
             let removed = files.remove_view(name);
             removed.or_file_error("write to", files.path())?;

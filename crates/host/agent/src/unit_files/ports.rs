@@ -3,22 +3,21 @@
 //! The drop-in is the only record of the choice. A unit keeps its ports until it leaves the machine,
 //! or until another program has taken one while the unit was down.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
 use std::ops::Range;
-use std::sync::{MutexGuard, PoisonError};
 
 use model::UnitSpec;
 use model::requirements::{AutoPorts, port_variable};
 use unitfile::{Hash, UnitName};
 
+use super::drop_in::DropIn;
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, write_if_changed};
+use super::{FileError, UnitFiles};
 
-const DROP_IN: &str = "zz-fleet-ports.conf";
+const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-ports.conf");
 
 /// Begins the line of the drop-in that has the name and the number of a port.
 const RECORD: &str = "X-Port=";
@@ -35,7 +34,7 @@ impl UnitFiles {
     /// Reads the choices of an earlier agent.
     pub(super) fn load_ports<'a>(&self, units: impl IntoIterator<Item = &'a UnitName>) {
         let read = |name: &UnitName| {
-            let path = self.lasting_drop_in_directory(name).join(DROP_IN);
+            let path = self.drop_in_path(name, DROP_IN);
             let text = fs::read_to_string(path).ok()?;
             let ports = text.lines().filter_map(|line| {
                 let (name, number) = line.strip_prefix(RECORD)?.split_once(':')?;
@@ -52,7 +51,7 @@ impl UnitFiles {
         if wanted.is_empty() || unit.is_template() {
             return self.remove_ports(unit);
         }
-        let directory = self.lasting_drop_in_directory(unit);
+        let path = self.drop_in_path(unit, DROP_IN);
         let mut all = self.ports.lock();
         let mut ports = all.get(unit).cloned().unwrap_or_default();
         ports.retain(|name, _| wanted.contains(name));
@@ -62,9 +61,7 @@ impl UnitFiles {
             let taken = Vec::from_iter(taken.copied());
             let number = match ports.get(name) {
                 Some(number) => *number,
-                None => {
-                    choose(unit, name, &taken).or_file_error("choose a port for", &directory)?
-                }
+                None => choose(unit, name, &taken).or_file_error("choose a port for", &path)?,
             };
             ports.insert(name.clone(), number);
             let variable = port_variable(name);
@@ -74,8 +71,7 @@ impl UnitFiles {
                 "{RECORD}{name}:{number}\nEnvironment={variable}={number}"
             );
         }
-        create_directory(&directory, 0o755)?;
-        let is_changed = write_if_changed(&directory.join(DROP_IN), &drop_in)?;
+        let is_changed = self.write_drop_in(unit, DROP_IN, &drop_in)?;
         all.insert(unit.clone(), ports);
         Ok(is_changed)
     }
@@ -99,7 +95,7 @@ impl UnitFiles {
 
     /// Frees the ports of a unit. Returns whether it had any.
     pub(super) fn remove_ports(&self, unit: &UnitName) -> Result<bool, FileError> {
-        let was_there = self.remove_lasting_drop_in(unit, DROP_IN)?;
+        let was_there = self.remove_drop_in(unit, DROP_IN)?;
         self.ports.lock().remove(unit);
         Ok(was_there)
     }

@@ -4,9 +4,10 @@
 use agent_plan::Version;
 use unitfile::UnitName;
 
-use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
+use super::drop_in::DropIn;
+use super::{FileError, UnitFiles, escape_specifiers};
 
-const DROP_IN: &str = "zz-fleet-files.conf";
+const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-files.conf");
 
 impl UnitFiles {
     /// Switches a unit to the files of a version. Returns whether systemd must reload its files.
@@ -31,15 +32,13 @@ impl UnitFiles {
             format!("ReadOnlyPaths=-{root}\n")
         };
         let drop_in = format!("# written by fleetd because of Files=\n[Service]\n{options}");
-        let directory = self.lasting_drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(DROP_IN), &drop_in)
+        self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
     /// Takes a unit's files away. Returns whether systemd must reload its files.
     pub(super) fn remove_tree(&self, name: &UnitName) -> Result<bool, FileError> {
         self.trees.unlink(name)?;
-        self.remove_lasting_drop_in(name, DROP_IN)
+        self.remove_drop_in(name, DROP_IN)
     }
 }
 

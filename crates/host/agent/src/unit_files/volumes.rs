@@ -12,9 +12,10 @@ use model::Requirements;
 use model::volume::{VolumeName, frozen_path, permit_path};
 use unitfile::UnitName;
 
-use super::{FileError, UnitFiles, create_directory, escape_specifiers, write_if_changed};
+use super::drop_in::DropIn;
+use super::{FileError, UnitFiles, escape_specifiers};
 
-const DROP_IN: &str = "zz-fleet-volume.conf";
+const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-volume.conf");
 
 /// For how long after a freeze a failed health check does not count: it may have begun before the thaw.
 const THAW_TIME: Duration = Duration::from_secs(10);
@@ -44,14 +45,12 @@ impl UnitFiles {
                 let _ = writeln!(drop_in, "RequiresMountsFor={path:?}");
             }
         }
-        let directory = self.lasting_drop_in_directory(name);
-        create_directory(&directory, 0o755)?;
-        write_if_changed(&directory.join(DROP_IN), &drop_in)
+        self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
     /// Removes what binds a unit to its volumes. Returns whether there was something.
     pub(super) fn remove_volumes(&self, name: &UnitName) -> Result<bool, FileError> {
-        self.remove_lasting_drop_in(name, DROP_IN)
+        self.remove_drop_in(name, DROP_IN)
     }
 
     /// Whether a backup has frozen a unit, now or a moment ago.

@@ -1,6 +1,5 @@
 //! Runs the tasks of a component, and restarts those that fail.
 
-use std::any::Any;
 use std::error::Error;
 use std::time::Duration;
 
@@ -102,10 +101,7 @@ fn log_failure<E: Error + 'static>(
             tracing::error!(component = name, error, "component failed");
         }
         Err(error) => {
-            let panic = match error.try_into_panic() {
-                Ok(payload) => panic_message(payload.as_ref()),
-                Err(error) => error.to_string(),
-            };
+            let panic = error.to_string();
             tracing::error!(
                 component = name,
                 panic,
@@ -114,16 +110,6 @@ fn log_failure<E: Error + 'static>(
         }
     }
     true
-}
-
-fn panic_message(payload: &(dyn Any + Send)) -> String {
-    if let Some(message) = payload.downcast_ref::<&str>() {
-        (*message).to_owned()
-    } else if let Some(message) = payload.downcast_ref::<String>() {
-        message.clone()
-    } else {
-        "no message".to_owned()
-    }
 }
 
 #[cfg(test)]

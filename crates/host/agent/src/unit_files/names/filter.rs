@@ -8,7 +8,7 @@ use agent_plan::Version;
 use dns::AddressFilter;
 use unitfile::UnitFile;
 
-use super::DROP_IN;
+use super::DROP_IN_NAME;
 use crate::unit_files::Directories;
 
 /// Where `systemctl set-property` and packages put their files.
@@ -63,7 +63,9 @@ fn read_drop_ins<'a>(path: &[&Path], units: impl Iterator<Item = &'a str>) -> Ve
             found.entry(entry.file_name()).or_insert(entry.path());
         }
     }
-    found.retain(|name, path| name != DROP_IN && path.extension().is_some_and(|it| it == "conf"));
+    found.retain(|name, path| {
+        name != DROP_IN_NAME && path.extension().is_some_and(|it| it == "conf")
+    });
     found.values().filter_map(|path| read(path)).collect()
 }
 

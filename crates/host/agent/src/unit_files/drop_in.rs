@@ -1,0 +1,62 @@
+//! The files that fleetd adds to the drop-in directories of units.
+
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+use unitfile::UnitName;
+
+use super::{FileError, OrFileError, UnitFiles, create_directory, remove_file, write_if_changed};
+
+/// The name of such a file, and how long it lasts.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum DropIn {
+    /// Lasts as long as systemd finds the unit file.
+    Lasting(&'static str),
+    /// Disappears at a reboot.
+    Runtime(&'static str),
+}
+
+impl UnitFiles {
+    pub(super) fn drop_in_path(&self, unit: &UnitName, drop_in: DropIn) -> PathBuf {
+        let (directory, name) = match drop_in {
+            DropIn::Lasting(name) => (&self.lasting_drop_ins, name),
+            DropIn::Runtime(name) => (&self.directories.runtime_units, name),
+        };
+        directory.join(format!("{unit}.d/{name}"))
+    }
+
+    /// Returns whether the file has changed.
+    pub(super) fn write_drop_in(
+        &self,
+        unit: &UnitName,
+        drop_in: DropIn,
+        text: &str,
+    ) -> Result<bool, FileError> {
+        let path = self.drop_in_path(unit, drop_in);
+        create_directory(path.parent().unwrap_or(&path), 0o755)?;
+        write_if_changed(&path, text)
+    }
+
+    /// Also removes the directory if it becomes empty. Returns whether the file existed.
+    pub(super) fn remove_drop_in(
+        &self,
+        unit: &UnitName,
+        drop_in: DropIn,
+    ) -> Result<bool, FileError> {
+        let path = self.drop_in_path(unit, drop_in);
+        if !path.exists() {
+            return Ok(false);
+        }
+        remove_file(&path)?;
+        remove_empty_directory(path.parent().unwrap_or(&path)).map(|()| true)
+    }
+}
+
+/// Removes a directory, if it exists and has no files.
+pub(super) fn remove_empty_directory(path: &Path) -> Result<(), FileError> {
+    use io::ErrorKind::{DirectoryNotEmpty, NotFound};
+    match fs::remove_dir(path) {
+        Err(error) if matches!(error.kind(), NotFound | DirectoryNotEmpty) => Ok(()),
+        removed => removed.or_file_error("remove directory", path),
+    }
+}

@@ -36,6 +36,7 @@
 //! | `this_member` | reads the machine's identity and opens the port |
 //! | `refresh` | gets the access list from other members if this machine's is outdated |
 //! | `store_control` | what the cluster API needs from the replicated store |
+//! | `fencing` | switches lost machines off with a fence agent |
 
 mod access_list;
 mod address_book;
@@ -49,6 +50,7 @@ mod connector;
 mod current_identity;
 mod dialer;
 mod failure_detector;
+pub mod fencing;
 mod greeting;
 mod instances;
 mod link_test;

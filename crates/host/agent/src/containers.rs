@@ -11,13 +11,14 @@ use std::time::Duration;
 use agent_plan::{Failure, FailureKind, Version};
 use model::credentials::{UsedCredential, credential_name, used_credentials};
 use model::quadlet::PodmanVersion;
-use podman::Podman;
 use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN};
 use tokio::sync::watch;
 use unitfile::{UnitFile, UnitName};
 
 use crate::credential_source::CredentialSource;
 use resolve::Resolutions;
+
+use crate::Podman;
 
 /// How long the start of a unit waits for a login that it rarely needs.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);

@@ -24,6 +24,7 @@
 //! | `credentials` | the values that units read at their start |
 //! | `last_schedule` | the units that start although the cluster is out of reach |
 //! | `publisher` | unit states and events on their way to the records |
+//! | `podman` | runs podman: its generator, and pulls of images |
 
 mod addresses;
 mod agent;
@@ -49,6 +50,7 @@ mod leave;
 mod liveness;
 mod lookup;
 mod own_units;
+mod podman;
 mod publisher;
 mod reconciler;
 mod revision_file;
@@ -69,5 +71,6 @@ pub use counters::Counters;
 pub use credential_source::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
 pub use own_units::OwnUnits;
+pub use podman::Podman;
 pub use unit_files::{Directories, FileError, UnitHistory};
 pub use volumes::VolumeLink;

@@ -26,27 +26,27 @@ mod trees;
 mod volumes;
 
 use std::collections::BTreeMap;
-use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use agent_plan::{FileState, Found, Phase, Version};
 use dns::NameFiles;
 use model::spec::UnitNames;
-use podman::Podman;
 use unitfile::{Hash, UnitFile, UnitName};
 
 pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
-pub(crate) use error::OrFileError as _;
+pub(crate) use error::OrFileError;
 pub use history::UnitHistory;
 use parking_lot::Mutex;
 pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
 pub(crate) use trees::Reservation;
 use trees::Trees;
+
+use crate::Podman;
 
 /// The directories that an agent uses.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use agent::{Containers, Executor, UnitHistory};
 use api_types::v1;
-use fencing::FenceAgent;
 use file_store::Contents;
 use members::ClusterHandle;
+use members::fencing::FenceAgent;
 use model::MachineId;
 use records::{MemberRecord, RecordKind, Registry, UnitSnapshot};
 use scheduler::PlanContext;

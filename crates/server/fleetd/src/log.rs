@@ -16,7 +16,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer, Registry, reload};
 
 /// The filter for `verbosity` above 0: debug messages of fleetd, but not of its libraries.
-const DEBUG_FILTER: &str = "info,fleetd=debug,api=debug,members=debug,fencing=debug,agent=debug,\
+const DEBUG_FILTER: &str = "info,fleetd=debug,api=debug,members=debug,agent=debug,\
      leader=debug,records=debug,store=debug";
 
 /// Changes the level of the log while fleetd runs.

@@ -5,10 +5,9 @@
 
 use std::path::PathBuf;
 
-use agent::Directories;
+use agent::{Directories, Podman};
 use anyhow::{Context, bail};
 use dns::NameFiles;
-use podman::Podman;
 
 use crate::config::Config;
 

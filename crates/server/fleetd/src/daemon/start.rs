@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use api::{Api, EtcdProblems, Listener};
-use fencing::{FenceAgent, Fencer};
 use file_store::Contents;
 use futures_util::FutureExt;
+use members::fencing::{FenceAgent, Fencer};
 use members::{ClusterHandle, detect_failures, follow_ca_replacements, follow_identity_records};
 use records::Membership;
 use systemd::{Systemd, Tools};

@@ -16,8 +16,6 @@ mod transient;
 
 use std::path::{Path, PathBuf};
 
-pub use pull::Pull;
-
 /// The podman of a machine, which need not be installed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Podman {

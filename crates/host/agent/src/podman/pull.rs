@@ -14,8 +14,8 @@ use quadlet::{Image, REGISTRY_LOGIN, is_digest_reference};
 use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 
-use crate::Podman;
-use crate::transient::{self, podman, podman_with};
+use super::Podman;
+use super::transient::{self, podman, podman_with};
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -23,7 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 const STALL_TIMEOUT: Duration = Duration::from_secs(20 * 60);
 
 /// The pull of one image.
-pub struct Pull<'a> {
+pub(crate) struct Pull<'a> {
     podman: &'a Podman,
     image: &'a Image,
     credentials: BTreeMap<String, NamedTempFile>,
@@ -43,7 +43,7 @@ impl Podman {
     ///
     /// # Errors
     /// The credentials cannot be written.
-    pub fn pull<'a>(
+    pub(crate) fn pull<'a>(
         &'a self,
         image: &'a Image,
         credentials: BTreeMap<String, Vec<u8>>,
@@ -62,7 +62,7 @@ impl Podman {
     }
 
     /// Removes the layers of pulls that an earlier fleetd has not completed.
-    pub fn remove_downloads(&self) {
+    pub(crate) fn remove_downloads(&self) {
         let _ = fs::remove_dir_all(self.downloads());
     }
 
@@ -76,7 +76,7 @@ impl Pull<'_> {
     ///
     /// # Errors
     /// podman's message.
-    pub async fn fetch(&self) -> io::Result<()> {
+    pub(crate) async fn fetch(&self) -> io::Result<()> {
         self.run(&self.image.reference).await.map(drop)
     }
 
@@ -85,7 +85,7 @@ impl Pull<'_> {
     ///
     /// # Errors
     /// podman's message.
-    pub async fn resolve(&self, known: Option<&str>) -> io::Result<String> {
+    pub(crate) async fn resolve(&self, known: Option<&str>) -> io::Result<String> {
         let had_tag = self.podman.has_image(&self.image.reference).await;
         let Pulled { id, name } = self.run(&self.image.reference).await?;
         let mut error = io::Error::other("podman does not know the digest of the image");

@@ -10,17 +10,17 @@ use std::time::Duration;
 
 use quadlet::is_digest_reference;
 
-use crate::Podman;
-use crate::transient::podman;
+use super::Podman;
+use super::transient::podman;
 
 impl Podman {
     /// Whether the machine has an image.
-    pub async fn has_image(&self, reference: &str) -> bool {
+    pub(crate) async fn has_image(&self, reference: &str) -> bool {
         podman(&["image", "exists", reference]).await.is_ok()
     }
 
     /// The paths that an image declares as volumes; none if the machine lacks the image.
-    pub async fn image_volumes(&self, reference: &str) -> Vec<String> {
+    pub(crate) async fn image_volumes(&self, reference: &str) -> Vec<String> {
         let format = "--format={{range $path, $_ := .Config.Volumes}}{{println $path}}{{end}}";
         let printed = podman(&["image", "inspect", format, "--", reference])
             .await
@@ -33,7 +33,7 @@ impl Podman {
     }
 
     /// The images that fleetd has pulled at least `age` ago.
-    pub fn pulled_images(&self, age: Duration) -> Vec<String> {
+    pub(crate) fn pulled_images(&self, age: Duration) -> Vec<String> {
         let entries = os::file::entries(self.list());
         let old = entries.filter(|entry| {
             let time = entry.metadata().and_then(|file| file.modified());
@@ -47,13 +47,13 @@ impl Podman {
     ///
     /// # Errors
     /// A container uses it, or podman fails.
-    pub async fn remove_image(&self, reference: &str) -> io::Result<()> {
+    pub(crate) async fn remove_image(&self, reference: &str) -> io::Result<()> {
         podman(&["rmi", "--ignore", reference]).await?;
         fs::remove_file(self.entry(reference))
     }
 
     /// Notes an image before it is pulled.
-    pub(crate) fn remember(&self, reference: &str) -> io::Result<()> {
+    pub(super) fn remember(&self, reference: &str) -> io::Result<()> {
         fs::create_dir_all(self.list())?;
         fs::write(self.entry(reference), "\n")
     }

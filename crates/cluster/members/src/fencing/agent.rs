@@ -7,7 +7,6 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
-use members::ClusterHandle;
 use model::MachineId;
 use os::command;
 use os::program::{Ended, NO_LIMIT, Run};
@@ -15,7 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
-use crate::parameters::Parameters;
+use super::parameters::Parameters;
+use crate::ClusterHandle;
 
 /// Maximum time to read the state of the power. Members wait 30 s for each other's answers.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(25);
@@ -31,7 +31,7 @@ pub struct FenceAgent {
     directory: PathBuf,
     /// Maximum time to switch a machine off.
     off_timeout: Duration,
-    pub(crate) cluster: Option<ClusterHandle>,
+    pub(super) cluster: Option<ClusterHandle>,
     /// Clients cause one process at a time.
     status_turn: Mutex<()>,
 }
@@ -111,7 +111,7 @@ impl FenceAgent {
     }
 
     /// Switches a machine off. Dropping the future kills the agent.
-    pub(crate) async fn power_off(&self, machine: &MachineId) -> Result<(), FenceError> {
+    pub(super) async fn power_off(&self, machine: &MachineId) -> Result<(), FenceError> {
         match self.run(machine, "off", self.off_timeout).await {
             Err(FenceError::TimedOut(limit)) => Err(FenceError::OffTimedOut(limit)),
             result => result,

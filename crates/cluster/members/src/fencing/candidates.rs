@@ -6,7 +6,7 @@ use model::{Cluster, MachineId};
 use records::RecordKind;
 
 /// The records that the decision needs.
-pub(crate) const RECORDS: [RecordKind; 4] = [
+pub(super) const RECORDS: [RecordKind; 4] = [
     RecordKind::Claims,
     RecordKind::LostMachines,
     RecordKind::Machines,
@@ -14,7 +14,7 @@ pub(crate) const RECORDS: [RecordKind; 4] = [
 ];
 
 /// Whether a machine that is not registered has a claim.
-pub(crate) fn has_lost_claims(cluster: &Cluster) -> bool {
+pub(super) fn has_lost_claims(cluster: &Cluster) -> bool {
     let mut claims = cluster.claims.values();
     claims.any(|claim| !cluster.machines.contains_key(&claim.machine))
 }
@@ -23,7 +23,7 @@ pub(crate) fn has_lost_claims(cluster: &Cluster) -> bool {
 ///
 /// A unit that is retained has no other machine, so that `Sticky=`, a grace period and mass-failure
 /// protection also protect from being switched off.
-pub(crate) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
+pub(super) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
     let is_registered = |id: &MachineId| cluster.machines.contains_key(id);
     let has_left = |id: &MachineId| cluster.lost_machines.get(id).is_some_and(|it| it.announced);
     let is_lost = |id: &&MachineId| !is_registered(id) && !has_left(id);

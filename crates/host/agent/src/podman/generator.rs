@@ -12,7 +12,7 @@ use os::command;
 use os::program::{Run, service};
 use quadlet::GeneratorInput;
 
-use crate::{Podman, transient};
+use super::{Podman, transient};
 
 const PROPERTIES: [&str; 8] = [
     "DynamicUser=yes",
@@ -35,7 +35,7 @@ const GENERATOR_TIMEOUT: Duration = Duration::from_secs(150);
 
 impl Podman {
     /// Something that changes when podman is installed, upgraded or removed. It costs one system call.
-    pub fn installation(&self) -> Option<(u64, i64, u64)> {
+    pub(crate) fn installation(&self) -> Option<(u64, i64, u64)> {
         let file = fs::metadata(&self.generator).ok()?;
         Some((file.ino(), file.mtime(), file.len()))
     }
@@ -44,7 +44,7 @@ impl Podman {
     ///
     /// # Errors
     /// podman is not installed, or its generator does not tell the version.
-    pub async fn version(&self) -> io::Result<String> {
+    pub(crate) async fn version(&self) -> io::Result<String> {
         let text = command!(&self.generator, "-version")
             .run(VERSION_TIMEOUT)
             .await?;
@@ -56,7 +56,7 @@ impl Podman {
     ///
     /// # Errors
     /// The generator cannot be run.
-    pub async fn generate(
+    pub(crate) async fn generate(
         &self,
         inputs: &[GeneratorInput],
     ) -> io::Result<Vec<Result<String, String>>> {

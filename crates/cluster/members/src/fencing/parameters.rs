@@ -5,17 +5,17 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use crate::FenceError;
+use super::FenceError;
 
 /// Parameters that say which device is meant. The values of all others may be secret.
 const PUBLIC: [&str; 5] = ["ip", "ipaddr", "ipport", "plug", "port"];
 
 /// Names and values. They contain passwords, so the type does not implement `Debug`.
-pub(crate) struct Parameters(Vec<(String, String)>);
+pub(super) struct Parameters(Vec<(String, String)>);
 
 impl Parameters {
     /// Reads `NAME.conf` for the first of a machine's `names` that has such a file.
-    pub(crate) async fn read(directory: &Path, names: &[String]) -> Result<Self, FenceError> {
+    pub(super) async fn read(directory: &Path, names: &[String]) -> Result<Self, FenceError> {
         let mut path = directory.to_owned();
         // other machines choose their names
         for name in names
@@ -65,7 +65,7 @@ impl Parameters {
     }
 
     /// The standard input of the agent. The action comes first: without one, agents reboot.
-    pub(crate) fn input(&self, action: &str) -> String {
+    pub(super) fn input(&self, action: &str) -> String {
         let lines = self
             .0
             .iter()
@@ -74,7 +74,7 @@ impl Parameters {
     }
 
     /// Removes values from the agent's output. Agents quote misspelled parameters and failed commands.
-    pub(crate) fn redact(&self, output: &str) -> String {
+    pub(super) fn redact(&self, output: &str) -> String {
         let secret = self.0.iter().filter(|(name, _)| !PUBLIC.contains(&&**name));
         let mut values: Vec<&str> = secret.map(|(_, value)| value.trim_matches('"')).collect();
         // switches, such as lanplus=1

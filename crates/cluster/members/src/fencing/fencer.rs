@@ -16,8 +16,8 @@ use records::{Error, FenceLock, Membership, Registry};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
-use crate::candidates::{RECORDS, candidates, has_lost_claims};
-use crate::{FenceAgent, FenceError};
+use super::candidates::{RECORDS, candidates, has_lost_claims};
+use super::{FenceAgent, FenceError};
 
 /// Interval between two reads of the records while a lost machine has claims.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

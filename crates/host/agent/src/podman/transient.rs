@@ -12,19 +12,19 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 ///
 /// # Errors
 /// It fails, with podman's message.
-pub(crate) async fn podman(arguments: &[&str]) -> io::Result<String> {
+pub(super) async fn podman(arguments: &[&str]) -> io::Result<String> {
     podman_with(&[], arguments).await
 }
 
 /// Like [`podman`], with options of its service.
-pub(crate) async fn podman_with(properties: &[String], arguments: &[&str]) -> io::Result<String> {
+pub(super) async fn podman_with(properties: &[String], arguments: &[&str]) -> io::Result<String> {
     Ok(run("podman for fleetd", properties, arguments, TIMEOUT)
         .await?
         .output)
 }
 
 /// Runs podman, and returns what it has printed if it succeeds.
-pub(crate) async fn run(
+pub(super) async fn run(
     description: &str,
     properties: &[String],
     arguments: &[&str],
@@ -45,7 +45,7 @@ pub(crate) async fn run(
 }
 
 /// The error among podman's messages, in one line.
-pub(crate) fn error_in(messages: &str) -> io::Error {
+pub(super) fn error_in(messages: &str) -> io::Error {
     let last_line = messages
         .lines()
         .last()

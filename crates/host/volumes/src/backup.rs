@@ -26,13 +26,10 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::backups::{self, Backup};
 
-use crate::Volumes;
 use crate::machine::Lock;
 use crate::requests::{Progress, Subject};
 use crate::task::{Listing, Location, Report, Repository, ResticTask, Store, Writer};
-
-/// The name of the output of `VolumeDump=` in a backup.
-pub(crate) const DUMP_PATH: &str = "/dump";
+use crate::{DUMP_PATH, Volumes};
 
 const DAY: u64 = 24 * 3600;
 

@@ -4,11 +4,14 @@ mod events;
 mod peers;
 mod pulling;
 
+use std::collections::BTreeSet;
+use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
 use model::volume::{Access, CopyFailure, VolumeName, VolumeRecord};
 use records::Backoff;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 use volume_plan::{Directory, Plan, Pull, Situation, Step, Succession};
 
@@ -331,6 +334,29 @@ impl Keeper {
             );
             if let Err(error) = self.write(&record, Some(event)).await {
                 tracing::debug!(%error, "cannot record a failed copy");
+            }
+        }
+    }
+}
+
+impl Volumes {
+    pub(crate) async fn run_keepers(&self) -> Infallible {
+        let (mut changes, mut keepers, mut kept) =
+            (self.changes(), JoinSet::new(), BTreeSet::new());
+        // before the agent has adopted its units, any directory may be in use
+        let _ = changes.users.wait_for(Option::is_some).await;
+        loop {
+            for name in self.managed_names() {
+                if kept.insert(name.clone()) {
+                    keepers.spawn(Keeper::new(self.clone(), name).run());
+                }
+            }
+            tokio::select! {
+                () = changes.next() => {}
+                Some(ended) = keepers.join_next() => match ended {
+                    Ok(name) => drop(kept.remove(&name)),
+                    Err(error) => std::panic::resume_unwind(error.into_panic()),
+                },
             }
         }
     }

@@ -20,7 +20,7 @@
 //! | `requests` | restores, adopts and removes volumes for an operator |
 //! | `adopt` | continues with a state that the machine has |
 //! | `deployments` | makes and restores the backups that deployments ask for |
-//! | `sessions` | both ends of a session in fleetd |
+//! | `protocol`, `sessions` | the kinds of sessions; both ends of one in fleetd |
 //! | `launch`, `task` | starts a task; what it does |
 
 mod adopt;
@@ -34,6 +34,7 @@ mod launch;
 mod ledger;
 mod machine;
 mod place;
+mod protocol;
 mod requests;
 mod sessions;
 pub mod task;
@@ -41,13 +42,16 @@ pub mod task;
 use os::time::{since_epoch, unix_time};
 
 pub use machine::{Options, Volumes};
-pub use sessions::Session;
+pub use protocol::Session;
 
 /// The directory of fleetd's runtime files, to which `model::volume::permit_path` refers.
 const RUNTIME_DIRECTORY: &str = "/run/fleet";
 
 /// The locks of tasks, and the socket for their sessions.
 const TASK_DIRECTORY: &str = "/run/fleet/volume-tasks";
+
+/// The name of the output of `VolumeDump=` in a backup.
+const DUMP_PATH: &str = "/dump";
 
 /// Random bytes in hexadecimal digits.
 fn random_text(bytes: usize) -> anyhow::Result<String> {

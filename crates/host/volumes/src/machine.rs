@@ -18,11 +18,9 @@ use model::volume::{Access, VolumeName, VolumeRecord, VolumeRecords, permit_path
 use parking_lot::Mutex;
 use records::{Membership, RecordKind, Registry};
 use tokio::sync::{OwnedMutexGuard, watch};
-use tokio::task::JoinSet;
 use tokio::time::timeout;
 use volume_plan::Demand;
 
-use crate::keeper::Keeper;
 use crate::ledger::{Entries, Ledger};
 
 const LEDGER: &str = "/var/lib/fleet/volumes.json";
@@ -179,27 +177,6 @@ impl Volumes {
             );
         }
     }
-
-    async fn run_keepers(&self) -> Infallible {
-        let (mut changes, mut keepers, mut kept) =
-            (self.changes(), JoinSet::new(), BTreeSet::new());
-        // before the agent has adopted its units, any directory may be in use
-        let _ = changes.users.wait_for(Option::is_some).await;
-        loop {
-            for name in self.managed_names() {
-                if kept.insert(name.clone()) {
-                    keepers.spawn(Keeper::new(self.clone(), name).run());
-                }
-            }
-            tokio::select! {
-                () = changes.next() => {}
-                Some(ended) = keepers.join_next() => match ended {
-                    Ok(name) => drop(kept.remove(&name)),
-                    Err(error) => std::panic::resume_unwind(error.into_panic()),
-                },
-            }
-        }
-    }
 }
 
 impl Shared {
@@ -332,7 +309,7 @@ pub(crate) fn uses(user: &agent::VolumeUser, name: &VolumeName) -> bool {
 
 /// Wakes a loop when something changes that plans depend on.
 pub(crate) struct Changes {
-    users: watch::Receiver<Option<Vec<agent::VolumeUser>>>,
+    pub(crate) users: watch::Receiver<Option<Vec<agent::VolumeUser>>>,
     records: watch::Receiver<VolumeRecords>,
     entries: watch::Receiver<Entries>,
     memberships: watch::Receiver<Option<Membership>>,

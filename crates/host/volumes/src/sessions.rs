@@ -3,7 +3,6 @@
 use std::convert::Infallible;
 use std::fs;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::time::Duration;
 
@@ -12,9 +11,7 @@ use axum::body::Body;
 use axum::http::Request;
 use futures_util::{StreamExt, stream};
 use model::MachineId;
-use model::volume::VolumeName;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
@@ -25,53 +22,13 @@ use volume_plan::Pass;
 
 use crate::Volumes;
 use crate::ledger::Entries;
+use crate::protocol::{Session, socket_path};
 use crate::task::Task;
 
 const CHUNK_BYTES: usize = 128 << 10;
 
 /// The other machine may have read a record before this one has made its note.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// What a machine asks of another one.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Session {
-    /// To read a volume that the other machine holds.
-    Read {
-        /// The volume.
-        volume: VolumeName,
-        /// The generation that the holder must have.
-        generation: u64,
-        /// For a final pass, the holder must have released it.
-        pass: Pass,
-        /// How it is read.
-        reading: Reading,
-        /// Whether the machine can receive snapshots with holes.
-        #[serde(default)]
-        takes_holes: bool,
-    },
-    /// To copy the newest snapshot that the other machine has of this generation of a volume.
-    Replica(VolumeName, u64),
-    /// To use the backups that the other machine keeps, with SFTP.
-    Backups,
-    /// To write these backups to the disk.
-    SyncBackups,
-}
-
-/// How a machine reads a volume.
-#[derive(Debug, Clone, Serialize, Deserialize)]
-pub enum Reading {
-    /// Its size, and the files that have changed since this time of the holder.
-    Changes(Duration),
-    /// With these arguments of `rsync --server`.
-    Rsync(Vec<String>),
-    /// Snapshots of btrfs.
-    Snapshots,
-}
-
-/// The socket on which tasks open sessions. Only root can enter its directory.
-pub(crate) fn socket_path() -> PathBuf {
-    Path::new(crate::TASK_DIRECTORY).join("sessions.sock")
-}
 
 impl Volumes {
     /// Carries the sessions of this machine's tasks to other machines.

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | `command` | runs programs |
 //! | `connect` | a task's end of a session |
-//! | `directory`, `old` | replaces the directory of a volume; sets states aside |
+//! | `prepare`, `directory`, `old` | replaces the directory of a volume; sets states aside |
 //! | `owners` | keeps the names of owners |
 //! | `rsync` | copies a directory from its holder |
 //! | `pool` | the image with btrfs that contains a replicated volume |
@@ -25,6 +25,7 @@ mod freeze;
 mod old;
 mod owners;
 mod pool;
+mod prepare;
 mod receive;
 mod restic;
 mod rsync;
@@ -52,7 +53,7 @@ pub(crate) use self::freeze::Writer;
 pub(crate) use self::restic::snapshots::{Listing, Snapshot};
 pub(crate) use self::restic::{Location, Repository, TEST_REPOSITORY, Target};
 use crate::place::{Place, Volume};
-use crate::sessions::Reading;
+use crate::protocol::Reading;
 
 /// Something that a task does.
 #[derive(Debug, Clone, Serialize, Deserialize)]

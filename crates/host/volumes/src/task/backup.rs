@@ -20,7 +20,7 @@ use super::pool::BACKUP_PREFIX;
 use super::restic::Repository;
 use super::restic::snapshots::{Snapshot, tags};
 use super::{Report, report};
-use crate::backup::DUMP_PATH;
+use crate::DUMP_PATH;
 use crate::place::Volume;
 
 /// Something to do with a repository.

@@ -8,6 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use model::volume::VolumeName;
 use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use os::command;
 use os::program::{BlockingProcess, Command, NO_LIMIT, Run};
 
 /// Runs a program, and returns its output.
@@ -18,6 +19,15 @@ macro_rules! run {
 }
 
 pub(super) use run;
+
+/// Makes rsync keep owners, modes, times, hard links, ACLs, extended attributes and holes.
+pub(super) const EXACT: [&str; 5] = [
+    "-aHAXS",
+    "--delete",
+    "--inplace",
+    "--no-whole-file",
+    "--modify-window=-1",
+];
 
 pub(super) fn output(command: &mut Command) -> Result<String> {
     Ok(command.run_blocking(NO_LIMIT)?)
@@ -88,4 +98,11 @@ pub(super) fn require_space(path: &Path, bytes: u64) -> Result<()> {
         );
     }
     Ok(())
+}
+
+/// Makes `to` an exact copy of `from`, and writes only the blocks that differ.
+pub(super) fn copy_locally(from: &Path, to: &Path) -> Result<()> {
+    let mut rsync = command!("rsync", "--numeric-ids", "--ignore-times");
+    output(rsync.args(EXACT).arg(from.join("")).arg(to))?;
+    sync(to)
 }

@@ -11,7 +11,7 @@ use model::MachineId;
 use os::program::{Command, find};
 
 use super::{read_line, write_line};
-use crate::sessions::{Reading, Session, socket_path};
+use crate::protocol::{Reading, Session, socket_path};
 
 /// Names the session of `fleetd volume connect`.
 const VARIABLE: &str = "FLEET_SESSION";

@@ -10,9 +10,12 @@ use model::volume::{Lineage, OldKind, State, VolumeName};
 use serde::{Deserialize, Serialize};
 use volume_plan::{Claim, Custody, Location, Reason, Source};
 
-use super::command::{create_directory, lock, remove, rename, require_space, run, sync};
+use super::command::{
+    copy_locally, create_directory, lock, remove, rename, require_space, run, sync,
+};
 use super::pool::{LIVE, NEXT, Pool};
-use super::{Report, Upkeep, old, report, rsync};
+use super::prepare::{create_work, require_replaceable, unmount};
+use super::{Report, Upkeep, old, report};
 use crate::files::{has_entries, survey};
 use crate::images;
 use crate::place::Place;
@@ -41,31 +44,6 @@ impl History {
     fn plain(&self) -> Option<State> {
         self.custody.state().filter(|_| self.custody.size.is_none())
     }
-}
-
-/// Creates the work directory, which only root can enter.
-pub(super) fn create_work(place: &Place) -> Result<&Path> {
-    let outer = place.work.parent().unwrap_or(&place.work);
-    create_directory(outer, 0o700)?;
-    let metadata = fs::symlink_metadata(outer)?;
-    ensure!(
-        metadata.is_dir() && metadata.uid() == 0,
-        "{} must be a directory of root",
-        outer.display()
-    );
-    create_directory(&place.work, 0o700)?;
-    Ok(&place.work)
-}
-
-/// Fails if the directory cannot be renamed, because it is a file system of the machine.
-pub(super) fn require_replaceable(place: &Place) -> Result<()> {
-    let is_own = place.has_subvolume() && Pool::exists(&place.name);
-    let path = place.directory.display();
-    ensure!(
-        is_own || !place.is_mount_point(),
-        "{path} is a mount point; use a directory inside it"
-    );
-    Ok(())
 }
 
 /// Creates the directory of the volume, unless it exists.
@@ -125,14 +103,6 @@ fn make_live(place: &Place, pool: &Pool, replaced: Option<State>) -> Result<()> 
     if pool.path(NEXT).exists() {
         old::keep_live(place, pool, replaced)?;
         rename(&pool.path(NEXT), &pool.path(LIVE))?;
-    }
-    Ok(())
-}
-
-/// Takes `live` away from the volume's path.
-pub(super) fn unmount(place: &Place) -> Result<()> {
-    if place.has_subvolume() {
-        run!("umount", "--lazy", &place.directory)?;
     }
     Ok(())
 }
@@ -231,7 +201,7 @@ pub(super) fn copy_to_restored(place: &Place, source: &Path) -> Result<()> {
     let restored = create_work(place)?.join(RESTORED);
     remove(&restored)?;
     require_space(&place.work, survey(source, Duration::MAX)?.bytes)?;
-    rsync::copy_locally(source, &restored)
+    copy_locally(source, &restored)
 }
 
 /// Returns the source of a claim on the directory `restored`. A volume in an image gets it there, if

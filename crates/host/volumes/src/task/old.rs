@@ -13,10 +13,9 @@ use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
 use volume_plan::must_set_aside;
 use volume_plan::space::Pressure;
 
-use super::command::{self, create_directory, rename, require_space, run, sync};
-use super::directory::{create_work, require_replaceable, unmount};
+use super::command::{self, copy_locally, create_directory, rename, require_space, run, sync};
 use super::pool::{DIVERGED, LIVE, Pool};
-use super::rsync;
+use super::prepare::{create_work, require_replaceable, unmount};
 use crate::files::{has_entries, survey, visit_all};
 use crate::place::{Label, Place};
 
@@ -135,7 +134,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
     {
         command::remove(&copy)?;
         if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok()
-            && rsync::copy_locally(old.path.as_ref(), &copy).is_ok()
+            && copy_locally(old.path.as_ref(), &copy).is_ok()
         {
             rename(
                 &copy,

@@ -20,12 +20,16 @@ use anyhow::{Context, Result, ensure};
 use model::volume::VolumeName;
 use os::command;
 
-use super::command::{create_directory, output, remove, rename, require_space, run, sync};
-use super::rsync;
+use super::command::{
+    copy_locally, create_directory, output, remove, rename, require_space, run, sync,
+};
 use crate::files::space;
 use crate::images::{self, DIRECTORY};
 
 pub(super) const LIVE: &str = "live";
+
+pub(super) const SNAPSHOTS: &str = "snapshots";
+
 pub(super) const NEXT: &str = "next";
 pub(super) const BACKUP_PREFIX: &str = "backup-";
 pub(super) const READING: &str = "reading";
@@ -106,7 +110,7 @@ impl Pool {
         }
         let pool = Pool::require(volume)?;
         let _ = pool.grow(size);
-        create_directory(&pool.path(super::snapshots::DIRECTORY), 0o700)?;
+        create_directory(&pool.path(SNAPSHOTS), 0o700)?;
         Ok(pool)
     }
 
@@ -286,7 +290,7 @@ impl Pool {
             self.delete(NEXT)?;
             run!("btrfs", "subvolume", "create", self.path(NEXT))?;
         }
-        let copied = rsync::copy_locally(directory, &self.path(NEXT));
+        let copied = copy_locally(directory, &self.path(NEXT));
         if copied.is_err() {
             self.delete(NEXT)?;
         }

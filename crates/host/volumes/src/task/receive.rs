@@ -13,12 +13,12 @@ use volume_plan::{Pass, Pull};
 use super::command::{finish, sync};
 use super::connect::{self, Connection};
 use super::old;
-use super::pool::{NEXT, Pool};
+use super::pool::{NEXT, Pool, SNAPSHOTS};
 use super::send::{FULL, INTERVAL, Message, knows_holes};
-use super::snapshots::{self, Note, Snapshot};
+use super::snapshots::{Note, Snapshot};
 use super::{Report, read_line, report, write_line};
 use crate::place::Place;
-use crate::sessions::{Reading, Session};
+use crate::protocol::{Reading, Session};
 use crate::unix_time;
 
 struct Receiver<'a> {
@@ -166,12 +166,7 @@ fn read_message(sender: &mut impl BufRead) -> Result<Message> {
 
 /// Returns the time before which the snapshot has all writes, on this machine's clock.
 fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
-    let mut receive = command!(
-        "btrfs",
-        "--quiet",
-        "receive",
-        pool.path(snapshots::DIRECTORY)
-    );
+    let mut receive = command!("btrfs", "--quiet", "receive", pool.path(SNAPSHOTS));
     let mut process = receive.stdin(Stdio::piped()).start_blocking()?;
     let mut stream = process.child.stdin.take().context("no pipe")?;
     let mut chunk = Vec::new();

@@ -25,7 +25,7 @@ pub(super) use self::failure::Kind;
 use self::process::Finished;
 use super::command::{create_directory, sync};
 use super::connect;
-use crate::sessions::Session;
+use crate::protocol::Session;
 
 /// Where a machine keeps the repositories of other machines' units.
 const DIRECTORY: &str = "/var/lib/fleet-backups";

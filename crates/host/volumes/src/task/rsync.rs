@@ -18,21 +18,12 @@ use os::program::{Command, Run};
 use serde::{Deserialize, Serialize};
 use volume_plan::{Pass, Pull};
 
-use super::command::{finish, output, require_space, sync};
-use super::{Report, connect, directory, read_line, report, write_line};
+use super::command::{EXACT, finish, require_space, sync};
+use super::{Report, connect, directory, prepare, read_line, report, write_line};
 use crate::files::survey;
 use crate::place::{Layout, Place};
-use crate::sessions::{Reading, Session};
+use crate::protocol::{Reading, Session};
 use crate::unix_time;
-
-/// Keeps owners, modes, times, hard links, ACLs, extended attributes and holes.
-pub(super) const EXACT: [&str; 5] = [
-    "-aHAXS",
-    "--delete",
-    "--inplace",
-    "--no-whole-file",
-    "--modify-window=-1",
-];
 
 /// rsync's exit code if files have disappeared while it read them.
 pub(super) const VANISHED: i32 = 24;
@@ -54,7 +45,7 @@ struct Changes {
 
 /// Serves [`Reading::Changes`].
 pub(super) fn send_changes(place: &Place, since: Duration, pass: Pass) -> Result<()> {
-    directory::require_replaceable(place)?;
+    prepare::require_replaceable(place)?;
     ensure!(
         place.directory.is_dir(),
         "{} has disappeared",
@@ -95,8 +86,8 @@ pub(super) fn send(place: &Place, arguments: &[String]) -> Result<()> {
 
 /// Brings the directory `incoming` up to date.
 pub(super) fn pull(place: &Place, layout: Layout, pull: &Pull, mut since: Duration) -> Result<()> {
-    directory::require_replaceable(place)?;
-    let incoming = directory::create_work(place)?.join(directory::INCOMING);
+    prepare::require_replaceable(place)?;
+    let incoming = prepare::create_work(place)?.join(directory::INCOMING);
     for _ in 0..MAX_LIVE_PASSES {
         let started = Instant::now();
         since = prepare_pass(place, &incoming, pull, since)?;
@@ -188,11 +179,4 @@ fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<(
         }
     }
     finish(process, if pull.pass == Pass::Live { VANISHED } else { 0 }).map(drop)
-}
-
-/// Makes `to` an exact copy of `from`, and writes only the blocks that differ.
-pub(super) fn copy_locally(from: &Path, to: &Path) -> Result<()> {
-    let mut rsync = command!("rsync", "--numeric-ids", "--ignore-times");
-    output(rsync.args(EXACT).arg(from.join("")).arg(to))?;
-    sync(to)
 }

@@ -19,12 +19,10 @@ use volume_plan::space::Pressure;
 
 use super::command::{output, run, sync};
 use super::owners::Owners;
-use super::pool::{BACKUP_PREFIX, Pool};
+use super::pool::{BACKUP_PREFIX, Pool, SNAPSHOTS};
 use super::subvolumes::Nested;
 use crate::files::space;
 use crate::unix_time;
-
-pub(super) const DIRECTORY: &str = "snapshots";
 
 /// A file with this prefix names the snapshots from which another machine can continue.
 const PIN_PREFIX: &str = "pin-";
@@ -64,7 +62,7 @@ impl Snapshot {
 
     /// Its path in the image.
     pub(super) fn path(self) -> String {
-        format!("{DIRECTORY}/{self}")
+        format!("{SNAPSHOTS}/{self}")
     }
 
     pub(super) fn time(self) -> Duration {
@@ -87,7 +85,7 @@ impl Pool {
     }
 
     fn all_snapshots(&self) -> Result<Vec<Snapshot>> {
-        let entries = fs::read_dir(self.path(DIRECTORY)).into_iter().flatten();
+        let entries = fs::read_dir(self.path(SNAPSHOTS)).into_iter().flatten();
         let names = entries.map(|it| Ok(Snapshot::parse(&it?.file_name().to_string_lossy())));
         let mut all = Vec::from_iter(names.collect::<Result<Vec<_>>>()?.into_iter().flatten());
         all.sort();

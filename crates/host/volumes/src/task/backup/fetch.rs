@@ -20,7 +20,7 @@ use crate::task::directory::{self, RESTORED};
 use crate::task::pool::Pool;
 use crate::task::restic::snapshots::Snapshot;
 use crate::task::restic::{CACHE, Repository};
-use crate::task::{Report, connect, report};
+use crate::task::{Report, connect, prepare, report};
 
 /// Smaller holes are not worth a search.
 const MIN_HOLE: u64 = 1 << 20;
@@ -66,8 +66,8 @@ fn prepare(
     path: &str,
     place: &Place,
 ) -> Result<Source> {
-    directory::require_replaceable(place)?;
-    let restored = directory::create_work(place)?.join(RESTORED);
+    prepare::require_replaceable(place)?;
+    let restored = prepare::create_work(place)?.join(RESTORED);
     remove(&restored)?;
     let scratch = Scratch::new(&place.work)?;
     require_space(&place.work, space_for(repository, snapshot, &[path])?)?;
@@ -165,7 +165,7 @@ fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Re
         .contents
         .iter()
         .filter(|it| paths.contains(&&*it.path));
-    let is_dump = paths == [crate::backup::DUMP_PATH];
+    let is_dump = paths == [crate::DUMP_PATH];
     if paths.len() == snapshot.paths.len() && (is_dump || !restores_holes()?) {
         file_bytes(repository, snapshot, CACHE)
     } else {

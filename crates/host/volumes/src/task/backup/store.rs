@@ -22,14 +22,14 @@ use super::scratch::Scratch;
 use super::subvolume_of;
 use crate::files::{Survey, survey};
 use crate::place::{Place, Volume};
-use crate::task::command::{finish, is_installed, lock, rename, require_space, run, sync};
-use crate::task::directory::create_work;
+use crate::task::command::{EXACT, finish, is_installed, lock, rename, require_space, run, sync};
 use crate::task::freeze::{Frozen, Writer};
 use crate::task::owners::Owners;
 use crate::task::pool::{Pool, READING};
+use crate::task::prepare::create_work;
 use crate::task::restic::snapshots::{COMPLETE, Content, tags};
 use crate::task::restic::{Kind, Repository, Stored};
-use crate::task::rsync::{EXACT, TIME_GRANULARITY, VANISHED, distrust};
+use crate::task::rsync::{TIME_GRANULARITY, VANISHED, distrust};
 use crate::task::{Report, report};
 use crate::unix_time;
 

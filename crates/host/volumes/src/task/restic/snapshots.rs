@@ -14,7 +14,7 @@ use volume_plan::backups::{Backup, Position};
 
 use super::{Kind, Location, Repository, TEST_REPOSITORY};
 use crate::place::Volume;
-use crate::sessions::Session;
+use crate::protocol::Session;
 use crate::task::connect;
 use crate::task::owners::Owners;
 

@@ -1,7 +1,7 @@
 //! The global options, and the options and values that several commands share.
 
 pub(crate) mod help;
-mod point_in_time;
+
 mod shared;
 pub(crate) mod tilde;
 pub(crate) mod values;
@@ -12,7 +12,6 @@ use api_types::warning::WarningKind;
 use clap::Args;
 use client::NamespaceChoice;
 
-pub(crate) use point_in_time::PointInTime;
 pub(crate) use shared::{
     Blocking, FileOptions, Ignored, IgnoredBlocking, OutputFormat, SshOptions, SshPort,
     TableOptions,

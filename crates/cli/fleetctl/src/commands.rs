@@ -56,13 +56,13 @@ use std::process::ExitCode;
 
 use api_types::v1;
 use clap::Subcommand;
-use client::Wording;
+use client::{Client, Wording};
 use terminal::output;
 
-use crate::args::{GlobalOptions, Ignored};
+use crate::args::{Blocking, GlobalOptions, Ignored};
 use crate::connect::connect;
-use crate::unit_argument::{UnitArgument, instances_argument, parse_arguments};
-use crate::wait::Goal;
+use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument, parse_arguments};
+use crate::wait::{self, Goal};
 
 /// The commands, as the help lists them.
 #[derive(Debug, Subcommand)]
@@ -242,13 +242,23 @@ pub(crate) async fn run(
     }
 }
 
-/// Parses unit arguments. Prints a message and returns `None` if there are none.
-fn unit_arguments(client: &client::Client, texts: &[String]) -> Option<Vec<UnitArgument>> {
-    if texts.is_empty() {
-        output::eprint("No units given");
-        return None;
-    }
-    Some(parse_arguments(client.namespace(), texts))
+/// As in fleet 1.0, a command without units succeeds.
+fn no_units() -> ExitCode {
+    output::eprint("No units given");
+    ExitCode::SUCCESS
+}
+
+/// Returns the units that a command is to change, when no deployment is about to change them. Patterns
+/// select the units that `accepts` accepts.
+async fn units_to_change(
+    client: &Client,
+    texts: &[String],
+    blocking: &Blocking,
+    accepts: fn(&v1::Unit) -> bool,
+) -> anyhow::Result<Vec<UnitArgument>> {
+    let arguments = parse_arguments(client.namespace(), texts);
+    wait::after_deployments(client, &arguments, blocking).await;
+    Ok(expand_patterns(client, arguments, accepts).await?)
 }
 
 /// Whether a unit is or should be on a machine. Patterns select only such units to stop or restart.

@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use anyhow::{anyhow, bail};
+use anyhow::{Context, bail, ensure};
 use api_types::v1;
-use api_types::v2::{LostMachine, MachineSummary};
+use api_types::v2::{LostMachine, MachineSummary, StickyUnit};
+use clap::Args;
 use client::{Client, ClientError};
-use terminal::format;
+use terminal::{format, output};
 
 /// The ID and address of a machine.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,35 +34,164 @@ impl fmt::Display for MachineRef {
     }
 }
 
-/// There is no such machine or unit. The text is that of fleet 1.0.
-#[derive(Debug, thiserror::Error)]
-#[error("{0} does not exist")]
-pub(crate) struct NotFound(pub(crate) &'static str);
+/// The machine arguments of a command.
+#[derive(Debug, Args)]
+pub(crate) struct MachineArguments {
+    /// Machines: name, ID prefix, address, or metadata such as zone=a
+    #[arg(required = true, value_name = "MACHINE")]
+    pub(crate) machines: Vec<String>,
+}
 
-/// Finds a live machine by its name, its address or a prefix of its ID, which may end in `...` as in
-/// lists.
+/// The machines that arguments select.
+pub(crate) struct Selection {
+    /// Each machine once, in the order of the arguments.
+    pub(crate) machines: Vec<MachineRef>,
+    /// Whether every argument matches a machine.
+    pub(crate) complete: bool,
+}
+
+/// Which machines an argument may name: [`Machines::live`] or [`Machines::known`].
+type Find = fn(&Machines, &str) -> anyhow::Result<MachineRef>;
+
+/// The machines of a cluster, including those that are off or lost.
+pub(crate) struct Machines {
+    /// Ordered by ID. Of a lost machine that is no member, only the ID is known.
+    pub(crate) all: Vec<MachineSummary>,
+    lost: Vec<LostMachine>,
+}
+
+impl Machines {
+    pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
+        let all = client.machine_summaries().await?;
+        // they only add detail, and a server without API v2 does not list them
+        let lost = client.lost_machines().await.unwrap_or_default();
+        Ok(Machines::new(all, lost))
+    }
+
+    pub(crate) fn new(mut all: Vec<MachineSummary>, lost: Vec<LostMachine>) -> Self {
+        all.extend(lost.iter().map(|it| MachineSummary {
+            machine_id: it.machine_id.clone(),
+            ..MachineSummary::default()
+        }));
+        all.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));
+        all.dedup_by(|a, b| a.machine_id == b.machine_id);
+        Machines { all, lost }
+    }
+
+    pub(crate) fn loss_of(&self, id: &str) -> Option<&LostMachine> {
+        self.lost.iter().find(|it| it.machine_id == id)
+    }
+
+    /// Finds a live machine, or explains why there is none.
+    pub(crate) fn live(&self, text: &str) -> anyhow::Result<MachineRef> {
+        if let Some(machine) = select(self.all.iter().filter(|it| it.live), text)? {
+            return Ok(machine);
+        }
+        let lost = self.lost(text).ok().flatten();
+        let Some(lost) = lost.and_then(|it| self.loss_of(&it.id)) else {
+            bail!("no live machine matches {text:?}; see \"fleetctl list-machines\"");
+        };
+        let name = format::machine_id(&lost.machine_id, false);
+        bail!(
+            "machine {name} is lost; {}",
+            how_to_forget(lost, "its units")
+        )
+    }
+
+    /// Finds a live machine, or else one that is off, lost or cordoned.
+    pub(crate) fn known(&self, text: &str) -> anyhow::Result<MachineRef> {
+        for is_live in [true, false] {
+            if let Some(machine) = select(self.all.iter().filter(|it| it.live == is_live), text)? {
+                return Ok(machine);
+            }
+        }
+        bail!("no machine matches {text:?}; see \"fleetctl list-machines\"")
+    }
+
+    pub(crate) fn lost(&self, text: &str) -> anyhow::Result<Option<MachineRef>> {
+        let is_lost = |it: &&MachineSummary| self.loss_of(&it.machine_id).is_some();
+        select(self.all.iter().filter(is_lost), text)
+    }
+
+    /// Finds all live machines with the metadata `KEY=VALUE`. Any other text is passed to `find`.
+    pub(crate) fn matching(&self, text: &str, find: Find) -> anyhow::Result<Vec<MachineRef>> {
+        let Some((key, value)) = text.split_once('=') else {
+            return Ok(vec![find(self, text)?]);
+        };
+        let has_it = |it: &&MachineSummary| it.metadata.get(key).is_some_and(|has| has == value);
+        let matching = Vec::from_iter(self.all.iter().filter(has_it).map(MachineRef::from));
+        ensure!(!matching.is_empty(), "no machine has metadata {text}");
+        Ok(matching)
+    }
+}
+
+pub(crate) async fn find_live(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
+    Machines::read(client).await?.live(text)
+}
+
+pub(crate) async fn find_known(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
+    Machines::read(client).await?.known(text)
+}
+
+/// Finds the machines for all arguments, and reports arguments that match none.
 ///
 /// # Errors
-/// [`NotFound`], or if several machines match or the request fails.
-pub(crate) async fn find(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
-    let mut machines = client.machine_summaries().await?;
-    machines.retain(|machine| machine.live);
-    select(&machines, text).map(MachineRef::from)
+/// If a request fails.
+pub(crate) async fn select_all(
+    client: &Client,
+    arguments: &[String],
+    command: &str,
+    find: Find,
+) -> anyhow::Result<Selection> {
+    let failed = || format!("Unable to {command}");
+    let known = Machines::read(client).await.with_context(failed)?;
+    let (mut machines, mut complete) = (Vec::new(), true);
+    for argument in arguments {
+        let found = report_failure(known.matching(argument, find).with_context(failed))?;
+        complete &= found.is_some();
+        machines.extend(found.unwrap_or_default());
+    }
+    let mut seen = BTreeSet::new();
+    machines.retain(|it| seen.insert(it.id.clone()));
+    Ok(Selection { machines, complete })
+}
+
+/// Reports a failure for one machine, and returns `None`: the command continues with the others.
+///
+/// # Errors
+/// If the server cannot be reached: all other machines would fail, too.
+pub(crate) fn report_failure<T>(result: anyhow::Result<T>) -> anyhow::Result<Option<T>> {
+    match result {
+        Err(error) if error.downcast_ref().and_then(ClientError::remedy).is_none() => {
+            output::eprint(&format!("{error:#}"));
+            Ok(None)
+        }
+        result => result.map(Some),
+    }
+}
+
+/// The advice to forget a machine, with the data that stays there.
+pub(crate) fn how_to_forget(machine: &LostMachine, units: &str) -> String {
+    let id = format::short_id(&machine.machine_id);
+    let data = StickyUnit::describe_data(&machine.sticky_units);
+    let loss = data.map_or_else(String::new, |data| format!(", and leaves {data} behind"));
+    format!("\"fleetctl forget {id}\" reschedules {units}{loss}")
 }
 
 /// Selects the machine that a text names: by the complete ID, or else by the name, the address or a
 /// prefix of the ID.
 ///
 /// # Errors
-/// [`NotFound`], or if several machines match.
+/// If several machines match.
 pub(crate) fn select<'a>(
-    machines: &'a [MachineSummary],
+    machines: impl IntoIterator<Item = &'a MachineSummary, IntoIter: Clone>,
     text: &str,
-) -> anyhow::Result<&'a MachineSummary> {
+) -> anyhow::Result<Option<MachineRef>> {
     let text = text.strip_suffix("...").unwrap_or(text);
+    let machines = machines.into_iter();
     let is_exact = |machine: &&MachineSummary| machine.machine_id == text;
-    if let Some(machine) = machines.iter().find(is_exact) {
-        return Ok(machine);
+    if let Some(machine) = machines.clone().find(is_exact) {
+        return Ok(Some(machine.into()));
     }
     let is_match = |machine: &&MachineSummary| {
         let has_prefix = machine.machine_id.starts_with(text);
@@ -69,12 +199,12 @@ pub(crate) fn select<'a>(
     };
     let matching: Vec<&MachineSummary> = match text {
         "" => Vec::new(),
-        _ => machines.iter().filter(is_match).collect(),
+        _ => machines.filter(is_match).collect(),
     };
-    match matching.as_slice() {
-        [] => Err(NotFound("machine").into()),
-        [machine] => Ok(machine),
-        several if several.iter().any(|machine| has_name(machine, text)) => {
+    match matching[..] {
+        [] => Ok(None),
+        [machine] => Ok(Some(machine.into())),
+        ref several if several.iter().any(|machine| has_name(machine, text)) => {
             let ids: Vec<&str> = several.iter().map(|one| one.machine_id.as_str()).collect();
             bail!(
                 "{text} is the name or the beginning of the ID of {} machines: {}; use the ID",
@@ -90,114 +220,6 @@ pub(crate) fn select<'a>(
 pub(crate) fn has_name(machine: &MachineSummary, text: &str) -> bool {
     let short_name = machine.hostname.split('.').next();
     machine.hostname == text || short_name == Some(text)
-}
-
-/// As [`find`], with an error that explains why there is no such machine.
-///
-/// # Errors
-/// If not exactly one machine matches, or a request fails.
-pub(crate) async fn find_live(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
-    match find(client, text).await {
-        Err(error) if error.is::<NotFound>() => Err(explain_not_found(client, text).await),
-        result => result,
-    }
-}
-
-/// The end of the advice to forget a machine: the data that stays there. Empty if none does.
-pub(crate) fn left_behind(machine: &LostMachine) -> String {
-    let data = api_types::v2::StickyUnit::describe_data(&machine.sticky_units);
-    data.map_or_else(String::new, |data| format!(", and leaves {data} behind"))
-}
-
-async fn explain_not_found(client: &Client, text: &str) -> anyhow::Error {
-    // a server without API v2 does not list lost machines
-    let lost = client.lost_machines().await.unwrap_or_default();
-    let described = describe_lost(client, &lost).await.unwrap_or_default();
-    let loss = |id: &str| lost.iter().find(|it| it.machine_id == id).map(left_behind);
-    match select(&described, text) {
-        Ok(MachineSummary { machine_id, .. }) => anyhow!(
-            "machine {} is lost; \"fleetctl forget {}\" reschedules its units{}",
-            format::machine_id(machine_id, false),
-            format::short_id(machine_id),
-            loss(machine_id).unwrap_or_default()
-        ),
-        Err(_) => anyhow!("no live machine matches {text:?}; see \"fleetctl list-machines\""),
-    }
-}
-
-/// Returns what is known about lost machines: names and addresses only of members of the cluster.
-///
-/// # Errors
-/// If the request fails.
-pub(crate) async fn describe_lost(
-    client: &Client,
-    lost: &[LostMachine],
-) -> Result<Vec<MachineSummary>, ClientError> {
-    let mut machines = client.machine_summaries().await?;
-    add_lost(&mut machines, lost);
-    let is_lost = |machine: &MachineSummary| {
-        let mut ids = lost.iter().map(|lost| &lost.machine_id);
-        ids.any(|id| *id == machine.machine_id)
-    };
-    machines.retain(is_lost);
-    Ok(machines)
-}
-
-/// Adds the lost machines that a list does not have. Only their IDs are known.
-pub(crate) fn add_lost(machines: &mut Vec<MachineSummary>, lost: &[LostMachine]) {
-    for LostMachine { machine_id, .. } in lost {
-        if machines.iter().all(|known| known.machine_id != *machine_id) {
-            machines.push(MachineSummary {
-                machine_id: machine_id.clone(),
-                ..MachineSummary::default()
-            });
-        }
-    }
-}
-
-/// Finds a live machine, or else one that is off, lost or cordoned.
-///
-/// # Errors
-/// If not exactly one machine matches, or a request fails.
-pub(crate) async fn find_known(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
-    let machines = client.machine_summaries().await?.into_iter();
-    let (live, mut others): (Vec<_>, Vec<_>) = machines.partition(|machine| machine.live);
-    match select(&live, text) {
-        Err(error) if error.is::<NotFound>() => {}
-        found => return found.map(MachineRef::from),
-    }
-    add_lost(&mut others, &client.lost_machines().await?);
-    match select(&others, text) {
-        Err(error) if error.is::<NotFound>() => {
-            bail!("no machine matches {text:?}; see \"fleetctl list-machines\"")
-        }
-        found => found.map(MachineRef::from),
-    }
-}
-
-/// Finds all live machines with the metadata `KEY=VALUE`. `None` if `text` has another form.
-///
-/// # Errors
-/// If no machine matches, or the request fails.
-pub(crate) async fn find_by_metadata(
-    client: &Client,
-    text: &str,
-) -> Option<anyhow::Result<Vec<MachineRef>>> {
-    let (key, value) = text.split_once('=')?;
-    let machines = match client.machine_summaries().await {
-        Ok(machines) => machines,
-        Err(error) => return Some(Err(error.into())),
-    };
-    let matching: Vec<MachineRef> = machines
-        .iter()
-        .filter(|machine| machine.metadata.get(key).is_some_and(|has| has == value))
-        .map(MachineRef::from)
-        .collect();
-    Some(if matching.is_empty() {
-        Err(anyhow!("no machine has metadata {text}"))
-    } else {
-        Ok(matching)
-    })
 }
 
 /// The machines that have a unit, ordered by ID: only those in `selected_ids`, unless it is empty.

@@ -3,7 +3,6 @@
 mod activated;
 mod args;
 mod cli;
-mod columns;
 mod commands;
 mod connect;
 mod deployment;
@@ -12,7 +11,8 @@ mod handover;
 mod interruption;
 mod journal_format;
 mod known_members;
-mod machine_selection;
+mod listing;
+
 mod machines;
 mod moves;
 mod namespace;

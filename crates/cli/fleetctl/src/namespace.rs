@@ -4,9 +4,8 @@
 //! credentials as [`GivenName`]. Output has the whole names, which work with and without the option.
 
 use anyhow::Context;
-use client::{Client, unit_file};
+use client::Client;
 use unit_directory::Scope;
-use unitfile::UnitName;
 
 /// A set or a credential as given on the command line, with or without the prefix of the namespace.
 #[derive(Debug, Clone)]
@@ -37,11 +36,9 @@ pub(crate) async fn scope(client: &Client) -> anyhow::Result<Option<Scope>> {
         return Ok(None);
     };
     let mut scope = Scope::new(namespace.clone());
-    let units = client.units().await;
-    for unit in units.context("Error retrieving list of units")? {
-        if let (Ok(name), Ok(file)) = (UnitName::parse(&unit.name), unit_file(&unit))
-            && namespace.contains(&unit.name)
-        {
+    let units = client.unit_files().await;
+    for (name, file) in units.context("Error retrieving list of units")? {
+        if namespace.contains(name.as_str()) {
             scope.add(&name, &file);
         }
     }

@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 
 use api_types::v1;
 use api_types::v2::Orphan;
+use client::Client;
 use model::DesiredState;
 use terminal::format;
 use transfer::ImportCandidate;
 
-/// Describes orphans and what to do about them. `None` if there are none.
-pub(crate) fn describe(orphans: &[Orphan]) -> Option<String> {
+/// Describes the selected orphans and what to do about them. `None` if there are none.
+pub(crate) async fn find(client: &Client, is_selected: impl Fn(&str) -> bool) -> Option<String> {
+    // a server without API v2 does not list orphans
+    let orphans = client.orphans().await.ok()?;
     let mut machines_by_unit: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for orphan in orphans {
+    for orphan in orphans.iter().filter(|it| is_selected(&it.name)) {
         let machines = machines_by_unit.entry(&orphan.name).or_default();
         machines.push(format::machine_id(&orphan.machine_id, false));
     }

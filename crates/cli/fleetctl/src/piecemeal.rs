@@ -4,12 +4,12 @@
 
 mod changes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use anyhow::Context;
 use api_types::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary};
-use client::{Client, ClientError, unit_file};
+use client::{Client, ClientError};
 use deployment_plan::Origin;
 use model::deployment::{Action, CredentialAction};
 use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
@@ -135,11 +135,7 @@ impl<'a> Comparison<'a> {
 /// The units of the cluster, as far as a plan depends on them.
 async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
     let summaries = client.unit_summaries().await?;
-    let units = client.units().await?;
-    let mut files: BTreeMap<&String, _> = units
-        .iter()
-        .filter_map(|unit| Some((&unit.name, Arc::new(unit_file(unit).ok()?))))
-        .collect();
+    let mut files = client.unit_files().await?;
     let mut cluster = Cluster::default();
     for unit in &summaries {
         let (Ok(name), Ok(hash)) = (UnitName::parse(&unit.name), unit.hash.parse()) else {
@@ -147,7 +143,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
         };
         // a unit in a rollout is submitted again, whichever file it has
         let (hash, file) = match unit.next_hash.as_str() {
-            "" => (hash, files.remove(&unit.name)),
+            "" => (hash, files.remove(&name).map(Arc::new)),
             next => (Hash::of(next), None),
         };
         if let Some(file) = file {

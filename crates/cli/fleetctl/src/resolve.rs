@@ -67,50 +67,13 @@ pub(crate) async fn resolve(
     arguments: &[UnitArgument],
     replace_up_to: Option<DesiredState>,
 ) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
-    let mut trees = LocalTrees::default();
-    let mut quadlets = LocalQuadlets::default();
-    let (mut units, watch) =
-        find_units(client, arguments, replace_up_to, &mut trees, &mut quadlets).await?;
-    let submitted = units.iter_mut().filter_map(|unit| match &mut unit.file {
-        FileAction::Submit(file) => Some((&unit.name, file)),
-        FileAction::Keep | FileAction::CannotReplace => None,
-    });
-    quadlets.prepare(client, submitted.collect()).await?;
-    let submitted = units.iter().filter_map(|unit| match &unit.file {
-        FileAction::Submit(file) => Some(file),
-        FileAction::Keep | FileAction::CannotReplace => None,
-    });
-    trees.upload(client, submitted).await?;
-    Ok((units, watch))
-}
-
-/// As [`resolve`], but only reads the files of the units into `trees`.
-///
-/// # Errors
-/// If one argument cannot be resolved.
-pub(crate) async fn find_units(
-    client: &Client,
-    arguments: &[UnitArgument],
-    replace_up_to: Option<DesiredState>,
-    trees: &mut LocalTrees,
-    quadlets: &mut LocalQuadlets,
-) -> anyhow::Result<(Vec<ResolvedUnit>, UnitWatch)> {
     arguments.iter().try_for_each(refuse_directory)?;
     let names: Vec<UnitName> = arguments.iter().map(parse_name).collect::<Result<_, _>>()?;
     let (statuses, watch) = client
         .watch_units(names.iter().map(ToString::to_string).collect())
         .await
         .with_context(|| request_failed(names.first().map_or("", UnitName::as_str)))?;
-    let mut resolver = Resolver {
-        client,
-        replace_up_to,
-        templates: HashMap::new(),
-        credentials: CredentialVersions::new(client),
-        trees,
-        quadlets,
-        scope: crate::namespace::scope(client).await?,
-    };
-    resolver.add_to_scope(arguments, &names).await;
+    let mut resolver = Resolver::new(client, replace_up_to, arguments).await?;
     let mut units = Vec::with_capacity(names.len());
     for ((argument, name), status) in arguments.iter().zip(names).zip(statuses) {
         let file = if status.exists {
@@ -120,7 +83,36 @@ pub(crate) async fn find_units(
         };
         units.push(validate(name, status, file)?);
     }
+    let mut submitted = Vec::from_iter(units.iter_mut().filter_map(|unit| match &mut unit.file {
+        FileAction::Submit(file) => Some((&unit.name, file)),
+        FileAction::Keep | FileAction::CannotReplace => None,
+    }));
+    resolver.quadlets.prepare(client, &mut submitted).await?;
+    let files = submitted.iter().map(|(_, file)| &**file);
+    resolver.trees.upload(client, files).await?;
     Ok((units, watch))
+}
+
+/// Returns the unit files for a simulation: first a local one, then that of the cluster, then a
+/// template. Sends nothing, and needs no credentials.
+///
+/// # Errors
+/// If one argument cannot be resolved.
+pub(crate) async fn simulated_files(
+    client: &Client,
+    arguments: &[UnitArgument],
+) -> anyhow::Result<Vec<UnitFile>> {
+    let (mut resolver, mut files) = (Resolver::new(client, None, arguments).await?, Vec::new());
+    resolver.credentials = None;
+    for argument in arguments {
+        refuse_directory(argument)?;
+        let name = parse_name(argument)?;
+        files.push(match client.unit(name.as_str()).await? {
+            Some(unit) if !argument.path.is_file() => unit_file(&unit)?,
+            _ => resolver.find_file(argument, &name).await?,
+        });
+    }
+    Ok(files)
 }
 
 /// Finds the unit files for one command.
@@ -130,27 +122,42 @@ struct Resolver<'a> {
     replace_up_to: Option<DesiredState>,
     /// Templates that have been requested.
     templates: HashMap<UnitName, Option<UnitFile>>,
-    credentials: CredentialVersions<'a>,
-    trees: &'a mut LocalTrees,
-    quadlets: &'a mut LocalQuadlets,
+    credentials: Option<CredentialVersions<'a>>,
+    trees: LocalTrees,
+    quadlets: LocalQuadlets,
     scope: Option<Scope>,
 }
 
-impl Resolver<'_> {
+impl<'a> Resolver<'a> {
     /// Lets the units of one command refer to each other in their namespace. An unreadable file is
     /// reported when its turn comes.
-    async fn add_to_scope(&mut self, arguments: &[UnitArgument], names: &[UnitName]) {
-        let Some(mut scope) = self.scope.take() else {
-            return;
+    async fn new(
+        client: &'a Client,
+        replace_up_to: Option<DesiredState>,
+        arguments: &[UnitArgument],
+    ) -> anyhow::Result<Self> {
+        let mut resolver = Resolver {
+            client,
+            replace_up_to,
+            templates: HashMap::new(),
+            credentials: Some(CredentialVersions::new(client)),
+            trees: LocalTrees::default(),
+            quadlets: LocalQuadlets::default(),
+            scope: None,
         };
-        for (argument, name) in arguments.iter().zip(names) {
-            for name in [Some(name.clone()), name.template()].into_iter().flatten() {
-                if let Ok(Some(file)) = self.read_source(&argument.sibling(name.as_str())).await {
-                    scope.add(&name, &file);
+        if let Some(mut scope) = crate::namespace::scope(client).await? {
+            for argument in arguments {
+                let name = parse_name(argument)?;
+                for name in [Some(name.clone()), name.template()].into_iter().flatten() {
+                    let path = argument.sibling(name.as_str());
+                    if let Ok(Some(file)) = resolver.read_source(&path).await {
+                        scope.add(&name, &file);
+                    }
                 }
             }
+            resolver.scope = Some(scope);
         }
-        self.scope = Some(scope);
+        Ok(resolver)
     }
 
     /// Reads a local unit file, or the Quadlet in its place.
@@ -299,13 +306,16 @@ impl Resolver<'_> {
         };
         let name = parse_name(argument)?;
         let written_name = UnitName::parse(self.client.namespace().plain(name.as_str()))?;
-        let pinned = self.trees.pin_beside(&written_name, file, path);
+        let directory = path.parent().unwrap_or(Path::new(""));
+        let pinned = self.trees.pin(&written_name, file, directory);
         let mut file = pinned.with_context(failed)?;
         if let Some(scope) = &self.scope {
             file = scope.translate(&name, &file).with_context(failed)?;
         }
-        let with_versions = self.credentials.add_to(file).await.with_context(failed)?;
-        Ok(Some(with_versions))
+        if let Some(credentials) = &mut self.credentials {
+            file = credentials.add_to(file).await.with_context(failed)?;
+        }
+        Ok(Some(file))
     }
 }
 

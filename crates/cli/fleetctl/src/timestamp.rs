@@ -4,6 +4,11 @@ use jiff::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
 
+/// The present time in milliseconds since the Unix epoch.
+pub(crate) fn now() -> u64 {
+    u64::try_from(Timestamp::now().as_millisecond()).unwrap_or(0)
+}
+
 /// Formats a time in milliseconds since the Unix epoch in UTC, as `2026-11-27T04:08:23Z`.
 /// `with_millis` adds the milliseconds.
 pub(crate) fn format(millis: u64, with_millis: bool) -> String {

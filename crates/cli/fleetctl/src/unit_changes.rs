@@ -1,13 +1,15 @@
 //! Sends changes of units to the server and waits for them. Shared by `submit`, `load`, `start`,
 //! `stop`, `unload` and `restart`.
 
+mod replace;
+
 use std::collections::{BTreeMap, HashSet};
 use std::io::IsTerminal;
 use std::time::Duration;
 
 use anyhow::Context;
 use api_types::v1;
-use api_types::v2::{PutResult, PutUnits, UndoneUnit, UnitStatus};
+use api_types::v2::{PutResult, PutUnits, UnitStatus};
 use client::{
     BATCH_SIZE, CONCURRENT_REQUESTS, Client, ClientError, UnitWatch, is_global, unit_options,
 };
@@ -23,6 +25,8 @@ use crate::args::Blocking;
 use crate::resolve::{FileAction, ResolvedUnit};
 use crate::unit_argument::is_template;
 use crate::wait::{Goal, Wait, request_refused, success_message};
+
+pub(crate) use replace::{follow_replacements, replace_files};
 
 /// A unit that is to reach the goal of a command.
 pub(crate) struct UnitChange {
@@ -127,110 +131,6 @@ fn is_activated_service(status: &UnitStatus) -> bool {
     status.desired_state == DesiredState::Loaded && is_up && !status.job
 }
 
-/// Gives units new files, and waits until those that run have them. Their desired states stay. Returns
-/// whether all units have their files.
-pub(crate) async fn replace_files(
-    client: &Client,
-    files: Vec<(String, UnitFile)>,
-    blocking: &Blocking,
-) -> anyhow::Result<bool> {
-    if files.is_empty() {
-        return Ok(true);
-    }
-    let names: Vec<String> = files.iter().map(|(name, _)| name.clone()).collect();
-    let watch = async || {
-        let opened = client.watch_units(Vec::clone(&names)).await;
-        opened.context("Error retrieving units")
-    };
-    let mut is_complete = true;
-    for (desired, changes) in replacements(files, watch().await?.0) {
-        let goal = Goal::from(desired);
-        let failed = if goal == Goal::Started || changes.iter().any(UnitChange::is_update) {
-            apply_changes(client, goal, &changes, blocking, watch().await?.1).await?
-        } else {
-            send_changes(client, goal, &changes).await?.refused
-        };
-        is_complete &= failed.is_empty();
-    }
-    Ok(is_complete)
-}
-
-/// Prints and waits as [`replace_files`] does, for units whose files the server has replaced.
-pub(crate) async fn follow_replacements(
-    client: &Client,
-    units: Vec<UndoneUnit>,
-    blocking: &Blocking,
-) -> anyhow::Result<bool> {
-    let (mut files, mut statuses, mut results) = (Vec::new(), Vec::new(), BTreeMap::new());
-    for UndoneUnit {
-        before,
-        options,
-        result,
-    } in units
-    {
-        files.push((before.name.clone(), client::from_options(&options)?));
-        results.extend(result.map(|result| (before.name.clone(), result)));
-        statuses.push(before);
-    }
-    let mut is_complete = true;
-    for (desired, changes) in replacements(files, statuses) {
-        let (goal, mut sent) = (Goal::from(desired), Sent::default());
-        for change in &changes {
-            sent.add(
-                client,
-                goal,
-                change,
-                results.remove(change.name()).unwrap_or_default(),
-            );
-        }
-        let failed = if goal == Goal::Started || changes.iter().any(UnitChange::is_update) {
-            let names = changes.iter().map(|it| it.name().to_owned()).collect();
-            let watch = UnitWatch::open(client.clone(), names).await?;
-            let watch = (!blocking.no_block).then_some(watch);
-            wait_for_changes(client, goal, &changes, sent, blocking, watch).await?
-        } else {
-            sent.refused
-        };
-        is_complete &= failed.is_empty();
-    }
-    Ok(is_complete)
-}
-
-/// The changes for the units that have another file, or are about to get one, by desired state.
-fn replacements(
-    files: Vec<(String, UnitFile)>,
-    statuses: Vec<UnitStatus>,
-) -> BTreeMap<DesiredState, Vec<UnitChange>> {
-    let is_launched = |status: &UnitStatus| status.desired_state == DesiredState::Launched;
-    let are_activated =
-        !statuses.iter().any(is_launched) && statuses.iter().any(is_activated_service);
-    let of_instances = if are_activated {
-        DesiredState::Loaded
-    } else {
-        DesiredState::Launched
-    };
-    let mut by_state: BTreeMap<DesiredState, Vec<UnitChange>> = BTreeMap::new();
-    for ((_, file), status) in files.into_iter().zip(statuses) {
-        if status.differs_from(&file) {
-            let desired = if is_template(&status.name) {
-                // it is updated together with its instances
-                of_instances
-            } else {
-                status.desired_state.known().unwrap_or_default()
-            };
-            by_state.entry(desired).or_default().push(UnitChange {
-                global: status.global,
-                settle_time: Some(settle_time(&status.name, &file)),
-                before: status,
-                file: Some(file),
-                set: String::new(),
-                start_again: false,
-            });
-        }
-    }
-    by_state
-}
-
 /// How long a unit must run without a crash to count as started.
 pub(crate) fn settle_time(name: &str, file: &UnitFile) -> Duration {
     let name = UnitName::parse(name);
@@ -250,8 +150,6 @@ pub(crate) async fn apply_changes(
     blocking: &Blocking,
     watch: UnitWatch,
 ) -> anyhow::Result<HashSet<String>> {
-    // without a wait, ends the watch before the requests
-    let watch = (!blocking.no_block).then_some(watch);
     let sent = send_changes(client, goal, changes).await?;
     wait_for_changes(client, goal, changes, sent, blocking, watch).await
 }
@@ -267,9 +165,12 @@ pub(crate) async fn wait_for_changes(
     changes: &[UnitChange],
     sent: Sent,
     blocking: &Blocking,
-    watch: Option<UnitWatch>,
+    mut watch: UnitWatch,
 ) -> anyhow::Result<HashSet<String>> {
     let mut failed = sent.refused;
+    if goal == Goal::Submitted {
+        return Ok(failed);
+    }
     let in_rollout: HashSet<&str> = sent.rollouts.iter().map(|it| it.name.as_str()).collect();
     let (global, single): (Vec<&UnitChange>, Vec<&UnitChange>) = changes
         .iter()
@@ -277,10 +178,10 @@ pub(crate) async fn wait_for_changes(
         .filter(|change| blocking.no_block || !in_rollout.contains(change.name()))
         .partition(|change| change.global);
     print_triggered("global unit", goal, &global);
-    let Some(mut watch) = watch else {
+    if blocking.no_block {
         print_triggered("unit", goal, &single);
         return Ok(failed);
-    };
+    }
     let mut wait = Wait::new(goal, blocking.block_attempts, &sent.rollouts);
     let must_settle = |change: &&UnitChange| goal == Goal::Started && change.settle_time.is_some();
     for change in single
@@ -301,11 +202,8 @@ pub(crate) async fn wait_for_changes(
     let not_reached = wait.run(client, &mut watch).await;
     failed.extend(not_reached.context("Error waiting for units")?);
     global_updates.retain(|name| !failed.contains(name));
-    if !global_updates.is_empty() {
-        let (statuses, _) = client.watch_units(global_updates).await?;
-        for status in &statuses {
-            output::print(&success_message(status));
-        }
+    for status in client.statuses_of(&global_updates).await? {
+        output::print(&success_message(&status));
     }
     Ok(failed)
 }
@@ -343,7 +241,7 @@ impl Sent {
     }
 }
 
-/// Sends the changes, and reports new units and refused requests.
+/// Sends changes with the same set, and reports new units and refused requests.
 ///
 /// The server decides which units get their new files in a rollout. Only a single unit that need not
 /// settle is always replaced at once, as in fleet 1.0.
@@ -362,29 +260,23 @@ pub(crate) async fn send_changes(
     check_rollout_size(client, &updates)
         .await
         .context(goal.error_prefix())?;
-    let mut by_set: BTreeMap<&str, Vec<&UnitChange>> = BTreeMap::new();
-    for change in to_send() {
-        by_set.entry(&change.set).or_default().push(change);
+    let (mut changes, mut sent) = (Vec::from_iter(to_send()), Sent::default());
+    if rollout && changes.len() > BATCH_SIZE {
+        // the first request must begin the rollout that the units of the later ones join
+        changes.sort_by_key(|it| !it.before.states.iter().any(|it| it.active_state().is_up()));
     }
-    let mut sent = Sent::default();
-    for (set, mut changes) in by_set {
-        if rollout && changes.len() > BATCH_SIZE {
-            // the first request must begin the rollout that the units of the later ones join
-            changes.sort_by_key(|it| !it.before.states.iter().any(|it| it.active_state().is_up()));
-        }
-        let request = PutUnits {
-            units: changes.iter().map(|change| change.request(goal)).collect(),
-            set: set.to_owned(),
-            rollout,
-            start: changes.iter().any(|change| change.start_again),
-        };
-        let results = client
-            .put_units(&request)
-            .await
-            .context(goal.error_prefix())?;
-        for (change, result) in changes.into_iter().zip(results) {
-            sent.add(client, goal, change, result);
-        }
+    let request = PutUnits {
+        units: changes.iter().map(|change| change.request(goal)).collect(),
+        set: changes.first().map(|it| it.set.clone()).unwrap_or_default(),
+        rollout,
+        start: changes.iter().any(|change| change.start_again),
+    };
+    let results = client
+        .put_units(&request)
+        .await
+        .context(goal.error_prefix())?;
+    for (change, result) in changes.into_iter().zip(results) {
+        sent.add(client, goal, change, result);
     }
     Ok(sent)
 }

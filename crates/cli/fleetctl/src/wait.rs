@@ -229,10 +229,15 @@ impl Wait {
         let elapsed = elapsed.unwrap_or_else(|| self.started.elapsed());
         let has_timed_out = self.limit.is_some_and(|it| elapsed >= it);
         self.rollouts.check_time(has_timed_out);
-        match self.limit {
-            Some(_) if has_timed_out => self.fail_all_as_timed_out(),
-            Some(_) => {}
-            None => self.fail_long_pending(),
+        for name in &names {
+            let Some(unit) = self.units.get(name) else {
+                continue;
+            };
+            if has_timed_out {
+                self.fail(name, FailureCause::TimedOut(unit.reason().clone()));
+            } else if self.limit.is_none() && unit.pending_time() >= Some(PENDING_LIMIT) {
+                self.fail(name, FailureCause::Pending(unit.reason().clone()));
+            }
         }
         if self.progress.is_stalled() {
             self.report_failures(client);
@@ -277,28 +282,6 @@ impl Wait {
             unit: name.to_owned(),
             cause,
         });
-    }
-
-    fn fail_all_as_timed_out(&mut self) {
-        for (name, unit) in std::mem::take(&mut self.units) {
-            let cause = FailureCause::TimedOut(unit.reason().clone());
-            self.unreported.push(Failure { unit: name, cause });
-        }
-    }
-
-    fn fail_long_pending(&mut self) {
-        let mut expired = Vec::new();
-        for (name, unit) in &self.units {
-            if unit
-                .pending_time()
-                .is_some_and(|time| time >= PENDING_LIMIT)
-            {
-                expired.push((name.clone(), unit.reason().clone()));
-            }
-        }
-        for (name, reason) in expired {
-            self.fail(&name, FailureCause::Pending(reason));
-        }
     }
 
     fn report_failures(&mut self, client: &Client) {

@@ -135,16 +135,6 @@ impl LocalTrees {
         Ok(with_files_version(&file, tree.digest))
     }
 
-    /// As [`pin`](Self::pin), for the unit file at `path`.
-    pub fn pin_beside(
-        &mut self,
-        unit: &UnitName,
-        file: UnitFile,
-        path: &Path,
-    ) -> anyhow::Result<UnitFile> {
-        self.pin(unit, file, path.parent().unwrap_or(Path::new("")))
-    }
-
     /// Sends what the cluster lacks for these unit files, as far as their files were read here.
     ///
     /// # Errors
@@ -187,7 +177,8 @@ pub async fn upload(client: &Client, trees: Vec<&LocalTree>) -> anyhow::Result<(
     Ok(())
 }
 
-fn format_progress(progress: &UploadProgress) -> String {
+/// The status line of an upload.
+pub fn format_progress(progress: &UploadProgress) -> String {
     match *progress {
         UploadProgress::Sending { sent, total } => format_bar("Sending files", sent, total),
         UploadProgress::Copying { copies, required } => {

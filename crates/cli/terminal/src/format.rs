@@ -8,7 +8,7 @@ use api_types::v1;
 use api_types::v2::MachineSummary;
 use client::MachineNames;
 use model::escape;
-pub use model::text::{duration, names, unit_count};
+pub use model::text::{duration, unit_count};
 
 /// People read these names instead of IDs.
 static MACHINE_NAMES: OnceLock<MachineNames> = OnceLock::new();
@@ -45,9 +45,10 @@ pub(crate) fn message_with_names(text: &str) -> String {
     names.map_or_else(|| text.to_owned(), |names| names.in_text(text))
 }
 
-/// Formats a machine by its name or as `1f8dd964...`, or with the whole ID if `full`.
+/// Formats a machine by its name or as `1f8dd964...`, or with the whole ID if `full`. No machine is `-`.
 pub fn machine_id(id: &str, full: bool) -> String {
     match (full, machine_name(id)) {
+        _ if id.is_empty() => "-".to_owned(),
         (true, _) => id.to_owned(),
         (false, Some(name)) => name.to_owned(),
         (false, None) => format!("{id:.8}..."),
@@ -68,6 +69,11 @@ pub fn machine(id: &str, address: &str, full: bool) -> String {
 /// The name of a machine or the first characters of its ID, to be typed in a command.
 pub fn short_id(id: &str) -> &str {
     machine_name(id).unwrap_or_else(|| id.get(..8).unwrap_or(id))
+}
+
+/// Formats names as `a`, `a and b`, or `a, b, c and 7 more`.
+pub fn names(names: &[impl AsRef<str>]) -> String {
+    model::text::names(&Vec::from_iter(names.iter().map(AsRef::as_ref)))
 }
 
 /// The text, or `-` if it is empty.
@@ -99,9 +105,6 @@ impl MachineAddresses {
 
     /// Formats a machine with its address, or `-` for an empty ID.
     pub fn machine(&self, id: &str, full: bool) -> String {
-        match id {
-            "" => "-".to_owned(),
-            _ => machine(id, self.0.get(id).map_or("", String::as_str), full),
-        }
+        machine(id, self.0.get(id).map_or("", String::as_str), full)
     }
 }

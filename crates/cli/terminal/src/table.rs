@@ -3,8 +3,6 @@
 //! The algorithm is that of Go's `text/tabwriter` with minwidth 0, tabwidth 8, padding 1 and a tab
 //! as the padding character. Control characters in cells are [escaped](escape::cell).
 
-use std::borrow::Cow;
-
 use model::escape;
 
 /// Number of characters between tab stops.
@@ -15,14 +13,25 @@ pub fn render(rows: &[Vec<String>]) -> String {
     GrowingTable::default().render(rows)
 }
 
-/// Formats rows below a header.
+/// Formats rows below a header. A column with an empty title is left out.
 pub fn with_header<const N: usize>(
     header: [&str; N],
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
-    let mut lines = vec![header.map(str::to_owned).to_vec()];
-    lines.extend(rows.into_iter().map(Vec::from));
-    render(&lines)
+    let shown = |line: [String; N]| {
+        let cells = line
+            .into_iter()
+            .zip(header)
+            .filter(|(_, title)| !title.is_empty());
+        cells.map(|(cell, _)| cell).collect()
+    };
+    let lines = [header.map(str::to_owned)].into_iter().chain(rows);
+    render(&Vec::from_iter(lines.map(shown)))
+}
+
+/// The title of a column that only some tables have.
+pub fn title_if(is_shown: bool, title: &str) -> &str {
+    if is_shown { title } else { "" }
 }
 
 /// A table that is printed row by row. A column is as wide as its longest cell so far.
@@ -34,54 +43,29 @@ pub struct GrowingTable {
 impl GrowingTable {
     /// Formats more rows.
     pub fn render(&mut self, rows: &[Vec<String>]) -> String {
-        let escaped = escape_cells(rows);
-        let needed = column_widths(&escaped);
-        self.widths.resize(needed.len().max(self.widths.len()), 0);
-        for (width, needed) in self.widths.iter_mut().zip(needed) {
-            *width = needed.max(*width);
+        for row in rows {
+            self.widths.resize(row.len().max(self.widths.len()), 0);
+            for (cell, width) in row.iter().zip(&mut self.widths) {
+                // the cell and one character, rounded up to a tab stop
+                *width = (length(cell) + 1).next_multiple_of(TAB_WIDTH).max(*width);
+            }
         }
-        escaped
-            .iter()
-            .map(|row| format_row(row, &self.widths))
-            .collect()
-    }
-}
-
-fn escape_cells(rows: &[Vec<String>]) -> Vec<Vec<Cow<'_, str>>> {
-    rows.iter()
-        .map(|row| row.iter().map(|cell| escape::cell(cell)).collect())
-        .collect()
-}
-
-/// The width of each column: its longest cell and one character, rounded up to a tab stop.
-fn column_widths(rows: &[Vec<Cow<'_, str>>]) -> Vec<usize> {
-    let columns = rows.first().map_or(0, Vec::len);
-    let longest = |column: usize| {
-        rows.iter()
-            .filter_map(|row| row.get(column))
-            .map(|cell| length(cell))
-            .max()
-    };
-    (0..columns)
-        .map(|column| (longest(column).unwrap_or(0) + 1).next_multiple_of(TAB_WIDTH))
-        .collect()
-}
-
-fn format_row(row: &[Cow<'_, str>], widths: &[usize]) -> String {
-    let last = row.len().saturating_sub(1);
-    let mut text = String::new();
-    for (index, (cell, width)) in row.iter().zip(widths).enumerate() {
-        text.push_str(cell);
-        if index < last {
-            let tabs = (width - length(cell)).div_ceil(TAB_WIDTH);
-            text.extend(std::iter::repeat_n('\t', tabs));
+        let mut text = String::new();
+        for row in rows {
+            let mut tabs = 0;
+            for (cell, width) in row.iter().zip(&self.widths) {
+                text.extend(std::iter::repeat_n('\t', tabs));
+                text += &escape::cell(cell);
+                tabs = (width - length(cell)).div_ceil(TAB_WIDTH);
+            }
+            text.push('\n');
         }
+        text
     }
-    text + "\n"
 }
 
 fn length(cell: &str) -> usize {
-    cell.chars().count()
+    escape::cell(cell).chars().count()
 }
 
 #[cfg(test)]

@@ -1,8 +1,23 @@
 //! Unit files as the API transfers them: lists of options.
 
+use std::collections::BTreeMap;
+
 use api_types::{v1, v2};
 use model::Requirements;
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption};
+
+use crate::{Client, ClientError};
+
+impl Client {
+    /// Lists all units with their files, except those that other clients have left malformed.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn unit_files(&self) -> Result<BTreeMap<UnitName, UnitFile>, ClientError> {
+        let parse = |it: &v1::Unit| UnitName::parse(&it.name).ok().zip(unit_file(it).ok());
+        Ok(self.units().await?.iter().filter_map(parse).collect())
+    }
+}
 
 /// The unit file of `unit`.
 ///

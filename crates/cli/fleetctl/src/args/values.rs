@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use api_types::warning::WarningKind;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use jiff::tz::TimeZone;
 use model::{Cordon, format_time_span, parse_time_span};
+
+use crate::timestamp;
 
 /// Parses a number of lines, or `all`, as journalctl does.
 pub(crate) fn line_count(text: &str) -> Result<String, String> {
@@ -56,4 +59,25 @@ pub(crate) fn grace_period(text: &str) -> Result<Duration, String> {
 pub(crate) fn warning() -> impl TypedValueParser<Value = WarningKind> {
     let names = PossibleValuesParser::new(WarningKind::ALL.iter().map(|it| it.name()));
     names.try_map(|name| WarningKind::named(&name).ok_or("unknown warning"))
+}
+
+/// Parses a [`point_in_time`]. A date without a time zone is in UTC.
+pub(crate) fn utc_time(text: &str) -> Result<u64, &'static str> {
+    point_in_time(text, &TimeZone::UTC)
+}
+
+/// Parses a [`point_in_time`]. A date without a time zone is in local time.
+pub(crate) fn local_time(text: &str) -> Result<u64, &'static str> {
+    point_in_time(text, &TimeZone::system())
+}
+
+/// Parses a date, or a time span before now, into milliseconds since the Unix epoch.
+fn point_in_time(text: &str, zone: &TimeZone) -> Result<u64, &'static str> {
+    if let Some(seconds) = parse_time_span(text) {
+        return Ok(timestamp::now().saturating_sub(seconds.saturating_mul(1_000)));
+    }
+    timestamp::parse(text, zone).ok_or(
+        "expected a time span such as 90, 10min or 2h, or a date such as 2026-11-28, \
+         '2026-11-28 10:00' or 2026-11-28T10:00:00Z",
+    )
 }

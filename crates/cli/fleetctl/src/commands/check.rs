@@ -124,7 +124,7 @@ async fn is_accepted(
     match plan.map_err(anyhow::Error::downcast::<Refusal>) {
         Ok(plan) => plan.warnings.iter().for_each(warnings::warn),
         Err(Ok(Refusal(reasons))) => {
-            if let Some(set) = set_to_prune(client, request, set, &reasons).await {
+            if let Some(set) = set_to_prune(client, request, set).await {
                 let (set, reasons) = (shell_word(&set), reasons.join("; "));
                 warnings::warn(
                     &WarningKind::NeedsPrune
@@ -165,22 +165,16 @@ async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<
     names
 }
 
-/// Returns a set that accepts a refused directory with `--prune`, as after a rename. Only the sets of
-/// the units that the reasons name are tried.
+/// Returns a set that accepts a refused directory with `--prune`, as after a rename.
 async fn set_to_prune(
     client: &Client,
     mut request: ApplyRequest,
     given: Option<&str>,
-    reasons: &[String],
 ) -> Option<String> {
     request.prune = true;
-    let words = BTreeSet::from_iter(reasons.iter().flat_map(|it| it.split(' ')));
-    let units = client.unit_summaries().await.ok()?.into_iter();
-    let named = units.filter(|it| words.contains(it.name.as_str()) && !it.set.is_empty());
-    let sets = named
-        .map(|unit| unit.set)
-        .filter(|it| given.is_none_or(|given| given == it));
-    for set in BTreeSet::from_iter(sets) {
+    let sets = client.sets().await.ok()?.into_iter().map(|set| set.name);
+    let own = sets.filter(|it| client.namespace().contains(it));
+    for set in own.filter(|it| given.is_none_or(|given| given == it)) {
         if preview(client, &set, &request).await.is_ok() {
             return Some(set);
         }

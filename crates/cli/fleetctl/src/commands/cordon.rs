@@ -12,15 +12,14 @@ use terminal::output;
 
 use super::exit_code;
 use crate::args::values;
-use crate::machine_selection::{MachineArguments, report_failure, select};
-use crate::machines;
+use crate::machines::{MachineArguments, Machines, report_failure, select_all};
 
 /// Keep new units off machines
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
-    machines: MachineArguments,
+    given: MachineArguments,
     #[command(flatten)]
     reason: Reason,
     /// Time for which units stay assigned while the machine is down, e.g. 10min
@@ -63,7 +62,7 @@ Examples:
   fleetctl cordon 113f16a7 --grace 10min --reason 'new kernel'";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let selection = select(client, &options.machines, "cordon", machines::find_known).await?;
+    let selection = select_all(client, &options.given.machines, "cordon", Machines::known).await?;
     let cordons = client.cordons().await.context("Unable to cordon")?;
     let mut succeeded = selection.complete;
     for machine in &selection.machines {

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 use anyhow::{Context, ensure};
 use api_types::v2;
 use clap::{Args, Subcommand};
-use client::{Client, unit_file};
+use client::Client;
 use local_units::local_file;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::limits::CREDENTIAL;
@@ -152,10 +152,12 @@ async fn outdated_files(
     name: &str,
     version: &str,
 ) -> anyhow::Result<Vec<(String, UnitFile)>> {
-    let units = client.units().await.context("Error retrieving units")?;
+    let units = client
+        .unit_files()
+        .await
+        .context("Error retrieving units")?;
     let mut files = Vec::new();
-    for unit in units {
-        let Ok(file) = unit_file(&unit) else { continue };
+    for (unit, file) in units {
         let mut versions = BTreeMap::new();
         let mut is_outdated = false;
         for credential in used_credentials(&file) {
@@ -168,7 +170,7 @@ async fn outdated_files(
             }
         }
         if is_outdated {
-            files.push((unit.name, with_credential_versions(&file, &versions)));
+            files.push((unit.to_string(), with_credential_versions(&file, &versions)));
         }
     }
     Ok(files)

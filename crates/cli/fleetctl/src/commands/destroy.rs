@@ -10,14 +10,13 @@ use api_types::v2::ApplyRequest;
 use clap::Args;
 use client::{Client, ClientError};
 use terminal::{format, output};
-use unitfile::UnitName;
 
 use super::stop_unload::Options;
-use super::{exit_code, unit_arguments};
+use super::{exit_code, no_units, units_to_change};
 use crate::args::Blocking;
 use crate::namespace::GivenName;
 use crate::submission::Submission;
-use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument};
+use crate::unit_argument::{UnitArgument, instances_argument, service_of};
 use crate::unit_changes::destroy_units;
 
 /// Stop and delete units
@@ -45,11 +44,10 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
         let set = &set.qualified(client);
         return destroy_set(client, set, &options.blocking).await;
     }
-    let Some(arguments) = unit_arguments(client, &options.units) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
-    let arguments = expand_patterns(client, arguments, |_| true).await?;
+    if options.units.is_empty() {
+        return Ok(no_units());
+    }
+    let arguments = units_to_change(client, &options.units, &options.blocking, |_| true).await?;
     let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
     let names = arguments
         .iter()
@@ -94,17 +92,13 @@ async fn report_instances(
     template: &str,
     argument: &str,
 ) -> Result<(), ClientError> {
-    let is_instance = |unit: &String| {
-        let template_of = UnitName::parse(unit).ok().and_then(|name| name.template());
-        template_of.is_some_and(|name| name.as_str() == template)
-    };
+    let is_instance = |unit: &String| unit != template && service_of(unit) == template;
     let units = client.units().await?.into_iter().map(|unit| unit.name);
     let instances: Vec<String> = units.filter(is_instance).collect();
     if !instances.is_empty() {
-        let names: Vec<&str> = instances.iter().map(String::as_str).collect();
         output::eprint(&format!(
             "The instances of {template} remain: {}; delete them with \"fleetctl destroy {argument}\"",
-            format::names(&names)
+            format::names(&instances)
         ));
     }
     Ok(())

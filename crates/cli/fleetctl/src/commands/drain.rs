@@ -18,8 +18,7 @@ use crate::USAGE_ERROR;
 use crate::args::values;
 use crate::earlier_release::operations::cordon_for_deadline;
 use crate::handover::still_running_note;
-use crate::machine_selection::{MachineArguments, report_failure, select};
-use crate::machines::{self, MachineRef};
+use crate::machines::{MachineArguments, MachineRef, Machines, report_failure, select_all};
 use crate::wait::name;
 
 /// Cordon machines and move their units to other machines
@@ -27,7 +26,7 @@ use crate::wait::name;
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
-    machines: MachineArguments,
+    given: MachineArguments,
     #[command(flatten)]
     reason: Reason,
     /// Number of units per machine to move concurrently
@@ -77,7 +76,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             return Ok(ExitCode::from(USAGE_ERROR));
         }
     }
-    let selection = select(client, &options.machines, "drain", machines::find_live).await?;
+    let selection = select_all(client, &options.given.machines, "drain", Machines::live).await?;
     let mut succeeded = selection.complete;
     let mut drains = Vec::new();
     let is_drained = |_: &str, id: &str| selection.machines.iter().any(|it| it.id == id);

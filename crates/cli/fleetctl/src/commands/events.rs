@@ -10,10 +10,9 @@ use client::Client;
 use model::event::EventKind;
 use terminal::format::{machine_id, or_dash, unit_count, with_names};
 use terminal::output;
-use terminal::table::GrowingTable;
 
-use crate::args::{OutputFormat, PointInTime, values};
-use crate::columns::{self, Column, Context};
+use crate::args::{OutputFormat, TableOptions, values};
+use crate::listing::{Column, Listing};
 use crate::machines::has_name;
 use crate::timestamp;
 use crate::unit_argument::possible_names;
@@ -29,8 +28,8 @@ pub(crate) struct Options {
     #[arg(short = 'n', long, value_name = "N", default_value = "50", value_parser = values::line_count)]
     lines: String,
     /// Show only events of the last 10min, 2h, 1d, or since a date (UTC)
-    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_utc)]
-    since: Option<PointInTime>,
+    #[arg(long, value_name = "TIME|DATE", value_parser = values::utc_time)]
+    since: Option<u64>,
     /// Show only events of these kinds (comma-separated)
     #[arg(long, value_name = "KIND", value_delimiter = ',', value_parser = kinds(), hide_possible_values = true)]
     kind: Vec<EventKind>,
@@ -40,15 +39,9 @@ pub(crate) struct Options {
     /// Comma-separated columns
     #[arg(long, default_value = "time,kind,unit,machine,reason")]
     fields: String,
-    /// Output format
-    #[arg(short = 'o', long, value_enum, default_value = "text")]
-    output: OutputFormat,
-    /// Do not shorten machine IDs and times
-    #[arg(short = 'l', long, alias = "l")]
-    full: bool,
-    /// Do not print the header
-    #[arg(long)]
-    no_legend: bool,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
 }
 
 /// Parses the kind of an event. Shell completions offer all kinds.
@@ -78,18 +71,20 @@ Examples:
   fleetctl events -f hello.service             follow the events of a unit";
 
 const COLUMNS: [Column<Event>; 5] = [
-    Column::new("time", |event, context| {
-        timestamp::format(event.time, context.full)
-    }),
-    Column::new("kind", |event, _| or_dash(&event.kind.to_string())),
-    Column::new("unit", |event, _| unit(event)),
-    Column::new("machine", machine),
-    Column::new("reason", reason),
+    ("time", |event, full| timestamp::format(event.time, full)),
+    ("kind", |event, _| or_dash(&event.kind.to_string())),
+    ("unit", |event, _| unit(event)),
+    ("machine", machine),
+    ("reason", reason),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let failed = "Error retrieving events";
-    let mut printer = Printer::new(options)?;
+    let mut listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
+    let mut print = |events: &[Event]| match options.table.output {
+        OutputFormat::Json => output::write_stdout(&json_lines(events)),
+        OutputFormat::Text => listing.print(events),
+    };
     // names are optional: events of forgotten machines have only IDs
     let machines = if options.units_or_machines.is_empty() {
         Vec::new()
@@ -99,61 +94,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let query = query(client, options, &machines);
     if options.follow {
         let mut stream = client.follow_events(query).await.context(failed)?;
-        while printer.print(&stream.next().await.context(failed)?) {}
+        while print(&stream.next().await.context(failed)?) {}
         return Ok(ExitCode::SUCCESS);
     }
     let events = client.events(&query).await.context(failed)?;
     if events.is_empty() && options.lines != "0" {
         output::eprint(&no_events(options));
     }
-    printer.print(&events);
+    print(&events);
     Ok(ExitCode::SUCCESS)
-}
-
-/// Prints events as they arrive.
-struct Printer<'a> {
-    format: OutputFormat,
-    columns: Vec<&'a Column<Event>>,
-    context: Context,
-    table: GrowingTable,
-    /// Whether the header is still to be printed.
-    needs_header: bool,
-}
-
-impl<'a> Printer<'a> {
-    fn new(options: &'a Options) -> anyhow::Result<Self> {
-        Ok(Printer {
-            format: options.output,
-            columns: columns::select(&COLUMNS, &options.fields)?,
-            context: Context {
-                full: options.full,
-                ..Context::default()
-            },
-            table: GrowingTable::default(),
-            needs_header: !options.no_legend,
-        })
-    }
-
-    /// Prints events. Returns `false` if stdout has been closed.
-    fn print(&mut self, events: &[Event]) -> bool {
-        let text = match self.format {
-            OutputFormat::Json => json_lines(events),
-            OutputFormat::Text => self.format_rows(events),
-        };
-        output::write_stdout(&text)
-    }
-
-    fn format_rows(&mut self, events: &[Event]) -> String {
-        let mut rows = Vec::with_capacity(events.len() + 1);
-        if self.needs_header {
-            rows.push(columns::header(&self.columns));
-            self.needs_header = false;
-        }
-        for event in events {
-            rows.push(columns::cells(&self.columns, event, &self.context));
-        }
-        self.table.render(&rows)
-    }
 }
 
 fn json_lines(events: &[Event]) -> String {
@@ -175,7 +124,7 @@ fn query(
         query.push(("lines", options.lines.clone()));
     }
     if let Some(since) = options.since {
-        query.push(("since", since.to_millis().to_string()));
+        query.push(("since", since.to_string()));
     }
     for kind in &options.kind {
         query.push(("kind", kind.to_string()));
@@ -229,19 +178,19 @@ fn unit(event: &Event) -> String {
     }
 }
 
-fn machine(event: &Event, context: &Context) -> String {
+fn machine(event: &Event, full: bool) -> String {
     match event.machine_id.as_str() {
         "" if event.is_about_machines() => format!("{} machines", event.count),
-        "" => "-".to_owned(),
-        id => machine_id(id, context.full),
+
+        id => machine_id(id, full),
     }
 }
 
-fn reason(event: &Event, context: &Context) -> String {
-    let reason = with_names(&event.reason, context.full);
+fn reason(event: &Event, full: bool) -> String {
+    let reason = with_names(&event.reason, full);
     match event.from_machine_id.as_str() {
         "" => or_dash(&reason),
-        from => format!("from {}: {reason}", machine_id(from, context.full)),
+        from => format!("from {}: {reason}", machine_id(from, full)),
     }
 }
 

@@ -40,9 +40,9 @@ pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<Ex
     let Options::Test(FenceTest { machine, full }) = command;
     let failed = || format!("Unable to test the fencing of {machine}");
     let known = client.machine_summaries().await.with_context(failed)?;
-    let id = &machines::select(&known, machine)
-        .with_context(failed)?
-        .machine_id;
+    let found =
+        machines::select(&known, machine).and_then(|it| it.context("machine does not exist"));
+    let id = &found.with_context(failed)?.id;
     let tests = client.test_fence(id).await.with_context(failed)?;
     let name = format::machine_id(id, *full);
     ensure!(

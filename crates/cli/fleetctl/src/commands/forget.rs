@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
-use api_types::v2::{MachineSummary, StickyUnit};
+use anyhow::Context;
+use api_types::v2::StickyUnit;
 use clap::Args;
 use client::Client;
 use terminal::{format, output};
 
-use crate::machines::{self, NotFound};
+use crate::machines::{self, Machines};
 
 /// Give up lost machines and reschedule their units
 #[derive(Debug, Args)]
@@ -41,29 +41,28 @@ Examples:
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let failed = "Unable to forget";
     let lost = client.lost_machines().await.context(failed)?;
-    let candidates = if options.powered_off {
-        // a claim may outlast the record of the loss; the server refuses live machines
-        let mut known = client.machine_summaries().await.context(failed)?;
-        machines::add_lost(&mut known, &lost);
-        known
-    } else {
-        machines::describe_lost(client, &lost)
-            .await
-            .context(failed)?
-    };
+    let known = Machines::new(client.machine_summaries().await.context(failed)?, lost);
     // find all machines before forgetting the first one
-    let selected = options.machines.iter().map(|text| find(&candidates, text));
-    let selected = selected.collect::<anyhow::Result<Vec<_>>>()?;
+    let mut ids = Vec::new();
+    for text in &options.machines {
+        let found = if options.powered_off {
+            // a claim may outlast the record of the loss; the server refuses live machines
+            machines::select(&known.all, text)?
+        } else {
+            known.lost(text)?
+        };
+        let hint = "\"fleetctl events --kind machine-lost\" shows them";
+        let machine = found.with_context(|| format!("No lost machine matches {text:?}; {hint}"))?;
+        ids.push(machine.id);
+    }
+    let selected = Vec::from_iter(ids.iter().map(String::as_str));
     crate::volumes::warn_of_data_on(client, &selected).await;
     for id in selected {
         let mut results = vec![format!(
             "Machine {} forgotten",
             format::machine_id(id, options.full)
         )];
-        if let Some(machine) = lost
-            .iter()
-            .find(|it| it.machine_id == id && it.retained_units > 0)
-        {
+        if let Some(machine) = known.loss_of(id).filter(|it| it.retained_units > 0) {
             results.push(format!(
                 "rescheduling {}",
                 format::unit_count(machine.retained_units)
@@ -77,7 +76,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         }
         if options.powered_off {
             let off = client.forget_powered_off(id).await.context(failed)?;
-            let units: Vec<&str> = off.released_units.iter().map(String::as_str).collect();
+            let units = off.released_units;
             if !units.is_empty() {
                 results.push(format!("{} may start elsewhere", format::names(&units)));
             }
@@ -87,14 +86,4 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&results.join("; "));
     }
     Ok(ExitCode::SUCCESS)
-}
-
-/// Finds the ID of a lost machine.
-fn find<'a>(lost: &'a [MachineSummary], text: &str) -> anyhow::Result<&'a str> {
-    match machines::select(lost, text) {
-        Err(error) if error.is::<NotFound>() => bail!(
-            "No lost machine matches {text:?}; \"fleetctl events --kind machine-lost\" shows them"
-        ),
-        found => Ok(&found?.machine_id),
-    }
 }

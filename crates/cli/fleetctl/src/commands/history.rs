@@ -109,18 +109,18 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
     }
     let service = model::Rollout::service(&UnitName::parse(&name)?);
     let rollouts = client.rollouts(Some(service.as_str())).await?;
-    let rows = versions.iter().map(row);
-    output::print(&match rollouts
+    let withdrawn = rollouts
         .iter()
-        .find_map(|it| withdrawn_row(it, &name, &versions))
-    {
-        None => table::with_header(["VERSION", "SUBMITTED", "AUTHOR"], rows),
-        Some(withdrawn) => {
-            let kept = rows.map(|[hash, time, author]| [hash, time, author, "-".to_owned()]);
-            let header = ["VERSION", "SUBMITTED", "AUTHOR", "OUTCOME"];
-            table::with_header(header, std::iter::once(withdrawn).chain(kept))
-        }
-    });
+        .find_map(|it| withdrawn_row(it, &name, &versions));
+    let outcome = table::title_if(withdrawn.is_some(), "OUTCOME");
+    let header = ["VERSION", "SUBMITTED", "AUTHOR", outcome];
+    let kept = versions
+        .iter()
+        .map(|it| row(&it.hash, it.time, &it.author, "-"));
+    output::print(&table::with_header(
+        header,
+        withdrawn.into_iter().chain(kept),
+    ));
     Ok(())
 }
 
@@ -132,28 +132,18 @@ fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Opt
         let has_returned = it.state == TargetState::Restoring || it.state == TargetState::Restored;
         it.name == unit && has_returned && it.from == present.hash && it.to != it.from
     })?;
-    let [hash, time, author] = row(&UnitVersion {
-        hash: target.to.clone(),
-        time: rollout.time,
-        author: rollout.author.clone(),
-        ..UnitVersion::default()
-    });
     let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);
-    (rollout.time >= present.time).then_some([hash, time, author, outcome])
+    (rollout.time >= present.time).then(|| row(&target.to, rollout.time, &rollout.author, &outcome))
 }
 
-fn row(version: &UnitVersion) -> [String; 3] {
-    let hash = version.hash.get(..7).unwrap_or(&version.hash);
-    [
-        hash.to_owned(),
-        submitted(version),
-        or_dash(&version.author),
-    ]
+fn row(hash: &str, time: u64, author: &str, outcome: &str) -> [String; 4] {
+    let hash = format!("{hash:.7}");
+    [hash, submitted(time), or_dash(author), outcome.to_owned()]
 }
 
 /// When a version was submitted.
-pub(super) fn submitted(version: &UnitVersion) -> String {
-    match version.time {
+pub(super) fn submitted(time: u64) -> String {
+    match time {
         0 => "-".to_owned(),
         time => timestamp::format_seconds(time),
     }

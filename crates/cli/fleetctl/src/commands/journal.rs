@@ -6,6 +6,7 @@ mod printer;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v1;
 use api_types::v2::JournalRequest;
 use clap::Args;
 use client::{Client, JournalItem, Watch};
@@ -13,7 +14,7 @@ use model::protocol::JOURNAL_FILTERS;
 use terminal::{format, output};
 use unitfile::UnitName;
 
-use crate::args::{PointInTime, SshPort, values};
+use crate::args::{SshPort, values};
 use crate::connect::Connection;
 use crate::journal_format::JournalMode;
 use crate::machines;
@@ -34,11 +35,11 @@ pub(crate) struct Options {
     #[arg(short = 'f', long, alias = "f", conflicts_with = "until")]
     follow: bool,
     /// Show only entries of the last 10min, 2h, 1d, or since a date
-    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
-    since: Option<PointInTime>,
+    #[arg(long, value_name = "TIME|DATE", value_parser = values::local_time)]
+    since: Option<u64>,
     /// Show only entries until a time or date
-    #[arg(long, value_name = "TIME|DATE", value_parser = PointInTime::parse_local)]
-    until: Option<PointInTime>,
+    #[arg(long, value_name = "TIME|DATE", value_parser = values::local_time)]
+    until: Option<u64>,
     /// Show only entries whose message matches this regular expression
     #[arg(short = 'g', long, value_name = "PATTERN")]
     grep: Option<String>,
@@ -117,18 +118,20 @@ async fn check_units(client: &Client, names: &[String]) -> anyhow::Result<Option
     let mut stopped = None;
     let is_unit = |name: &&String| UnitName::parse(name).is_ok_and(|name| !name.is_template());
     for name in names.iter().filter(is_unit) {
-        let Some(unit) = client
-            .unit(name)
-            .await
-            .with_context(|| format!("Error retrieving unit {name}"))?
-        else {
-            return Err(unit_not_found(client, name).await);
-        };
+        let unit = find_unit(client, name).await?;
         if names.len() == 1 && unit.desired_state == "inactive" {
             stopped = Some(name.clone());
         }
     }
     Ok(stopped)
+}
+
+async fn find_unit(client: &Client, name: &str) -> anyhow::Result<v1::Unit> {
+    let found = client.unit(name).await;
+    match found.with_context(|| format!("Error retrieving unit {name}"))? {
+        Some(unit) => Ok(unit),
+        None => Err(unit_not_found(client, name).await),
+    }
 }
 
 async fn request(
@@ -143,8 +146,8 @@ async fn request(
     Ok(JournalRequest {
         units,
         machines,
-        since: options.since.map(|time| time.to_millis()),
-        until: options.until.map(|time| time.to_millis()),
+        since: options.since,
+        until: options.until,
         // the API cannot combine lines with these, and needs at least one line
         lines: last_lines(options)
             .filter(|_| options.until.is_none() && options.grep.is_none())

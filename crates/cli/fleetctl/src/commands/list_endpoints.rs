@@ -7,10 +7,9 @@ use api_types::v2::Endpoint;
 use clap::Args;
 use client::Client;
 use terminal::format::{machine_id, or_dash};
-use terminal::output;
 
-use crate::args::{OutputFormat, TableOptions};
-use crate::columns::{self, Column, Context};
+use crate::args::TableOptions;
+use crate::listing::{Column, Listing};
 use crate::similar_units::checked_names;
 
 /// List the addresses and ports of running units
@@ -37,31 +36,24 @@ Example:
   fleetctl list-endpoints 'web@*' --no-legend --fields=endpoint";
 
 const COLUMNS: [Column<Endpoint>; 4] = [
-    Column::new("unit", |endpoint, _| endpoint.unit.clone()),
-    Column::new("endpoint", |endpoint, _| endpoint.host_and_port()),
-    Column::new("name", |endpoint, _| or_dash(&endpoint.port_name)),
-    Column::new("machine", |endpoint, context| {
-        machine_id(&endpoint.machine_id, context.full)
+    ("unit", |endpoint, _| endpoint.unit.clone()),
+    ("endpoint", |endpoint, _| endpoint.host_and_port()),
+    ("name", |endpoint, _| or_dash(&endpoint.port_name)),
+    ("machine", |endpoint, full| {
+        machine_id(&endpoint.machine_id, full)
     }),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let columns = columns::select(&COLUMNS, &options.fields)?;
+    let listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
     let units = checked_names(client, &options.units).await?;
     let endpoints = client
         .unit_endpoints(&client.namespace().or_all(&units), options.port.as_deref())
         .await
         .context("Error retrieving endpoints")?;
-    if options.table.output == OutputFormat::Json {
-        output::print_json(&endpoints)?;
-    } else if !endpoints.is_empty() {
-        let context = Context {
-            full: options.table.full,
-            ..Context::default()
-        };
-        columns::print(&columns, &endpoints, &context, &options.table);
-    } else if !options.table.no_legend {
-        output::eprint("No endpoints; a running unit has one for each Port= in [X-Fleet]");
-    }
+    listing.print_objects(
+        &endpoints,
+        "No endpoints; a running unit has one for each Port= in [X-Fleet]",
+    )?;
     Ok(ExitCode::SUCCESS)
 }

@@ -3,24 +3,22 @@
 //! In a pipe the output is that of fleet 1.0. On a terminal it has the names and states of all
 //! machines.
 
-mod overview;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::io::IsTerminal;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::Context as _;
 use api_types::v1::{ETCD_UNAVAILABLE, Machine};
-use api_types::v2::{Cordon, Instability, LostMachine};
+use api_types::v2::{Cordon, LostMachine, MachineSummary};
 use clap::Args;
 use client::{Client, ClientError, Wording};
 use model::escape;
 use model::format_time_span;
-use terminal::format::{machine_id, or_dash, short_id, unit_count};
+use terminal::color::Color;
+use terminal::format::{machine_id, or_dash, unit_count};
 use terminal::{format, output};
 
 use crate::args::{Ignored, OutputFormat, TableOptions};
-use crate::columns::{self, Column, Context};
+use crate::listing::{Column, Listing};
+use crate::machines::{Machines, how_to_forget};
 
 /// List machines
 #[derive(Debug, Args)]
@@ -43,116 +41,140 @@ units are listed, too.";
 
 const DEFAULT_FIELDS: &str = "machine,ip,metadata";
 
-/// A live machine, or a lost one that retains units.
 struct Row {
-    machine: Machine,
+    machine: MachineSummary,
     lost: Option<LostMachine>,
-    unstable: Option<Instability>,
-    is_witness: bool,
+    units: usize,
 }
 
+const MACHINE: Column<Row> = ("machine", |row, full| {
+    machine_id(&row.machine.machine_id, full)
+});
+const IP: Column<Row> = ("ip", |row, _| or_dash(&row.machine.primary_ip));
+const METADATA: Column<Row> = ("metadata", |row, _| metadata(&row.machine.metadata));
+
 const COLUMNS: [Column<Row>; 5] = [
-    Column::new("machine", |row, context| {
-        machine_id(&row.machine.id, context.full)
+    MACHINE,
+    IP,
+    METADATA,
+    ("state", |row, _| state(row, "-")),
+    ("version", |row, _| or_dash(&row.machine.version)),
+];
+
+/// The columns for people.
+const OVERVIEW: [Column<Row>; 7] = [
+    ("machine", |row, _| MACHINE.1(row, false)),
+    ("id", |row, full| {
+        row.machine
+            .machine_id
+            .chars()
+            .take(if full { usize::MAX } else { 8 })
+            .collect()
     }),
-    Column::new("ip", |row, _| or_dash(&row.machine.primary_ip)),
-    Column::new("metadata", |row, _| metadata(&row.machine.metadata)),
-    Column::new("state", state),
-    Column::new("version", |row, context| {
-        let version = context.versions.get(&row.machine.id);
-        or_dash(version.map_or("", String::as_str))
-    }),
+    IP,
+    ("state", |row, _| state(row, "online")),
+    ("units", |row, _| row.units.to_string()),
+    ("version", |row, _| row.machine.version.clone()),
+    METADATA,
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let fields = options.fields.as_deref();
-    let columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
-    if options.table.output == OutputFormat::Json {
-        let machines = client.machine_summaries().await.map_err(explain_failure)?;
-        output::print_json(&machines)?;
+    let (fields, table) = (options.fields.as_deref(), &options.table);
+    let listing = Listing::new(&COLUMNS, table).select(fields.unwrap_or(DEFAULT_FIELDS))?;
+    if table.output == OutputFormat::Json {
+        output::print_json(&client.machine_summaries().await.map_err(explain_failure)?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    if std::io::stdout().is_terminal() && fields.is_none() && !options.table.no_legend {
-        overview::print(client, options.table.full).await?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let machines = client.machines().await.map_err(explain_failure)?;
-    // a server without API v2 lists neither lost machines nor duplicates
-    let mut lost = client.lost_machines().await.unwrap_or_default();
-    lost.retain(|machine| machine.retained_units > 0);
-    let duplicates = client.duplicate_machines().await.unwrap_or_default();
-    let duplicate_notes: Vec<String> = duplicates
-        .iter()
-        .map(|duplicate| {
-            let other = machines.iter().find(|machine| machine.id == duplicate.id);
-            describe_duplicate(duplicate, other.map(|machine| machine.primary_ip.as_str()))
-        })
-        .collect();
-    let mut context = Context {
-        full: options.table.full,
-        ..Context::default()
-    };
-    let has_versions = columns::is_selected(&columns, "version");
-    let summaries = match client.machine_summaries().await {
-        Err(error) if has_versions => return Err(explain_failure(error)),
-        summaries => summaries.unwrap_or_default(),
-    };
-    let unstable: BTreeMap<&str, Instability> = summaries
-        .iter()
-        .filter(|machine| machine.live)
-        .filter_map(|machine| Some((machine.machine_id.as_str(), machine.unstable?)))
-        .collect();
-    let witnesses = summaries.iter().filter(|machine| machine.witness);
-    let witnesses: BTreeSet<&str> = witnesses.map(|it| it.machine_id.as_str()).collect();
-    let live = |machine: Machine| Row {
-        unstable: unstable.get(machine.id.as_str()).copied(),
-        is_witness: witnesses.contains(machine.id.as_str()),
-        machine,
-        lost: None,
-    };
-    let mut rows: Vec<Row> = machines.into_iter().map(live).collect();
-    let mut notes = Vec::new();
-    if columns::is_selected(&columns, "state") {
-        let cordons = client.cordons().await;
-        context.cordons = cordons.context("Error retrieving the machines' states")?;
-        rows.extend(lost.into_iter().map(Row::lost));
-        rows.sort_by(|a, b| a.machine.id.cmp(&b.machine.id));
+    let machines = Machines::read(client).await.map_err(explain_failure)?;
+    let rows = Vec::from_iter(machines.all.iter().map(|machine| Row {
+        lost: machines.loss_of(&machine.machine_id).cloned(),
+        machine: machine.clone(),
+        units: 0,
+    }));
+    if listing.is_for_people() && fields.is_none() {
+        show(client, table, rows).await?;
     } else {
-        notes.extend(
-            lost.iter()
-                .map(|machine| describe_lost(machine, context.full)),
-        );
-        for (id, unstable) in &unstable {
-            notes.push(unstable.describe(&machine_id(id, context.full)));
-        }
+        print(listing, rows, table.full);
     }
-    if has_versions {
-        let versions = summaries.into_iter();
-        context.versions = versions
-            .map(|machine| (machine.machine_id, machine.version))
-            .collect();
-    }
-    notes.extend(duplicate_notes);
-    columns::print(&columns, &rows, &context, &options.table);
-    for note in notes {
-        output::eprint(&note);
+    // a server without API v2 lists no duplicates
+    for duplicate in client.duplicate_machines().await.unwrap_or_default() {
+        let other = machines
+            .all
+            .iter()
+            .find(|it| it.live && it.machine_id == duplicate.id);
+        output::eprint(&describe_duplicate(
+            &duplicate,
+            other.map(|it| &*it.primary_ip),
+        ));
     }
     Ok(ExitCode::SUCCESS)
 }
 
-impl Row {
-    /// The row of a lost machine, of which only the ID is known.
-    fn lost(lost: LostMachine) -> Self {
-        let machine = Machine {
-            id: lost.machine_id.clone(),
-            ..Machine::default()
-        };
-        Row {
-            machine,
-            lost: Some(lost),
-            unstable: None,
-            is_witness: false,
+/// Prints the list of fleet 1.0. Without the field `state`, notes say what needs attention.
+fn print(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
+    rows.retain(|row| row.machine.live || row.retaining().is_some());
+    if listing.has("state") {
+        // scripts get only the ID of a lost machine
+        rows.iter_mut()
+            .filter(|row| !row.machine.live)
+            .for_each(|row| row.machine.primary_ip.clear());
+        listing.print(&rows);
+        return;
+    }
+    let (live, lost): (Vec<Row>, _) = rows.into_iter().partition(|row| row.machine.live);
+    listing.print(&live);
+    for lost in lost.iter().filter_map(Row::retaining) {
+        let (name, units) = (machine_id(&lost.machine_id, full), retained_units(lost));
+        output::eprint(&format!(
+            "Machine {name} is lost and {units}; {}",
+            how_to_forget(lost, "its units")
+        ));
+    }
+    for row in &live {
+        if let Some(unstable) = row.machine.unstable {
+            output::eprint(&unstable.describe(&MACHINE.1(row, full)));
         }
+    }
+}
+
+/// Prints all machines for people, first those that need attention.
+async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyhow::Result<()> {
+    for state in client.unit_states(None).await.map_err(explain_failure)? {
+        if let Ok(index) = rows.binary_search_by(|it| it.machine.machine_id.cmp(&state.machine_id))
+        {
+            rows[index].units += 1;
+        }
+    }
+    rows.sort_by_key(|row| (row.machine.live, row.machine.hostname.clone()));
+    Listing::new(&OVERVIEW, table).show(&rows, |row| match &row.machine {
+        it if !it.live => Some(Color::Red),
+        it => (it.cordon.is_some() || it.unstable.is_some()).then_some(Color::Yellow),
+    });
+    for lost in rows.iter().filter_map(Row::retaining) {
+        let name = machine_id(&lost.machine_id, false);
+        let units = format!("the units that wait for machine {name}");
+        output::eprint(&how_to_forget(lost, &units));
+    }
+    Ok(())
+}
+
+impl Row {
+    /// The loss of a machine that retains units.
+    fn retaining(&self) -> Option<&LostMachine> {
+        self.lost.as_ref().filter(|it| it.retained_units > 0)
+    }
+}
+
+/// `usual` is the word for a machine that is simply online.
+fn state(row: &Row, usual: &str) -> String {
+    let machine = &row.machine;
+    match (row.retaining(), &machine.cordon, machine.unstable) {
+        (Some(lost), ..) if !machine.live => format!("lost, {}", retained_units(lost)),
+        _ if !machine.live && row.lost.is_some() => "lost".to_owned(),
+        (_, Some(cordon), _) => cordon_state(cordon, None),
+        _ if machine.witness => "witness".to_owned(),
+        _ if !machine.live => "off".to_owned(),
+        (.., unstable) => unstable.map_or_else(|| usual.to_owned(), |it| it.to_string()),
     }
 }
 
@@ -164,31 +186,6 @@ fn describe_duplicate(duplicate: &Machine, other_address: Option<&str>) -> Strin
     format!(
         "Machine {name} cannot join: {other_address} has the same machine-id. Run \"systemd-id128 new > /etc/machine-id\" on it and reboot. A copy of a member then needs \"fleetctl cluster join\" with a token."
     )
-}
-
-/// The note about a lost machine that is not in the table.
-fn describe_lost(machine: &LostMachine, full: bool) -> String {
-    let id = &machine.machine_id;
-    format!(
-        "Machine {} is lost and {}; \"fleetctl forget {}\" reschedules its units{}",
-        machine_id(id, full),
-        retained_units(machine),
-        short_id(id),
-        crate::machines::left_behind(machine)
-    )
-}
-
-fn state(row: &Row, context: &Context) -> String {
-    if let Some(lost) = &row.lost {
-        return format!("lost, {}", retained_units(lost));
-    }
-    match context.cordons.get(&row.machine.id) {
-        Some(cordon) => cordon_state(cordon, None),
-        None if row.is_witness => "witness".to_owned(),
-        None => row
-            .unstable
-            .map_or_else(|| "-".to_owned(), |it| it.to_string()),
-    }
 }
 
 /// How many units a lost machine retains, and why.

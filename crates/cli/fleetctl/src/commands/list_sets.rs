@@ -7,10 +7,9 @@ use api_types::v2::{Deployment, Set};
 use clap::Args;
 use client::Client;
 use terminal::format::or_dash;
-use terminal::output;
 
-use crate::args::{OutputFormat, TableOptions};
-use crate::columns::{self, Column, Context};
+use crate::args::TableOptions;
+use crate::listing::{Column, Listing};
 use crate::timestamp;
 
 /// List the sets that apply has created, with their latest deployments
@@ -32,25 +31,25 @@ Example:
   fleetctl list-sets --fields=set,outcome,commit";
 
 const COLUMNS: [Column<Set>; 9] = [
-    Column::new("set", |set, _| set.name.clone()),
-    Column::new("units", |set, _| set.units.to_string()),
-    Column::new("down", |set, _| set.down.to_string()),
-    Column::new("deployment", |set, _| {
+    ("set", |set, _| set.name.clone()),
+    ("units", |set, _| set.units.to_string()),
+    ("down", |set, _| set.down.to_string()),
+    ("deployment", |set, _| {
         latest(set, |it| it.number.to_string())
     }),
-    Column::new("outcome", |set, _| latest(set, |it| it.state.to_string())),
-    Column::new("time", |set, _| {
+    ("outcome", |set, _| latest(set, |it| it.state.to_string())),
+    ("time", |set, _| {
         latest(set, |it| timestamp::format_seconds(it.time))
     }),
-    Column::new("author", |set, _| latest(set, |it| it.author.clone())),
-    Column::new("commit", |set, context| {
-        if context.full {
+    ("author", |set, _| latest(set, |it| it.author.clone())),
+    ("commit", |set, full| {
+        if full {
             latest(set, |it| it.commit.clone())
         } else {
             latest(set, Deployment::short_commit)
         }
     }),
-    Column::new("message", |set, _| latest(set, Deployment::description)),
+    ("message", |set, _| latest(set, Deployment::description)),
 ];
 
 fn latest(set: &Set, cell: fn(&Deployment) -> String) -> String {
@@ -58,19 +57,9 @@ fn latest(set: &Set, cell: fn(&Deployment) -> String) -> String {
 }
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let columns = columns::select(&COLUMNS, &options.fields)?;
+    let listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
     let mut sets = client.sets().await.context("Error retrieving sets")?;
     sets.retain(|set| client.namespace().contains(&set.name));
-    if options.table.output == OutputFormat::Json {
-        output::print_json(&sets)?;
-    } else if !sets.is_empty() {
-        let context = Context {
-            full: options.table.full,
-            ..Context::default()
-        };
-        columns::print(&columns, &sets, &context, &options.table);
-    } else if !options.table.no_legend {
-        output::eprint("No sets; \"fleetctl apply DIR\" creates one");
-    }
+    listing.print_objects(&sets, "No sets; \"fleetctl apply DIR\" creates one")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -12,7 +12,7 @@ use terminal::{output, warnings};
 use unitfile::UnitFile;
 
 use crate::args::{OutputFormat, TableOptions};
-use crate::columns::{self, Column, Context};
+use crate::listing::{Column, Listing};
 use crate::unit_argument::{is_selected, parse_arguments};
 use crate::wait;
 
@@ -37,22 +37,23 @@ struct Row {
     unit: v1::Unit,
     file: Option<UnitFile>,
     global: bool,
+    target: String,
 }
 
 const COLUMNS: [Column<Row>; 8] = [
-    Column::new("unit", |row, _| or_dash(&row.unit.name)),
-    Column::new("hash", hash),
-    Column::new("dstate", |row, _| or_dash(&row.unit.desired_state)),
-    Column::new("state", |row, _| state(row)),
-    Column::new("target", target),
-    Column::new("tmachine", target),
-    Column::new("global", |row, _| row.global.to_string()),
-    Column::new("desc", |row, _| description(row)),
+    ("unit", |row, _| or_dash(&row.unit.name)),
+    ("hash", hash),
+    ("dstate", |row, _| or_dash(&row.unit.desired_state)),
+    ("state", |row, _| or_dash(&row.unit.current_state)),
+    ("target", |row, _| row.target.clone()),
+    ("tmachine", |row, _| row.target.clone()),
+    ("global", |row, _| row.global.to_string()),
+    ("desc", |row, _| description(row)),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let columns = columns::select(&COLUMNS, &options.fields)?;
-    if columns::is_selected(&columns, "tmachine") {
+    let mut listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
+    if listing.has("tmachine") {
         warnings::warn(
             &WarningKind::Deprecated
                 .says("The \"tmachine\" field is deprecated. Use \"target\" instead"),
@@ -72,64 +73,48 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print_json(&units)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let has_column = |name| columns::is_selected(&columns, name);
-    let shows_machine = has_column("target") || has_column("tmachine");
+
+    let shows_machine = listing.has("target") || listing.has("tmachine");
     let any_scheduled = units.iter().any(|unit| !unit.machine_id.is_empty());
     let machines = if shows_machine && any_scheduled {
         client.machines().await.context(failed)?
     } else {
         Vec::new()
     };
-    let rows: Vec<Row> = units.into_iter().map(Row::new).collect();
-    let context = Context {
-        full: options.table.full,
-        addresses: MachineAddresses::new(machines),
-        ..Context::default()
+    let addresses = MachineAddresses::new(machines);
+    let row = |mut unit: v1::Unit| {
+        let file = unit_file(&unit).ok();
+        let global = file.iter().any(|file| is_global(&unit.name, file));
+        let target = if global {
+            unit.current_state.clear();
+            "global".to_owned()
+        } else {
+            addresses.machine(&unit.machine_id, options.table.full)
+        };
+        Row {
+            unit,
+            file,
+            global,
+            target,
+        }
     };
-    columns::print(&columns, &rows, &context, &options.table);
+    listing.print(&Vec::from_iter(units.into_iter().map(row)));
     Ok(ExitCode::SUCCESS)
 }
 
-impl Row {
-    fn new(unit: v1::Unit) -> Self {
-        let file = unit_file(&unit).ok();
-        let global = file
-            .as_ref()
-            .is_some_and(|file| is_global(&unit.name, file));
-        Row { unit, file, global }
-    }
-}
-
-fn hash(row: &Row, context: &Context) -> String {
-    match (&row.file, context.full) {
+fn hash(row: &Row, full: bool) -> String {
+    match (&row.file, full) {
         (Some(file), true) => file.hash().to_string(),
         (Some(file), false) => file.hash().short(),
         (None, _) => "-".to_owned(),
     }
 }
 
-fn state(row: &Row) -> String {
-    if row.global {
-        "-".to_owned()
-    } else {
-        or_dash(&row.unit.current_state)
-    }
-}
-
-fn target(row: &Row, context: &Context) -> String {
-    if row.global {
-        "global".to_owned()
-    } else {
-        let machine_id = &row.unit.machine_id;
-        context.addresses.machine(machine_id, context.full)
-    }
-}
-
 /// The first `Description=` of the unit file.
 fn description(row: &Row) -> String {
-    let Some(file) = &row.file else {
-        return "-".to_owned();
-    };
-    let first = file.values("Unit", "Description").next();
-    or_dash(first.unwrap_or_default())
+    let mut all = row
+        .file
+        .iter()
+        .flat_map(|it| it.values("Unit", "Description"));
+    or_dash(all.next().unwrap_or_default())
 }

@@ -8,7 +8,6 @@ mod overview;
 mod row;
 mod usage;
 
-use std::collections::BTreeMap;
 use std::io::IsTerminal;
 use std::process::ExitCode;
 
@@ -16,16 +15,15 @@ use anyhow::Context as _;
 use api_types::v2::{UnitStatus, UnitSummary};
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use client::{Client, unit_file};
+use client::Client;
 use model::{Activity, Requirements};
 use terminal::format::{MachineAddresses, or_dash, unit_count};
 use terminal::output;
-use unitfile::UnitName;
 
 use self::filter::Filter;
 use self::row::{PENDING, Row};
 use crate::args::{OutputFormat, TableOptions};
-use crate::columns::{self, Column, Context, is_selected};
+use crate::listing::{Column, Listing};
 use crate::orphans;
 
 /// List units and their states on each machine
@@ -65,106 +63,82 @@ const DEFAULT_FIELDS: &str = "unit,machine,active,sub";
 const FAILED: &str = "Error retrieving list of units from repository";
 
 const COLUMNS: [Column<Row>; 11] = [
-    Column::new("unit", |row, _| or_dash(&row.state.name)),
-    Column::new("machine", |row, context| {
-        let addresses = &context.addresses;
-        addresses.machine(&row.state.machine_id, context.full)
-    }),
-    Column::new("active", |row, _| row.state.systemd_active_state.clone()),
-    Column::new("sub", |row, _| row.state.systemd_sub_state.clone()),
-    Column::new("load", |row, _| row.state.systemd_load_state.clone()),
-    Column::new("hash", |row, context| hash(&row.state.hash, context.full)),
-    Column::new("address", |row, context| {
-        let addresses = context.unit_addresses.get(&row.state.name);
-        or_dash(addresses.map_or("", String::as_str))
-    }),
-    Column::new("memory", |row, _| or_dash(&usage::memory(row))),
-    Column::new("cpu", |row, _| or_dash(&usage::cpu(row))),
-    Column::new("activity", |row, _| {
+    ("unit", |row, _| or_dash(&row.state.name)),
+    ("machine", |row, _| row.machine.clone()),
+    ("active", |row, _| row.state.systemd_active_state.clone()),
+    ("sub", |row, _| row.state.systemd_sub_state.clone()),
+    ("load", |row, _| row.state.systemd_load_state.clone()),
+    ("hash", |row, full| hash(&row.state.hash, full)),
+    ("address", |row, _| or_dash(&row.addresses.join(","))),
+    ("memory", |row, _| or_dash(&usage::memory(row))),
+    ("cpu", |row, _| or_dash(&usage::cpu(row))),
+    ("activity", |row, _| {
         row.activity.map_or(PENDING, Activity::as_str).to_owned()
     }),
-    Column::new("restarts", |row, _| row.restarts.to_string()),
+    ("restarts", |row, _| row.restarts.to_string()),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let fields = options.fields.as_deref();
-    let mut columns = columns::select(&COLUMNS, fields.unwrap_or(DEFAULT_FIELDS))?;
-    let has_usage_field = is_selected(&columns, "memory") || is_selected(&columns, "cpu");
+    let (fields, table) = (
+        options.fields.as_deref().unwrap_or(DEFAULT_FIELDS),
+        &options.table,
+    );
+    let mut listing = Listing::new(&COLUMNS, table).select(fields)?;
+    let has_usage_field = listing.has("memory") || listing.has("cpu");
     if options.usage && !has_usage_field {
-        columns.extend(columns::select(&COLUMNS, "memory,cpu")?);
+        listing = Listing::new(&COLUMNS, table).select(&format!("{fields},memory,cpu"))?;
     }
     let filter = Filter::new(client, options).await?;
-    if options.table.output == OutputFormat::Json {
-        let statuses = unit_statuses(client, &filter).await?;
-        if options.usage {
-            let mut rows: Vec<Row> = statuses
-                .iter()
-                .flat_map(Row::of_unit)
-                .filter(|row| filter.matches(row))
-                .collect();
-            usage::add(client, &mut rows).await?;
-            output::print_json(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))?;
-        } else {
-            output::print_json(&statuses)?;
-        }
+    let is_json = table.output == OutputFormat::Json;
+    if is_json && !options.usage {
+        output::print_json(&unit_statuses(client, &filter).await?)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let is_overview =
-        std::io::stdout().is_terminal() && fields.is_none() && !options.table.no_legend;
-    let has_details =
-        is_overview || is_selected(&columns, "activity") || is_selected(&columns, "restarts");
-    let (rows, orphans) = tokio::join!(rows(client, &filter, has_details), client.orphans());
+    let is_overview = listing.is_for_people() && options.fields.is_none();
+    let has_details = is_json || is_overview || listing.has("activity") || listing.has("restarts");
+    let (rows, orphans) = tokio::join!(
+        rows(client, &filter, has_details),
+        orphans::find(client, |_| true)
+    );
     let mut rows = rows?;
     if options.usage || has_usage_field {
         usage::add(client, &mut rows).await?;
     }
+    if is_json {
+        output::print_json(&Vec::from_iter(rows.iter().flat_map(|row| &row.usage)))?;
+        return Ok(ExitCode::SUCCESS);
+    }
     if is_overview {
-        overview::print(rows, options.table.full);
+        overview::print(rows, table);
     } else {
-        let any_machine = rows.iter().any(|row| !row.state.machine_id.is_empty());
-        let machines = if is_selected(&columns, "machine") && any_machine {
-            client.machines().await.context(FAILED)?
-        } else {
-            Vec::new()
-        };
-        let unit_addresses = if is_selected(&columns, "address") {
-            unit_addresses(client).await?
-        } else {
-            BTreeMap::new()
-        };
-        let context = Context {
-            full: options.table.full,
-            unit_addresses,
-            addresses: MachineAddresses::new(machines),
-            ..Context::default()
-        };
-        columns::print(&columns, &rows, &context, &options.table);
-        if !has_details && std::io::stderr().is_terminal() && !options.table.no_legend {
+        if listing.has("machine") && !rows.is_empty() {
+            let machines = MachineAddresses::new(client.machines().await.context(FAILED)?);
+            for row in &mut rows {
+                row.machine = machines.machine(&row.state.machine_id, table.full);
+            }
+        }
+        if listing.has("address") {
+            add_addresses(client, &mut rows).await?;
+        }
+        listing.print(&rows);
+        if !has_details && std::io::stderr().is_terminal() && !table.no_legend {
             report_pending(client, &filter).await;
         }
     }
-    // a server without API v2 does not list orphans
-    if let Some(description) = orphans::describe(&orphans.unwrap_or_default()) {
-        output::eprint(&description);
-    }
+    output::eprint(&orphans.unwrap_or_default());
     Ok(ExitCode::SUCCESS)
 }
 
-/// The addresses that follow units (`Address=`), by the name of the unit.
-async fn unit_addresses(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
-    let mut addresses = BTreeMap::new();
-    for unit in client.units().await.context(FAILED)? {
-        // other clients may have stored units that cannot be read
-        if let (Ok(name), Ok(file)) = (UnitName::parse(&unit.name), unit_file(&unit)) {
-            let of_unit: Vec<String> = Requirements::from_unit_file(&name, &file)
-                .addresses
-                .iter()
-                .map(ToString::to_string)
-                .collect();
-            addresses.insert(unit.name, of_unit.join(","));
+/// Gives the rows the addresses of their unit files (`Address=`), even if the units are down.
+async fn add_addresses(client: &Client, rows: &mut [Row]) -> anyhow::Result<()> {
+    let files = client.unit_files().await.context(FAILED)?;
+    for row in rows {
+        if let Some((name, file)) = files.get_key_value(row.state.name.as_str()) {
+            let addresses = Requirements::from_unit_file(name, file).addresses;
+            row.addresses = addresses.iter().map(ToString::to_string).collect();
         }
     }
-    Ok(addresses)
+    Ok(())
 }
 
 /// The rows that match. fleet 1.0 does not list units that wait for a machine: they are only included

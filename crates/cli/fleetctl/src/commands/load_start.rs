@@ -9,10 +9,10 @@ use client::Client;
 use model::{ActiveState, Activity};
 use terminal::output;
 
-use super::{exit_code, unit_arguments};
+use super::{exit_code, no_units, units_to_change};
 use crate::args::{Blocking, FileOptions};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
-use crate::unit_argument::{expand_patterns, is_template};
+use crate::unit_argument::is_template;
 use crate::unit_argument::{with_members, with_needed};
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{self, Goal};
@@ -70,11 +70,13 @@ pub(crate) async fn run(
     goal: Goal,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
-    let Some(arguments) = unit_arguments(client, &options.units) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
-    let arguments = expand_patterns(client, arguments, |unit| !is_template(&unit.name)).await?;
+    if options.units.is_empty() {
+        return Ok(no_units());
+    }
+    let arguments = units_to_change(client, &options.units, &options.blocking, |unit| {
+        !is_template(&unit.name)
+    })
+    .await?;
     let arguments = with_members(client, with_needed(client, arguments).await, true).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, watch) = resolve(client, &arguments, replace_up_to)

@@ -13,8 +13,7 @@ use terminal::output;
 use tokio::time::{Instant, sleep};
 
 use crate::args::values;
-use crate::machine_selection::{MachineArguments, select};
-use crate::machines;
+use crate::machines::{Machines, select_all};
 
 /// Reboot machines one at a time, and move their units away and back
 #[derive(Debug, Args)]
@@ -129,8 +128,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 
 /// Nothing is rebooted if an argument names no machine.
 async fn named_machines(client: &Client, options: &Options) -> anyhow::Result<Vec<String>> {
-    let arguments = MachineArguments::from(options.machines.clone());
-    let selection = select(client, &arguments, "reboot", machines::find_known).await?;
+    let selection = select_all(client, &options.machines, "reboot", Machines::known).await?;
     if !selection.complete {
         bail!("No machine was rebooted");
     }

@@ -7,10 +7,10 @@ use clap::Args;
 use client::Client;
 use model::Verb;
 
-use super::{exit_code, suggest_instances, unit_arguments};
+use super::{exit_code, suggest_instances, units_to_change};
 use crate::args::Blocking;
 use crate::orders::give_order;
-use crate::unit_argument::{expand_patterns, is_template};
+use crate::unit_argument::is_template;
 
 /// Reload the configuration of running units, one after the other
 #[derive(Debug, Args)]
@@ -32,9 +32,13 @@ Example:
   fleetctl reload 'proxy@*'                    all instances of proxy@.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let arguments = unit_arguments(client, &options.units).unwrap_or_default();
-    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
-    let arguments = expand_patterns(client, arguments, super::is_scheduled).await?;
+    let arguments = units_to_change(
+        client,
+        &options.units,
+        &options.blocking,
+        super::is_scheduled,
+    )
+    .await?;
     let names: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
     if let Some(template) = names.iter().find(|name| is_template(name)) {
         suggest_instances("reload", template);

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use api_types::v2::{NamedUnit, Resolution};
 use clap::Args;
 use client::Client;
-use terminal::format::{machine_id, or_dash};
+use terminal::format::machine_id;
 use terminal::{output, table};
 
 use crate::args::OutputFormat;
@@ -68,10 +68,7 @@ fn describe(resolution: &Resolution) -> String {
 }
 
 fn row(unit: &NamedUnit) -> [String; 4] {
-    let machine = match unit.machine_id.as_str() {
-        "" => or_dash(""),
-        id => machine_id(id, false),
-    };
+    let machine = machine_id(&unit.machine_id, false);
     let listed = if unit.listed { "yes" } else { "no" };
     [
         unit.unit.clone(),

@@ -8,12 +8,11 @@ use client::Client;
 use model::{DesiredState, Verb};
 use terminal::output;
 
-use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use super::{exit_code, is_scheduled, no_units, suggest_instances, units_to_change};
 use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::resolve::{FileAction, ResolvedUnit, UnknownUnit, resolve};
 use crate::similar_units::{unit_not_found, with_similar_units};
-use crate::unit_argument::expand_patterns;
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
@@ -39,11 +38,11 @@ Example:
   fleetctl restart 'web@*'                     all instances of web@.service";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let Some(arguments) = unit_arguments(client, &options.units) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
-    let arguments = expand_patterns(client, arguments, is_scheduled).await?;
+    if options.units.is_empty() {
+        return Ok(no_units());
+    }
+    let arguments =
+        units_to_change(client, &options.units, &options.blocking, is_scheduled).await?;
     let units = match resolve(client, &arguments, None).await {
         Ok((units, _)) => units,
         Err(error) => return Err(unresolved(client, error).await),

@@ -1,6 +1,5 @@
 //! `fleetctl runs [UNIT...]`: lists the last runs of jobs.
 
-use std::io::IsTerminal;
 use std::process::ExitCode;
 
 use anyhow::Context;
@@ -10,9 +9,10 @@ use client::Client;
 use model::run::MAX_RUNS;
 use terminal::color::Color;
 use terminal::format::{duration, machine_id, or_dash};
-use terminal::{output, table, terminal_table};
+use terminal::output;
 
 use crate::args::{OutputFormat, TableOptions};
+use crate::listing::{Column, Listing};
 use crate::similar_units::checked_names;
 use crate::timestamp;
 
@@ -35,8 +35,17 @@ Examples:
   fleetctl runs                                the latest run of each job, failures first
   fleetctl runs backup                         the last ten runs of backup.service, latest first";
 
-const HEADER: [&str; 6] = [
-    "UNIT", "STARTED", "MACHINE", "DURATION", "RESULT", "MESSAGE",
+const COLUMNS: [Column<UnitRun>; 6] = [
+    ("unit", |it, _| it.unit.clone()),
+    ("started", |it, full| {
+        timestamp::format(it.run.started, full)
+    }),
+    ("machine", |it, full| machine_id(&it.machine_id, full)),
+    ("duration", |it, _| {
+        or_dash(&it.run.duration().map(duration).unwrap_or_default())
+    }),
+    ("result", |it, _| it.run.result.as_str().to_owned()),
+    ("message", |it, _| or_dash(&it.run.message())),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -48,8 +57,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if is_overview {
         runs.sort_by_key(|it| !it.run.result.is_failure());
     }
-    let format = &options.table;
-    if format.output == OutputFormat::Json {
+    let mut listing = Listing::new(&COLUMNS, &options.table);
+    if options.table.output == OutputFormat::Json {
         output::print_json(&runs)?;
     } else if runs.is_empty() {
         let subject = if is_overview {
@@ -60,30 +69,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::eprint(&format!(
             "No runs of {subject}; runs are recorded for services with Type=oneshot or a timer"
         ));
-    } else if std::io::stdout().is_terminal() && !format.no_legend {
-        let rows = runs.iter().map(|it| terminal_table::Row {
-            cells: cells(it, format.full),
-            color: it.run.result.is_failure().then_some(Color::Red),
-        });
-        terminal_table::print(&HEADER, rows.collect());
+    } else if listing.is_for_people() {
+        listing.show(&runs, |it| it.run.result.is_failure().then_some(Color::Red));
     } else {
-        let header = (!format.no_legend).then(|| HEADER.map(str::to_owned).to_vec());
-        let rows = runs.iter().map(|it| cells(it, format.full));
-        output::print(&table::render(&Vec::from_iter(
-            header.into_iter().chain(rows),
-        )));
+        listing.print(&runs);
     }
     Ok(ExitCode::SUCCESS)
-}
-
-fn cells(row: &UnitRun, full: bool) -> Vec<String> {
-    let run = &row.run;
-    vec![
-        row.unit.clone(),
-        timestamp::format(run.started, full),
-        machine_id(&row.machine_id, full),
-        or_dash(&run.duration().map(duration).unwrap_or_default()),
-        run.result.as_str().to_owned(),
-        or_dash(&run.message()),
-    ]
 }

@@ -10,7 +10,7 @@ use ssh::quote;
 
 use crate::args::SshPort;
 use crate::connect::Connection;
-use crate::machines::{self, MachineRef, NotFound, machines_of_unit};
+use crate::machines::{self, MachineRef, machines_of_unit};
 use crate::remote;
 use crate::unit_argument::find_argument;
 
@@ -45,6 +45,11 @@ Examples:
   fleetctl ssh --machine 113f -- ls -l /run
   fleetctl list-machines --no-legend --full | cut -f1 | xargs -I@ fleetctl ssh @ uptime";
 
+/// There is no such machine or unit. The text is that of fleet 1.0.
+#[derive(Debug, thiserror::Error)]
+#[error("{0} does not exist")]
+struct NotFound(&'static str);
+
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let Connection { client, ssh } = cluster;
     let (machine, words) = find_target(client, options).await?;
@@ -77,7 +82,7 @@ async fn find_target<'a>(
         (Some(_), Some(_)) => {
             bail!("Both machine and unit flags provided, please specify only one.")
         }
-        (Some(machine), None) => (machines::find(client, machine).await, words),
+        (Some(machine), None) => (find_machine(client, machine).await, words),
         (None, Some(unit)) => (find_by_unit(client, unit).await, words),
         (None, None) => match words {
             [] => bail!("Unable to proceed: one machine or unit must be provided"),
@@ -96,7 +101,7 @@ fn after_dashes(words: &[String]) -> &[String] {
 }
 
 async fn find_machine_or_unit(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
-    let by_id = machines::find(client, text).await;
+    let by_id = find_machine(client, text).await;
     let by_unit = find_by_unit(client, text).await;
     match (by_id, by_unit) {
         (Ok(_), Ok(_)) => Err(anyhow!(
@@ -116,6 +121,12 @@ fn explain_neither(by_id: anyhow::Error, by_unit: anyhow::Error) -> anyhow::Erro
         (false, _) => by_id.context(message),
         (true, false) => by_unit.context(message),
     }
+}
+
+async fn find_machine(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
+    let all = client.machine_summaries().await?;
+    let found = machines::select(all.iter().filter(|it| it.live), text)?;
+    Ok(found.ok_or(NotFound("machine"))?)
 }
 
 /// Finds the machine of a unit.

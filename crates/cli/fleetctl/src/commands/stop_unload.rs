@@ -10,12 +10,12 @@ use model::{DesiredState, Verb};
 use terminal::output;
 use unitfile::UnitName;
 
-use super::{exit_code, is_scheduled, suggest_instances, unit_arguments};
+use super::{exit_code, is_scheduled, no_units, suggest_instances, units_to_change};
 use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::orphans;
-use crate::unit_argument::{UnitArgument, expand_patterns};
+use crate::unit_argument::UnitArgument;
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::Goal;
 
@@ -58,15 +58,19 @@ pub(crate) async fn run(
     goal: Goal,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
-    let Some(arguments) = unit_arguments(client, &options.units) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    crate::wait::after_deployments(client, &arguments, &options.blocking).await;
-    let arguments = expand_patterns(client, arguments, is_scheduled).await?;
+    if options.units.is_empty() {
+        return Ok(no_units());
+    }
+    let arguments =
+        units_to_change(client, &options.units, &options.blocking, is_scheduled).await?;
     let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
-        return Ok(report_orphans(client, &arguments).await);
+        // the command has not stopped the units that the records have lost
+        let orphans =
+            orphans::find(client, |name| arguments.iter().any(|it| it.name == name)).await;
+        orphans.iter().for_each(|it| output::eprint(it));
+        return Ok(exit_code(orphans.is_none()));
     };
     let any_refused = goal == Goal::Stopped && report_unstoppable(&units);
     if goal == Goal::Unloaded && !units.iter().any(is_instance) {
@@ -116,24 +120,6 @@ async fn existing_units(
     let (mut statuses, watch) = client.watch_units(names).await?;
     statuses.retain(|status| status.exists);
     Ok((!statuses.is_empty()).then_some((statuses, watch)))
-}
-
-/// Reports units that run although the cluster's records do not have them. The command fails if
-/// there are any: it has not stopped them.
-async fn report_orphans(client: &Client, arguments: &[UnitArgument]) -> ExitCode {
-    let mut orphans = client.orphans().await.unwrap_or_default();
-    orphans.retain(|orphan| {
-        arguments
-            .iter()
-            .any(|argument| argument.name == orphan.name)
-    });
-    match orphans::describe(&orphans) {
-        Some(description) => {
-            output::eprint(&description);
-            ExitCode::FAILURE
-        }
-        None => ExitCode::SUCCESS,
-    }
 }
 
 /// Reports units that cannot be stopped because they are not loaded, or are jobs that finish a run on

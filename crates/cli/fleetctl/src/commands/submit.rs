@@ -7,10 +7,10 @@ use anyhow::Context;
 use clap::Args;
 use client::Client;
 
-use super::{exit_code, unit_arguments};
+use super::{exit_code, no_units};
 use crate::args::{FileOptions, IgnoredBlocking};
 use crate::resolve::resolve;
-use crate::unit_argument::resolve_former_names;
+use crate::unit_argument::find_arguments;
 use crate::unit_changes::{UnitChange, send_changes};
 use crate::wait::Goal;
 
@@ -34,10 +34,10 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let goal = Goal::Submitted;
-    let Some(arguments) = unit_arguments(client, &options.units) else {
-        return Ok(ExitCode::SUCCESS);
-    };
-    let arguments = resolve_former_names(client, arguments).await;
+    if options.units.is_empty() {
+        return Ok(no_units());
+    }
+    let arguments = find_arguments(client, &options.units).await;
     let arguments = crate::unit_argument::with_needed(client, arguments).await;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, _) = resolve(client, &arguments, replace_up_to)

@@ -8,15 +8,14 @@ use client::Client;
 use terminal::output;
 
 use super::exit_code;
-use crate::machine_selection::{MachineArguments, report_failure, select};
-use crate::machines;
+use crate::machines::{MachineArguments, Machines, report_failure, select_all};
 
 /// Allow new units on machines again
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     #[command(flatten)]
-    machines: MachineArguments,
+    given: MachineArguments,
 }
 
 const HELP: &str = "\
@@ -26,7 +25,8 @@ Example:
   fleetctl uncordon 113f16a7 8d8c2b1f";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let selection = select(client, &options.machines, "uncordon", machines::find_known).await?;
+    let selection =
+        select_all(client, &options.given.machines, "uncordon", Machines::known).await?;
     let cordons = client.cordons().await.context("Unable to uncordon")?;
     let mut succeeded = selection.complete;
     for machine in &selection.machines {

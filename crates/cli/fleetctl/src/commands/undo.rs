@@ -181,7 +181,7 @@ fn announce(name: &UnitName, undo: &UnitUndo) {
     output::eprint(&format!(
         "Returning {name} to version {:.7} ({}{author})",
         previous.hash,
-        submitted(previous)
+        submitted(previous.time)
     ));
     undo.warnings.iter().for_each(warnings::warn);
 }

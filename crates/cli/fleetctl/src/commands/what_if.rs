@@ -3,24 +3,21 @@
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use api_types::v1;
 use api_types::v2::{Simulation, SimulationRequest};
 use clap::Args;
-use client::{Client, unit_file, unit_options};
-use local_units::files::LocalTrees;
-use local_units::local_file::{self, MAX_SOURCE_BYTES};
-use local_units::quadlets::LocalQuadlets;
+use client::{Client, unit_options};
+
 use model::format_time_span;
 use terminal::format::{self, MachineAddresses};
 use terminal::{output, table};
-use unitfile::{UnitFile, UnitName};
 
 use super::exit_code;
 use crate::args::OutputFormat;
-use crate::machines;
-use crate::resolve::{FileAction, find_units};
-use crate::unit_argument::{UnitArgument, find_arguments};
+use crate::machines::Machines;
+use crate::resolve::simulated_files;
+use crate::unit_argument::find_arguments;
 
 /// Simulate lost, drained or added machines and new units
 #[derive(Debug, Args)]
@@ -76,7 +73,7 @@ Examples:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let live_machines = client.machines().await?;
-    let request = build_request(client, options, &live_machines).await?;
+    let request = build_request(client, options).await?;
     let simulation = client
         .simulate(&request)
         .await
@@ -107,46 +104,33 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     ))
 }
 
-async fn build_request(
-    client: &Client,
-    options: &Options,
-    live_machines: &[v1::Machine],
-) -> anyhow::Result<SimulationRequest> {
+async fn build_request(client: &Client, options: &Options) -> anyhow::Result<SimulationRequest> {
     let mut request = SimulationRequest {
         add: options.add,
         sticky: options.sticky,
         units: units(client, &options.submit).await?,
         ..SimulationRequest::default()
     };
+    let machines = Machines::read(client).await?;
+    let live = |all: &Machines, text: &str| all.live(text).context(text.to_owned());
+    let known = |all: &Machines, text: &str| all.known(text).context(text.to_owned());
     for text in &options.lose {
-        if let Some(found) = machines::find_by_metadata(client, text).await {
-            request.lose.extend(found?.into_iter().map(|it| it.id));
-            continue;
+        for machine in machines.matching(text, known)? {
+            if machines.loss_of(&machine.id).is_some() && machines.live(&machine.id).is_err() {
+                output::eprint(&format!(
+                    "Machine {} is already lost: simulating \"fleetctl forget\"",
+                    format::machine_id(&machine.id, false)
+                ));
+            }
+            request.lose.push(machine.id);
         }
-        let id = machines::find_known(client, text)
-            .await
-            .with_context(|| text.clone())?
-            .id;
-        let is_live = live_machines.iter().any(|machine| machine.id == id);
-        if !is_live {
-            warn_if_lost(client, &id).await?;
-        }
-        request.lose.push(id);
     }
     for text in &options.drain {
-        let drained = match machines::find_by_metadata(client, text).await {
-            Some(found) => found?,
-            None => {
-                let found = machines::find_live(client, text).await;
-                vec![found.with_context(|| text.clone())?]
-            }
-        };
-        let ids = drained.into_iter().map(|machine| machine.id);
-        request.drain.extend(ids);
+        let drained = machines.matching(text, live)?;
+        request.drain.extend(drained.into_iter().map(|it| it.id));
     }
     if options.add > 0 {
-        let found = machines::find_live(client, &options.like).await;
-        request.like = found.with_context(|| options.like.clone())?.id;
+        request.like = live(&machines, &options.like)?.id;
     }
     ensure!(
         request != SimulationRequest::default(),
@@ -155,68 +139,17 @@ async fn build_request(
     Ok(request)
 }
 
-/// Explains what it means to lose a machine that is already lost.
-async fn warn_if_lost(client: &Client, id: &str) -> anyhow::Result<()> {
-    let lost = client.lost_machines().await?;
-    if lost.iter().any(|machine| machine.machine_id == id) {
-        output::eprint(&format!(
-            "Machine {} is already lost: simulating \"fleetctl forget\"",
-            format::machine_id(id, false)
-        ));
-    }
-    Ok(())
-}
-
 /// The units as `fleetctl start --replace` would submit them.
 async fn units(client: &Client, texts: &[String]) -> anyhow::Result<Vec<v1::Unit>> {
-    let (mut units, mut trees) = (Vec::new(), LocalTrees::default());
-    for argument in find_arguments(client, texts).await {
-        let file = find_file(client, &argument, &mut trees).await?;
-        units.push(v1::Unit {
-            options: unit_options(&file),
-            name: argument.name,
-            desired_state: "launched".to_owned(),
-            ..v1::Unit::default()
-        });
-    }
-    Ok(units)
-}
-
-/// Finds a unit file: first a local one, then that of the cluster, then a template.
-async fn find_file(
-    client: &Client,
-    argument: &UnitArgument,
-    trees: &mut LocalTrees,
-) -> anyhow::Result<UnitFile> {
-    if let Ok(bytes) = local_file::read(&argument.path, MAX_SOURCE_BYTES) {
-        let place = || argument.path.display().to_string();
-        let file = UnitFile::parse(&bytes).with_context(place)?;
-        let Ok(name) = UnitName::parse(&argument.name) else {
-            // the cluster refuses the name
-            return Ok(file);
-        };
-        let pinned = trees.pin_beside(&name, file, &argument.path);
-        let file = pinned.with_context(place)?;
-        return match crate::namespace::scope(client).await? {
-            Some(scope) => scope.translate(&name, &file).with_context(place),
-            None => Ok(file),
-        };
-    }
-    if let Some(unit) = client.unit(&argument.name).await? {
-        return unit_file(&unit).with_context(|| format!("Unit {}", unit.name));
-    }
-    let (mut resolved, _) = find_units(
-        client,
-        std::slice::from_ref(argument),
-        None,
-        trees,
-        &mut LocalQuadlets::default(),
-    )
-    .await?;
-    match resolved.pop().map(|unit| unit.file) {
-        Some(FileAction::Submit(file)) => Ok(file),
-        _ => bail!("Unit {} does not exist.", argument.name),
-    }
+    let arguments = find_arguments(client, texts).await;
+    let files = simulated_files(client, &arguments).await?;
+    let units = std::iter::zip(arguments, files).map(|(argument, file)| v1::Unit {
+        options: unit_options(&file),
+        name: argument.name,
+        desired_state: "launched".to_owned(),
+        ..v1::Unit::default()
+    });
+    Ok(units.collect())
 }
 
 fn format_simulation(simulation: &Simulation, addresses: &MachineAddresses, full: bool) -> String {

@@ -47,9 +47,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .with_context(|| format!("Error explaining unit {name}"))?;
     let Some(explanation) = found else {
-        let mut orphans = client.orphans().await.unwrap_or_default();
-        orphans.retain(|orphan| orphan.name == name);
-        let Some(description) = orphans::describe(&orphans) else {
+        let Some(description) = orphans::find(client, |it| it == name).await else {
             return Err(unit_not_found(client, &name).await);
         };
         output::print(&description);
@@ -213,8 +211,7 @@ fn problems_of_global_unit(status: &UnitStatus, full: bool) -> String {
         machines.entry(cause).or_default().push(machine);
     }
     let line = |(cause, machines): (&str, Vec<String>)| {
-        let names = Vec::from_iter(machines.iter().map(String::as_str));
-        format!("On {}: {cause}.\n", format::names(&names))
+        format!("On {}: {cause}.\n", format::names(&machines))
     };
     machines.into_iter().map(line).collect()
 }

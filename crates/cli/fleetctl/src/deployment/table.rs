@@ -54,10 +54,7 @@ pub(super) fn format_order(deployment: &Deployment) -> String {
     if stages.len() < 2 {
         return String::new();
     }
-    let stages = stages.values().map(|services| {
-        let services: Vec<&str> = services.iter().map(String::as_str).collect();
-        names(&services)
-    });
+    let stages = stages.values().map(|it| names(&Vec::from_iter(it)));
     format!("Order: {}", stages.collect::<Vec<_>>().join(", then "))
 }
 

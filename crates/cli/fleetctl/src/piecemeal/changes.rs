@@ -3,7 +3,7 @@
 use std::iter::zip;
 
 use api_types::v2::UnitStatus;
-use client::{Client, UnitWatch, is_global, unit_file};
+use client::{Client, UnitWatch, is_global};
 use model::rollout::DEFAULT_SETTLE_TIME;
 use model::{DesiredState, Requirements};
 use terminal::{format, output};
@@ -62,7 +62,7 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
     if followers.is_empty() {
         return Ok(succeeded & bring_to(Goal::Started).await?);
     }
-    let previous = client.units().await?;
+    let mut previous = client.unit_files().await?;
     let (mut changes, watch) = prepare(client, &followers).await?;
     let sent = send_changes(client, Goal::Loaded, &changes).await?;
     succeeded &= bring_to(Goal::Started).await?;
@@ -75,15 +75,15 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
     for (name, starter) in zip(names, client.statuses_of(&starters).await?) {
         let has_returned = others.iter().any(|put| put.is_rolled_back(&starter));
         // the follower returns as well: otherwise the two might wait for each other
-        if has_returned && let Some(unit) = previous.iter().find(|it| it.name == name) {
-            restored.push((unit.name.clone(), unit_file(unit)?));
+        if has_returned && let Some(file) = previous.remove(name) {
+            restored.push((name.to_owned(), file));
         }
         if has_returned || starter.skipped {
             changes.retain(|it| it.before.name != name);
         }
     }
     replace_files(client, restored, blocking).await?;
-    let watch = (!blocking.no_block).then_some(watch);
+
     let failed = wait_for_changes(client, Goal::Loaded, &changes, sent, blocking, watch).await?;
     Ok(succeeded && failed.is_empty())
 }
@@ -102,10 +102,7 @@ async fn bring_to(
     let mut succeeded = true;
     for puts in [in_set, outside].iter().filter(|it| !it.is_empty()) {
         let (changes, watch) = prepare(client, puts).await?;
-        let failed = match goal {
-            Goal::Submitted => send_changes(client, goal, &changes).await?.refused,
-            _ => apply_changes(client, goal, &changes, blocking, watch).await?,
-        };
+        let failed = apply_changes(client, goal, &changes, blocking, watch).await?;
         succeeded &= failed.is_empty();
     }
     Ok(succeeded)

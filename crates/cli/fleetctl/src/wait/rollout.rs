@@ -101,7 +101,6 @@ impl FollowedRollouts {
 
     async fn print(&self, client: &Client, rollout: &Rollout, event: RolloutEvent) {
         let (service, addresses) = (&rollout.service, &self.addresses);
-        let list = |units: &[String]| names(&Vec::from_iter(units.iter().map(String::as_str)));
         let why =
             |units: &[String]| format!("see \"fleetctl why {}\"", units.first().unwrap_or(service));
         output::eprint(&match (event, self.verb) {
@@ -133,7 +132,7 @@ impl FollowedRollouts {
                 } else {
                     ""
                 };
-                format!("Did not {} {}{place}", rollout.verb, list(&units))
+                format!("Did not {} {}{place}", rollout.verb, names(&units))
             }
             (RolloutEvent::Pending(units), verb) => {
                 let (subject, object) = if units.len() == 1 {
@@ -141,7 +140,7 @@ impl FollowedRollouts {
                 } else {
                     ("they", "them")
                 };
-                let (list, why) = (list(&units), why(&units));
+                let (list, why) = (names(&units), why(&units));
                 match verb {
                     Some(verb) => {
                         format!("Did not {verb} {list}: no machine can run {object} now; {why}")
@@ -155,13 +154,13 @@ impl FollowedRollouts {
             (RolloutEvent::Superseded(units), Some(verb)) => {
                 format!(
                     "Did not {verb} {}: stopped or replaced meanwhile",
-                    list(&units)
+                    names(&units)
                 )
             }
             (RolloutEvent::Superseded(units), None) => {
                 format!(
                     "Did not update {}: replaced or destroyed by another client",
-                    list(&units)
+                    names(&units)
                 )
             }
             (RolloutEvent::Replaced(author), _) => {
@@ -220,7 +219,7 @@ impl FollowedRollouts {
             .take_if(|at| at.elapsed() > limit)
             .is_some()
         {
-            let services = names(&Vec::from_iter(self.services.keys().map(String::as_str)));
+            let services = names(&Vec::from_iter(self.services.keys()));
             let mut units = self
                 .services
                 .values()

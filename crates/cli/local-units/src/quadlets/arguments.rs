@@ -128,7 +128,7 @@ impl LocalQuadlets {
     pub async fn prepare(
         &mut self,
         client: &Client,
-        mut submitted: Vec<(&UnitName, &mut UnitFile)>,
+        submitted: &mut [(&UnitName, &mut UnitFile)],
     ) -> anyhow::Result<()> {
         let is_submitted = |name: &UnitName| {
             let mut names = submitted.iter().map(|(name, _)| *name);
@@ -153,7 +153,7 @@ impl LocalQuadlets {
             .filter_map(|(name, file)| Some(((*name).clone(), Quadlet::of(file)?)));
         let new = Vec::from_iter(units.filter(|(_, quadlet)| quadlet.pinned_image().is_none()));
         let pins = images::resolve(client, &new, &BTreeMap::new(), Pulls::New, None).await?;
-        for (_, file) in &mut submitted {
+        for (_, file) in submitted {
             let image = Quadlet::of(file).and_then(|it| it.moving_image());
             if let Some(pin) = image.and_then(|image| pins.get(&image)) {
                 **file = with_pinned_image(file, pin);

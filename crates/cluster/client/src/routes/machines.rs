@@ -14,7 +14,8 @@ impl Client {
     /// # Errors
     /// If the request fails.
     pub async fn machine_summaries(&self) -> Result<Vec<v2::MachineSummary>, ClientError> {
-        match self.unless_fleet_1_0(self.get("/machines")).await? {
+        let request = self.get("/machines").worded(self.wording);
+        match self.unless_fleet_1_0(request).await? {
             Some(machines) => Ok(machines),
             None => self.machine_summaries_with_v1().await,
         }

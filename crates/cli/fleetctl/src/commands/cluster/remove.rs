@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Context, bail};
+use anyhow::Context;
 use api_types::v2::{MachineSummary, Member};
 use clap::Args;
 use client::Client;
 use terminal::{format, output};
 
-use crate::machines::{self, NotFound};
+use crate::machines;
 
 /// Remove a machine from the cluster and revoke its certificate
 #[derive(Debug, Args)]
@@ -53,10 +53,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 /// Finds the ID of a member.
 fn find(members: &[Member], text: &str) -> anyhow::Result<String> {
     let members: Vec<MachineSummary> = members.iter().map(Member::summary).collect();
-    match machines::select(&members, text) {
-        Err(error) if error.is::<NotFound>() => {
-            bail!("no member matches {text:?}; see \"fleetctl cluster status\"")
-        }
-        found => Ok(found?.machine_id.clone()),
-    }
+    let missing = || format!("no member matches {text:?}; see \"fleetctl cluster status\"");
+    Ok(machines::select(&members, text)?.with_context(missing)?.id)
 }

@@ -8,9 +8,8 @@ use api_types::v2::BackupSummary;
 use api_types::warning::WarningKind;
 use backup::Backup;
 use clap::Args;
-use client::{Client, ContentSource, UploadProgress};
+use client::{Client, ContentSource};
 use model::content::Digest;
-use model::resources::format_size;
 use terminal::{confirm, format, output, warnings};
 
 use super::key_file::read_keys;
@@ -67,11 +66,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 
 /// Prints what a backup contains, and what its restore means for the present members.
 async fn show(client: &Client, summary: &BackupSummary) {
-    let list = |names: &[String]| {
-        format::or_dash(&format::names(&Vec::from_iter(
-            names.iter().map(String::as_str),
-        )))
-    };
+    let list = |names: &[String]| format::or_dash(&format::names(names));
     let time = summary
         .time
         .map_or_else(|| "unknown".to_owned(), timestamp::format_seconds);
@@ -114,14 +109,7 @@ async fn restore_files(client: &Client, backup: &mut Backup, path: &Path) -> any
     let manifests = std::mem::take(&mut backup.manifests);
     for (manifest, number) in manifests.iter().zip(1..) {
         let show = |progress| {
-            let step = match progress {
-                UploadProgress::Sending { sent, total } => {
-                    format!("{} of {}", format_size(sent), format_size(total))
-                }
-                UploadProgress::Copying { copies, required } => {
-                    format!("on {copies} of {required} machines")
-                }
-            };
+            let step = local_units::files::format_progress(&progress);
             let all = manifests.len();
             output::set_status_line(&format!(
                 "Restoring files ({number} of {all} versions): {step}"

@@ -53,10 +53,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 }
 
 fn describe(status: &ClusterStatus, full: bool) -> String {
-    let header = ["MACHINE", "ADDRESS", "ROLE", "ONLINE", "LAG", "VERSION"];
-    let mut rows = vec![header.map(str::to_owned).to_vec()];
-    rows.extend(status.members.iter().map(|member| {
-        vec![
+    // without a leader, the versions are not known
+    let has_versions = status.members.iter().any(|it| !it.version.is_empty());
+    let version = table::title_if(has_versions, "VERSION");
+    let header = ["MACHINE", "ADDRESS", "ROLE", "ONLINE", "LAG", version];
+    let rows = status.members.iter().map(|member| {
+        [
             format::machine_id(&member.machine_id, full),
             format::or_dash(&member.address),
             role(member).to_owned(),
@@ -64,20 +66,15 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
             lag(member),
             format::or_dash(&member.version),
         ]
-    }));
+    });
     let diagnosis = status.diagnose(|id| format::short_id(id).to_owned());
     let problems = status.etcd_problems.iter().chain(&diagnosis);
     let problems: String = problems
         .map(|problem| warnings::line(&WarningKind::ClusterProblem.says(problem)))
         .collect();
-    let mut members = status.members.iter();
-    if members.all(|member| member.version.is_empty()) {
-        // without a leader, the versions are not known
-        rows.iter_mut().for_each(|row| drop(row.pop()));
-    }
     let mut text = format!(
         "{}\n{}\n{problems}",
-        table::render(&rows),
+        table::with_header(header, rows),
         status.describe(|id| format::short_id(id).to_owned())
     );
     text.extend(status.members.iter().flat_map(describe_copies));

@@ -225,7 +225,7 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
 }
 
 fn expiry(user: &User) -> String {
-    let now = jiff::Timestamp::now().as_millisecond().unsigned_abs();
+    let now = timestamp::now();
     match (user.expires, user.needs_certificate) {
         (Some(time), true) if time <= now => {
             format!("{} (expired)", timestamp::format(time, false))

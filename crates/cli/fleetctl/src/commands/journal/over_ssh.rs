@@ -2,13 +2,12 @@
 
 use std::process::ExitCode;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use futures_util::future::try_join_all;
 use terminal::output;
 use unitfile::UnitName;
 
-use super::{Options, last_lines};
-use crate::args::PointInTime;
+use super::{Options, find_unit, last_lines};
 use crate::connect::Connection;
 use crate::machines::{MachineRef, machines_of_unit};
 use crate::remote;
@@ -24,13 +23,7 @@ pub(super) async fn run(
         [name] if UnitName::parse(name).is_ok() => name,
         _ => bail!("This server can show the journal of only one unit at a time"),
     };
-    let Some(unit) = client
-        .unit(name)
-        .await
-        .with_context(|| format!("Error retrieving unit {name}"))?
-    else {
-        bail!("Unit {name} does not exist.")
-    };
+    let unit = find_unit(client, name).await?;
     let machines = machines_of_unit(client, &unit, machine_ids).await?;
     if machines.is_empty() || unit.desired_state == "inactive" {
         bail!("Unit {name} does not appear to be running.");
@@ -72,7 +65,7 @@ cursor=$("$@" --quiet --reverse --since="$since" --lines="$lines" --output=json 
 [ -z "$cursor" ] || exec "$@" --cursor="$cursor""#;
 
 fn journalctl(unit: &str, options: &Options) -> Vec<String> {
-    let seconds = |time: PointInTime| format!("@{}", time.to_millis() / 1000);
+    let seconds = |time: u64| format!("@{}", time / 1000);
     let lines = last_lines(options);
     if let (Some(since), Some(lines), false) = (options.since, lines, options.follow) {
         let script = ["sh", "-c", LAST_SINCE, "sh"].map(str::to_owned);
@@ -106,7 +99,7 @@ fn journalctl_with(
     command_line.extend(options.grep.iter().map(|it| format!("--grep={it}")));
     command_line.extend(options.priority.iter().map(|it| format!("--priority={it}")));
     command_line.extend(since.map(|time| format!("--since={time}")));
-    let until = options.until.map(|time| time.to_millis() / 1000);
+    let until = options.until.map(|time| time / 1000);
     command_line.extend(until.map(|seconds| format!("--until=@{seconds}")));
     if options.follow {
         command_line.push("-f".to_owned());

@@ -1,71 +1,48 @@
 //! The list of units for people.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use model::text::age;
 use model::{ActiveState, Activity};
 use terminal::color::Color;
-use terminal::format::{machine_id, or_dash, with_names};
-use terminal::terminal_table;
+use terminal::format::{machine_id, with_names};
 
 use super::row::{PENDING, Row};
 use super::usage;
+use crate::args::TableOptions;
+use crate::listing::{Column, Listing};
+use crate::timestamp;
+
+const COLUMNS: [Column<Row>; 9] = [
+    ("unit", |row, _| row.state.name.clone()),
+    ("state", |row, _| state(row)),
+    ("since", |row, _| age(row.since, timestamp::now() / 1000)),
+    ("machine", |row, full| {
+        machine_id(&row.state.machine_id, full)
+    }),
+    ("restarts", |row, _| match row.restarts {
+        0 => String::new(),
+        restarts => restarts.to_string(),
+    }),
+    ("address", |row, _| row.addresses.join(",")),
+    ("memory", |row, _| usage::memory(row)),
+    ("cpu", |row, _| usage::cpu(row)),
+    ("reason", |row, full| with_names(&row.reason, full)),
+];
 
 /// Prints the rows, first those that need attention.
-pub(super) fn print(mut rows: Vec<Row>, full: bool) {
+pub(super) fn print(mut rows: Vec<Row>, options: &TableOptions) {
     rows.sort_by_cached_key(|row| {
-        let state = &row.state;
-        (severity(row), state.name.clone(), state.machine_id.clone())
+        let (state, color) = (&row.state, color(row));
+        let urgency = (color.is_none(), color != Some(Color::Red));
+        (urgency, state.name.clone(), state.machine_id.clone())
     });
-    let now = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .unwrap_or_default()
-        .as_secs();
-    let rows = rows.into_iter().map(|row| terminal_table::Row {
-        color: match severity(&row) {
-            Severity::Failed => Some(Color::Red),
-            Severity::Pending => Some(Color::Yellow),
-            Severity::Good => None,
-        },
-        cells: vec![
-            row.state.name.clone(),
-            state(&row),
-            age(row.since, now),
-            match row.state.machine_id.as_str() {
-                "" => or_dash(""),
-                id => machine_id(id, full),
-            },
-            match row.restarts {
-                0 => String::new(),
-                restarts => restarts.to_string(),
-            },
-            row.addresses.join(","),
-            usage::memory(&row),
-            usage::cpu(&row),
-            with_names(&row.reason, full),
-        ],
-    });
-    terminal_table::print(
-        &[
-            "UNIT", "STATE", "SINCE", "MACHINE", "RESTARTS", "ADDRESS", "MEMORY", "CPU", "REASON",
-        ],
-        rows.collect(),
-    );
+    Listing::new(&COLUMNS, options).show(&rows, color);
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Severity {
-    Failed,
-    Pending,
-    Good,
-}
-
-fn severity(row: &Row) -> Severity {
+fn color(row: &Row) -> Option<Color> {
     match row.activity {
-        None => Severity::Pending,
-        Some(activity) if activity.needs_attention(&row.reason) => Severity::Failed,
-        Some(activity) if activity.is_transitional() => Severity::Pending,
-        Some(_) => Severity::Good,
+        Some(activity) if activity.needs_attention(&row.reason) => Some(Color::Red),
+        Some(activity) if !activity.is_transitional() => None,
+        _ => Some(Color::Yellow),
     }
 }
 

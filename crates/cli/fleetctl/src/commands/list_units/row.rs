@@ -8,9 +8,11 @@ use model::{Activity, DesiredState};
 pub(super) const PENDING: &str = "pending";
 
 /// A unit on a machine, or one that waits for a machine.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Row {
     pub(super) state: v1::UnitState,
+    /// The machine with its address, if the list has that column.
+    pub(super) machine: String,
     /// What the unit is doing; none if it is pending.
     pub(super) activity: Option<Activity>,
     /// Since when the unit has its active state, in seconds since the Unix epoch; 0 if that is
@@ -32,13 +34,7 @@ impl From<v1::UnitState> for Row {
     fn from(state: v1::UnitState) -> Self {
         Row {
             state,
-            activity: None,
-            since: 0,
-            has_check: false,
-            restarts: 0,
-            reason: String::new(),
-            addresses: Vec::new(),
-            usage: None,
+            ..Row::default()
         }
     }
 }
@@ -79,7 +75,7 @@ impl Row {
             restarts: state.all_restarts(),
             reason: state.reason().to_owned(),
             addresses: addresses.map(|it| it.address.clone()).collect(),
-            usage: None,
+            ..Row::default()
         }
     }
 
@@ -93,13 +89,9 @@ impl Row {
                 systemd_load_state: "-".to_owned(),
                 systemd_sub_state: "-".to_owned(),
             },
-            activity: None,
-            since: 0,
-            has_check: false,
-            restarts: 0,
+
             reason: status.pending_reason.clone(),
-            addresses: Vec::new(),
-            usage: None,
+            ..Row::default()
         }
     }
 }

@@ -201,10 +201,9 @@ pub(super) async fn fetch(
 
 /// The last column appears only if another cluster has made one of the backups.
 pub(super) fn table(backups: &[VolumeBackup]) -> String {
-    let columns = 4 + usize::from(backups.iter().any(|it| it.foreign));
-    let header = ["BACKUP", "TIME", "PLACE", "PATHS", "SERIES"].map(str::to_owned);
-    let lines = [header].into_iter().chain(backups.iter().map(row));
-    table::render(&Vec::from_iter(lines.map(|it| it[..columns].to_vec())))
+    let series = table::title_if(backups.iter().any(|it| it.foreign), "SERIES");
+    let header = ["BACKUP", "TIME", "PLACE", "PATHS", series];
+    table::with_header(header, backups.iter().map(row))
 }
 
 fn row(backup: &VolumeBackup) -> [String; 5] {

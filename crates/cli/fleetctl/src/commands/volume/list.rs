@@ -49,6 +49,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if matches!(options.output, Some(OutputFormat::Json)) {
         return Ok(output::print_json(&listed.volumes)?);
     }
+    // scripts keep the columns that they know
+    let is_verified = listed.volumes.iter().any(|it| it.verify_time.is_some());
     let header = [
         "UNIT",
         "VOLUME",
@@ -58,25 +60,11 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         "SIZE",
         "REPLICAS",
         "BACKUP",
-        "VERIFIED",
-        "PROTECTION",
+        table::title_if(is_verified, "VERIFIED"),
+        table::title_if(std::io::stdout().is_terminal(), "PROTECTION"),
     ];
-    // scripts keep the columns that they know
-    let is_shown = |column: &str| match column {
-        "VERIFIED" => listed.volumes.iter().any(|it| it.verify_time.is_some()),
-        "PROTECTION" => std::io::stdout().is_terminal(),
-        _ => true,
-    };
-    let shown = header.map(is_shown);
     let rows = listed.volumes.iter().map(|it| row(it, options.full));
-    let lines = [header.map(str::to_owned)]
-        .into_iter()
-        .chain(rows)
-        .map(|line| {
-            let cells = line.into_iter().zip(shown);
-            Vec::from_iter(cells.filter_map(|(cell, is_shown)| is_shown.then_some(cell)))
-        });
-    output::print(&table::render(&Vec::from_iter(lines)));
+    output::print(&table::with_header(header, rows));
     for problem in listed.volumes.iter().flat_map(|it| &it.problems) {
         volumes::warn(problem);
     }

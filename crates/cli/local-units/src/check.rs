@@ -8,6 +8,7 @@
 //! | `engines` | fenced services whose containers are outside of the unit |
 //! | `instances` | the instances as which systemd checks templates |
 //! | `templates` | values of a template that none of its instances may have |
+//! | `places` | the file and the line of a problem |
 //! | `batches` | splits many files into several requests |
 //! | `names` | misspelt sections, and options in the wrong section |
 //!
@@ -21,6 +22,7 @@ mod files;
 mod health;
 mod instances;
 mod names;
+mod places;
 mod requirements;
 mod templates;
 
@@ -34,6 +36,7 @@ use terminal::{output, warnings};
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 
+use self::places::{Places, named_in};
 use crate::files::{DirectoryFiles, is_added_drop_in};
 pub use templates::template_mistakes;
 
@@ -56,7 +59,7 @@ impl Check {
     }
 
     /// Adds problems whose paths are below a directory.
-    pub fn add(&mut self, directory: &Path, problems: Vec<FileProblem>) {
+    pub fn add(&mut self, directory: &Path, problems: impl IntoIterator<Item = FileProblem>) {
         self.problems
             .extend(problems.into_iter().map(|problem| FileProblem {
                 path: directory.join(&problem.path).display().to_string(),
@@ -78,8 +81,9 @@ impl Check {
 
     /// The problems, one per line.
     pub fn to_text(&self) -> String {
-        let lines = self.problems.iter().map(format_problem);
-        lines.map(|line| line + "\n").collect()
+        let line =
+            |it: &FileProblem| format_problem(it, if it.error { "error" } else { "warning" });
+        self.problems.iter().map(line).collect()
     }
 
     /// Says on stderr why systemd has not checked the files.
@@ -105,31 +109,36 @@ pub async fn check(
         Err(problems) => (Units::new(), problems),
     };
     problems.extend(files.iter().flat_map(names::problems));
-    problems.extend(engines::problems(files, &units));
-    problems.extend(templates::problems(files, &units));
-    problems.extend(health::problems(files, &units));
-    problems.extend(addresses::problems(client, files, &units).await);
-    problems.extend(files::problems(client, files, named).await);
+    let places = Places::new(files);
+    for file in files {
+        if let FileKind::Unit(name) = &file.kind
+            && let Some(unit) = units.get(name)
+        {
+            for (option, message) in [engines::problem(unit), health::problem(unit)]
+                .into_iter()
+                .flatten()
+            {
+                problems.insert(places.warning(name, message, named_in(option)));
+            }
+        }
+    }
+    problems.extend(templates::problems(&places, &units));
+    problems.extend(addresses::problems(client, &places, &units).await);
+    problems.extend(files::problems(client, &places, named).await);
     let (paths, mut request) = request(files);
-    request.instances = instances::to_check(client, files, &units).await;
-    let mut unchecked = None;
+    request.instances = instances::to_check(client, &places, &units).await;
+    let mut check = Check::default();
     for request in batches::split(&request) {
         match client.check(&request).await {
             Ok(result) => add_problems(&mut problems, result.problems, &paths),
             Err(error) => {
-                unchecked = Some(output::error_chain(&error));
+                check.unchecked = Some(output::error_chain(&error));
                 break;
             }
         }
     }
-    let with_directory = |mut problem: FileProblem| {
-        problem.path = directory.join(&problem.path).display().to_string();
-        problem
-    };
-    Check {
-        problems: problems.into_iter().map(with_directory).collect(),
-        unchecked,
-    }
+    check.add(directory, problems);
+    check
 }
 
 /// The unit files and drop-ins as systemd would have them in one directory, and their paths in the
@@ -178,12 +187,10 @@ fn add_problems(
     }
 }
 
-fn format_problem(problem: &FileProblem) -> String {
-    let kind = if problem.error { "error" } else { "warning" };
-    let line = if problem.line == 0 {
-        String::new()
-    } else {
-        format!(":{}", problem.line)
-    };
-    format!("{}{line}: {kind}: {}", problem.path, problem.message)
+pub(crate) fn format_problem(problem: &FileProblem, kind: &str) -> String {
+    let (path, message) = (&problem.path, &problem.message);
+    match problem.line {
+        0 => format!("{path}: {kind}: {message}\n"),
+        line => format!("{path}:{line}: {kind}: {message}\n"),
+    }
 }

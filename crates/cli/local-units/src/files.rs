@@ -15,7 +15,7 @@
 mod changes;
 mod directory;
 mod download;
-mod error;
+
 mod excludes;
 mod mounts;
 mod python;
@@ -43,13 +43,12 @@ pub use changes::describe_changes;
 pub use directory::DirectoryFiles;
 pub(crate) use directory::{UnitFiles, is_added_drop_in, is_drop_in_directory};
 pub use download::download;
-pub(crate) use error::ScanError;
 pub(crate) use excludes::Excludes;
 pub(crate) use summary::FileType;
 use summary::Summaries;
 
 /// The number of characters of the progress bar.
-const BAR_WIDTH: u64 = 24;
+const BAR_WIDTH: usize = 24;
 
 /// The files of one version, on this computer.
 #[derive(Debug)]
@@ -86,7 +85,7 @@ impl LocalTrees {
         &mut self,
         directory: &Path,
         file: &UnitFile,
-    ) -> Result<Arc<LocalTree>, ScanError> {
+    ) -> anyhow::Result<Arc<LocalTree>> {
         let read =
             |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
         let context = Quadlet::of(file).map(|it| BuildContext::read(&it, read));
@@ -194,16 +193,9 @@ fn format_bar(title: &str, done: u64, total: u64) -> String {
             .checked_div(total)
             .unwrap_or(whole)
     };
-    let mark = |position| {
-        if position < part_of(BAR_WIDTH) {
-            '#'
-        } else {
-            '-'
-        }
-    };
-    let bar: String = (0..BAR_WIDTH).map(mark).collect();
+    let bar = "#".repeat(part_of(BAR_WIDTH as u64) as usize);
     format!(
-        "{title} [{bar}] {}% of {}",
+        "{title} [{bar:-<BAR_WIDTH$}] {}% of {}",
         part_of(100),
         format_bytes(total)
     )

@@ -43,6 +43,11 @@ pub fn read_stdin(max_bytes: usize) -> io::Result<Vec<u8>> {
     read_up_to(max_bytes, io::stdin().lock())
 }
 
+/// The context of an error of reading.
+pub fn cannot_read(path: &(impl AsRef<Path> + ?Sized)) -> impl Fn() -> String {
+    || format!("cannot read {}", path.as_ref().display())
+}
+
 /// Names standard input, with the file that it comes from.
 pub fn stdin_name() -> String {
     match fs::read_link("/proc/self/fd/0") {

@@ -97,17 +97,9 @@ impl Quadlets {
 
     /// Prints on stderr what needs no change of the Quadlets in a directory.
     pub fn print_advice(&self, directory: &Path) {
-        for advice in self.advice() {
-            let place = directory.join(&advice.path);
-            let line = match advice.line {
-                0 => String::new(),
-                line => format!(":{line}"),
-            };
-            output::eprint(&format!(
-                "{}{line}: note: {}",
-                place.display(),
-                advice.message
-            ));
+        for mut advice in self.advice().iter().cloned() {
+            advice.path = directory.join(&advice.path).display().to_string();
+            output::eprint(&crate::check::format_problem(&advice, "note"));
         }
     }
 

@@ -7,38 +7,20 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, bail};
 use model::credentials::used_credentials;
 use model::files::named_paths;
 use model::limits::CREDENTIAL;
 use model::requirements::FILES;
 use unit_directory::{
-    CREDENTIALS, DirectoryError, FileKind, SourceFile, is_optional_credential, is_quadlet_source,
+    CREDENTIALS, FileKind, SourceFile, is_optional_credential, is_quadlet_source,
     resolve_enabling_links,
 };
 use unitfile::UnitName;
 
 use crate::files::is_drop_in_directory;
-use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::local_file::{self, MAX_SOURCE_BYTES, cannot_read};
 use crate::variables::{Substitution, UsedVariables, VariableOptions};
-
-/// Why the files of a directory cannot be read.
-#[derive(Debug, thiserror::Error)]
-pub(crate) enum ReadError {
-    /// A file or directory cannot be read.
-    #[error("cannot read {}", path.display())]
-    Io {
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        source: io::Error,
-    },
-    /// A link to a directory that contains the link.
-    #[error("{}: the link leads back to a directory that contains it", .0.display())]
-    Loop(PathBuf),
-    /// The path is not valid for a file of its kind.
-    #[error(transparent)]
-    Path(#[from] DirectoryError),
-}
 
 /// Reads single files of one directory, as if it had no other.
 ///
@@ -52,7 +34,7 @@ pub fn read_named_files(
     let mut substitution = variables.read()?;
     let mut files = Vec::new();
     for path in paths {
-        let content = local_file::read(path, MAX_SOURCE_BYTES).map_err(read_error(path))?;
+        let content = local_file::read(path, MAX_SOURCE_BYTES).with_context(cannot_read(path))?;
         let name = path.file_name().unwrap_or(path.as_os_str());
         let mut file = SourceFile {
             content,
@@ -77,13 +59,14 @@ pub fn read_source_files(
     root: &Path,
     variables: &VariableOptions,
 ) -> anyhow::Result<(Vec<SourceFile>, UsedVariables)> {
-    let canonical_root = fs::canonicalize(root).map_err(read_error(root))?;
+    let canonical_root = fs::canonicalize(root).with_context(cannot_read(root))?;
     let mut substitution = variables.read()?;
     let found = find_files(root, substitution.clone())?;
-    let mut read = |file: &mut SourceFile| -> Result<(), ReadError> {
+    let mut read = |file: &mut SourceFile| -> anyhow::Result<()> {
         if let Some(max_bytes) = max_bytes(&file.kind) {
             let path = root.join(&file.path);
-            file.content = local_file::read_found(&path, max_bytes).map_err(read_error(&path))?;
+            file.content =
+                local_file::read_found(&path, max_bytes).with_context(cannot_read(&path))?;
             file.link_target = link_target(&path, &canonical_root);
             substitution.apply_to(file);
         } else if is_quadlet_source(file) {
@@ -93,7 +76,7 @@ pub fn read_source_files(
                 .is_ok_and(|it| it.is_file() && it.len() <= MAX_SOURCE_BYTES as u64)
             {
                 file.content =
-                    local_file::read(&path, MAX_SOURCE_BYTES).map_err(read_error(&path))?;
+                    local_file::read(&path, MAX_SOURCE_BYTES).with_context(cannot_read(&path))?;
                 substitution.apply_to(file);
             } else {
                 // an empty file would be a volume or a network
@@ -146,7 +129,7 @@ fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
 
 /// Lists the files below a directory, without their content. Leaves out the directories that `Files=`
 /// names: whatever they contain is data.
-fn find_files(root: &Path, mut substitution: Substitution) -> Result<Vec<SourceFile>, ReadError> {
+fn find_files(root: &Path, mut substitution: Substitution) -> anyhow::Result<Vec<SourceFile>> {
     let (mut files, mut data) = (Vec::new(), BTreeSet::new());
     let mut searched = BTreeSet::new();
     // the directory that is being read, after those that contain it
@@ -172,7 +155,8 @@ fn find_files(root: &Path, mut substitution: Substitution) -> Result<Vec<SourceF
             }
             let opened = OpenDirectory::read(root, path)?;
             if directories.iter().any(|it| it.identity == opened.identity) {
-                return Err(ReadError::Loop(opened.below));
+                let link = opened.below.display();
+                bail!("{link}: the link leads back to a directory that contains it");
             }
             directories.push(opened);
         } else {
@@ -185,15 +169,7 @@ fn find_files(root: &Path, mut substitution: Substitution) -> Result<Vec<SourceF
 /// Returns what `Files=` names in the unit files and drop-ins of one directory, as paths below `root`.
 /// Errors are reported when these files are read again.
 fn named_by_units(root: &Path, directory: &Path, substitution: &mut Substitution) -> Vec<PathBuf> {
-    let list = |below: &Path| {
-        let entries = fs::read_dir(root.join(below)).into_iter().flatten();
-        Vec::from_iter(entries.flatten().map(|it| below.join(it.file_name())))
-    };
-    let mut paths = list(directory);
-    let drop_ins = paths.extract_if(.., |path| is_drop_in_directory(path));
-    let drop_ins: Vec<PathBuf> = drop_ins.flat_map(|path| list(&path)).collect();
-    let read = |path: PathBuf| {
-        let mut file = SourceFile::new(path).ok()?;
+    let read = |mut file: SourceFile| {
         let is_quadlet = unit_directory::is_quadlet_source(&file);
         if !is_quadlet && !matches!(file.kind, FileKind::Unit(_) | FileKind::DropIn { .. }) {
             return None;
@@ -211,8 +187,25 @@ fn named_by_units(root: &Path, directory: &Path, substitution: &mut Substitution
             .concat(),
         )
     };
-    let named = paths.into_iter().chain(drop_ins).filter_map(read).flatten();
+    let named = list_with_drop_ins(root, directory)
+        .into_iter()
+        .filter_map(read)
+        .flatten();
     named.map(|path| directory.join(path)).collect()
+}
+
+/// Lists the files of one directory below `root` and of its drop-in directories, without their content.
+pub(crate) fn list_with_drop_ins(root: &Path, directory: &Path) -> Vec<SourceFile> {
+    let list = |below: &Path| {
+        let entries = fs::read_dir(root.join(below)).into_iter().flatten();
+        let names = entries.flatten().map(|it| it.file_name());
+        Vec::from_iter(names.filter(|it| !is_hidden(it)).map(|it| below.join(it)))
+    };
+    let (drop_ins, mut paths): (Vec<_>, _) = list(directory)
+        .into_iter()
+        .partition(|it| is_drop_in_directory(it));
+    paths.extend(drop_ins.iter().flat_map(|it| list(it)));
+    paths.into_iter().flat_map(SourceFile::new).collect()
 }
 
 fn is_hidden(name: &OsStr) -> bool {
@@ -230,16 +223,16 @@ struct OpenDirectory {
 }
 
 impl OpenDirectory {
-    fn read(root: &Path, below: PathBuf) -> Result<Self, ReadError> {
+    fn read(root: &Path, below: PathBuf) -> anyhow::Result<Self> {
         // without the slash that joining an empty path appends
         let path: PathBuf = root.join(&below).components().collect();
-        let metadata = fs::metadata(&path).map_err(read_error(&path))?;
-        let entries = fs::read_dir(&path).map_err(read_error(&path))?;
+        let metadata = fs::metadata(&path).with_context(cannot_read(&path))?;
+        let entries = fs::read_dir(&path).with_context(cannot_read(&path))?;
         let names: io::Result<Vec<OsString>> = entries.map(|it| Ok(it?.file_name())).collect();
         Ok(OpenDirectory {
             below,
             identity: (metadata.dev(), metadata.ino()),
-            names: names.map_err(read_error(&path))?,
+            names: names.with_context(cannot_read(&path))?,
         })
     }
 }
@@ -262,14 +255,6 @@ fn link_target(path: &Path, canonical_root: &Path) -> Option<UnitName> {
     let target = fs::canonicalize(path).ok()?;
     let name = target.strip_prefix(canonical_root).ok()?.file_name()?;
     UnitName::parse(name.to_str()?).ok()
-}
-
-fn read_error(path: &Path) -> impl Fn(std::io::Error) -> ReadError {
-    let path = path.to_owned();
-    move |source| ReadError::Io {
-        path: path.clone(),
-        source,
-    }
 }
 
 #[cfg(test)]

@@ -31,7 +31,7 @@ pub struct VariableOptions {
 }
 
 /// Replaces the variables in the files of one directory.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Substitution {
     /// None if the files are taken literally.
     variables: Option<Variables>,
@@ -211,10 +211,7 @@ impl VariableOptions {
         Ok(Substitution {
             variables: is_given.then_some(variables),
             expected,
-            used: UsedVariables::default(),
-            missing: Vec::new(),
-            altered: Vec::new(),
-            too_large: Vec::new(),
+            ..Substitution::default()
         })
     }
 }

@@ -31,7 +31,7 @@ mod tracked_unit;
 pub use goal::Goal;
 pub use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
 pub use phase::on_previous_machine;
-pub use reason::{Machine, Naming, Reason, Success, SystemdState, machine_count};
+pub use reason::{Machine, Naming, Reason, Success, machine_count};
 pub use restore::RestoredUnit;
 pub use rollout::{FollowedRollout, RolloutEvent};
 pub use tracked_unit::{FailureCause, TrackedUnit};

@@ -25,7 +25,7 @@ pub enum Reason {
         /// None if it is global, or has no machine.
         machine: Option<Machine>,
         /// What systemd says.
-        state: Box<SystemdState>,
+        state: String,
         /// What the machine could not do; may be empty.
         problem: String,
     },
@@ -53,21 +53,6 @@ pub enum Reason {
     NoResult,
     /// The records do not show the request.
     Unconfirmed,
-}
-
-/// What systemd says about a unit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum SystemdState {
-    /// The machine has reported nothing.
-    Unknown,
-    /// The machine postpones the start for this reason.
-    Postponed(String),
-    /// The start job waits for other jobs.
-    JobQueued,
-    /// The unit is active, and its start job has not ended.
-    JobRunning,
-    /// ActiveState, SubState, and why the unit is down; the last may be empty.
-    Reported(String, String, String),
 }
 
 /// A unit that has reached its goal, or that was skipped.
@@ -105,9 +90,7 @@ impl Reason {
     pub(crate) fn problem(status: &UnitStatus, problem: &str) -> Self {
         Reason::State {
             machine: Machine::of(status),
-            state: Box::new(
-                state_on_its_machine(status).map_or(SystemdState::Unknown, SystemdState::of),
-            ),
+            state: systemd_state(status),
             problem: problem.to_owned(),
         }
     }
@@ -128,7 +111,7 @@ impl Reason {
                 let place = machine
                     .as_ref()
                     .map(|it| format!("scheduled on {}, ", name(it)));
-                explained(place.unwrap_or_default() + &state.describe(), problem)
+                explained(place.unwrap_or_default() + state, problem)
             }
             Reason::OnMachine(machine, problem) => format!("on {}: {problem}", name(machine)),
             Reason::Reported(text) => text.clone(),
@@ -155,34 +138,19 @@ impl Reason {
     }
 }
 
-impl SystemdState {
-    fn of(state: &MachineUnitState) -> Self {
-        let is_started =
-            state.current_state == DesiredState::Launched && state.active_state().is_up();
-        let has_problem = !state.problem.is_empty();
-        match (state.starting, state.active.as_str()) {
-            (true, _) if !is_started && has_problem => {
-                SystemdState::Postponed(state.problem.clone())
-            }
-            (true, "inactive") => SystemdState::JobQueued,
-            (true, "active") => SystemdState::JobRunning,
-            _ => {
-                let reason = if has_problem { "" } else { state.reason() };
-                SystemdState::Reported(state.active.clone(), state.sub.clone(), reason.to_owned())
-            }
-        }
-    }
-
-    fn describe(&self) -> String {
-        match self {
-            SystemdState::Unknown => "no state reported yet".to_owned(),
-            SystemdState::Postponed(problem) => format!("not started yet: {problem}"),
-            SystemdState::JobQueued => "inactive, start job queued".to_owned(),
-            SystemdState::JobRunning => "active, start job running".to_owned(),
-            SystemdState::Reported(active, sub, reason) => {
-                explained(format!("{active} ({sub})"), reason)
-            }
-        }
+/// What systemd says about a unit on its machine.
+fn systemd_state(status: &UnitStatus) -> String {
+    let Some(state) = state_on_its_machine(status) else {
+        return "no state reported yet".to_owned();
+    };
+    let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
+    let has_problem = !state.problem.is_empty();
+    match (state.starting, state.active.as_str()) {
+        (true, _) if !is_started && has_problem => format!("not started yet: {}", state.problem),
+        (true, "inactive") => "inactive, start job queued".to_owned(),
+        (true, "active") => "active, start job running".to_owned(),
+        (_, active) if has_problem => format!("{active} ({})", state.sub),
+        (_, active) => explained(format!("{active} ({})", state.sub), state.reason()),
     }
 }
 

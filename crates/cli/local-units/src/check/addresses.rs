@@ -8,16 +8,16 @@ use client::Client;
 use model::address::conflict_with_unit;
 use model::requirements::{ADDRESS, SECTION};
 use model::{DesiredState, Requirements};
-use unit_directory::{DesiredUnit, SourceFile};
+use unit_directory::DesiredUnit;
 use unitfile::UnitName;
 
 use super::Units;
-use super::requirements::find_line;
+use super::places::{Places, named_in};
 
 /// The addresses that the cluster would refuse.
 pub(super) async fn problems(
     client: &Client,
-    files: &[SourceFile],
+    places: &Places<'_>,
     desired: &Units,
 ) -> BTreeSet<FileProblem> {
     let has_address = |unit: &DesiredUnit| unit.file.values(SECTION, ADDRESS).next().is_some();
@@ -34,17 +34,14 @@ pub(super) async fn problems(
     let (mut problems, mut launched) = (BTreeSet::new(), Vec::new());
     let mut request = CheckRequest::default();
     for (&name, unit) in units.iter().filter(|(_, it)| !it.addresses.is_empty()) {
-        let place = |ip: IpAddr| {
+        let place = |ip: IpAddr, message| {
             let mut addresses = unit.addresses.iter().filter(|it| it.ip() == ip);
             let value = addresses.next().map(ToString::to_string);
-            find_line(
-                name,
-                &format!("Address={}", value.unwrap_or_default()),
-                files,
-            )
+            let option = format!("Address={}", value.unwrap_or_default());
+            places.warning(name, message, named_in(&option))
         };
         for ip in unit.addresses.iter().map(|address| address.ip()) {
-            let (path, line) = place(ip);
+            let FileProblem { path, line, .. } = place(ip, String::new());
             request.addresses.push(CheckedAddress { ip, path, line });
         }
         if desired[name].state != DesiredState::Launched {
@@ -55,14 +52,8 @@ pub(super) async fn problems(
             launched.push(name);
             continue;
         };
-        let (path, line) = place(conflict.ip());
-        problems.insert(FileProblem {
-            path,
-            line,
-            // units that the cluster has, but not these files, may tie the two together
-            error: false,
-            message: conflict.to_string(),
-        });
+        // no error: units that the cluster has, but not these files, may tie the two together
+        problems.insert(place(conflict.ip(), conflict.to_string()));
     }
     // the request for systemd's check reports a cluster that does not answer
     if !request.addresses.is_empty()

@@ -1,11 +1,7 @@
 //! Fenced services that run containers outside of their control group, where systemd cannot kill them.
 
-use api_types::v2::FileProblem;
 use model::Requirements;
-use unit_directory::{FileKind, SourceFile};
-
-use super::Units;
-use super::requirements::find_line;
+use unit_directory::DesiredUnit;
 
 /// The commands that leave the processes of a container to a daemon or to a scope of their own.
 const COMMANDS: [&str; 5] = ["run", "start", "compose", "play", "up"];
@@ -18,23 +14,18 @@ const ENGINES: [&str; 5] = [
     "podman-compose",
 ];
 
-pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> {
-    let problem = |source: &SourceFile| {
-        let FileKind::Unit(name) = &source.kind else {
-            return None;
-        };
-        let file = &units.get(name)?.file;
-        let engine = file.values("Service", "ExecStart").find_map(engine_of)?;
-        Requirements::from_unit_file(name, file).fence.then(|| {
-            let message = format!(
-                "Fence=yes does not hold: {engine} runs the container outside of the unit, where it may \
-                 outlive the unit's stop; use a .container file"
-            );
-            let (path, line) = find_line(name, "Fence", files);
-            FileProblem { path, line, error: false, message }
-        })
-    };
-    files.iter().filter_map(problem).collect()
+/// The option that is mistaken, and why.
+pub(super) fn problem(unit: &DesiredUnit) -> Option<(&'static str, String)> {
+    let engine = unit
+        .file
+        .values("Service", "ExecStart")
+        .find_map(engine_of)?;
+    let message = format!(
+        "Fence=yes does not hold: {engine} runs the container outside of the unit, where it may \
+         outlive the unit's stop; use a .container file"
+    );
+    let is_fenced = Requirements::from_unit_file(&unit.name, &unit.file).fence;
+    is_fenced.then_some(("Fence", message))
 }
 
 fn engine_of(command: &str) -> Option<&'static str> {

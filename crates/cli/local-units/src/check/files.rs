@@ -2,7 +2,7 @@
 
 mod uses;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use api_types::v2::{FileProblem, MachineSummary};
 use client::Client;
@@ -10,10 +10,9 @@ use model::Requirements;
 use model::files::{DIRECTORY, Entry};
 use model::requirements::{FILES, SECTION};
 use terminal::format::short_id;
-use terminal::output::error_chain;
-use unit_directory::{FileKind, SourceFile};
-use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets, parse_source};
+use unitfile::{UnitFile, UnitName, UnitOption};
 
+use super::places::Places;
 use crate::files::{DirectoryFiles, FileType, LocalTree, UnitFiles};
 use uses::Use;
 
@@ -26,23 +25,21 @@ type Finding<'a> = (&'a UnitOption, String);
 /// The files that cannot travel as errors, and all else as warnings.
 pub(super) async fn problems(
     client: &Client,
-    sources: &[SourceFile],
+    places: &Places<'_>,
     files: &DirectoryFiles,
 ) -> BTreeSet<FileProblem> {
     let mut problems = BTreeSet::new();
-    if files.units.is_empty() {
-        return problems;
-    }
+
     let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(it)) if it.types.values().any(|it| matches!(it, FileType::Program(_))));
     let mut machines = Vec::new();
     if files.units.values().any(has_programs) {
         // the request for systemd's check reports a cluster that does not answer
         machines = client.machine_summaries().await.unwrap_or_default();
     }
-    let places = Places::new(sources);
+
     for (name, UnitFiles { file, tree }) in &files.units {
         let findings = match (tree, files_option(file)) {
-            (Some(Err(error)), Some(option)) => vec![(option, error_chain(error))],
+            (Some(Err(error)), Some(option)) => vec![(option, format!("{error:#}"))],
             (Some(Ok(tree)), Some(option)) => {
                 let uses = uses::find(name, file, true);
                 let mut findings = uses::problems(&uses, Some(&tree.manifest));
@@ -54,14 +51,9 @@ pub(super) async fn problems(
             }
             _ => uses::problems(&uses::find(name, file, false), None),
         };
-        problems.extend(findings.into_iter().map(|(option, message)| {
-            let (path, line) = places.find(name, option);
-            FileProblem {
-                path,
-                line,
-                error: matches!(tree, Some(Err(_))),
-                message,
-            }
+        problems.extend(findings.into_iter().map(|(option, message)| FileProblem {
+            error: matches!(tree, Some(Err(_))),
+            ..places.warning(name, message, |it| is_same(it, option).into())
         }));
     }
     problems
@@ -175,36 +167,6 @@ fn about_processors<'a>(
 
 fn can_run(processor: &str, target: &str) -> bool {
     processor == target || matches!((processor, target), ("x86_64", "x86") | ("aarch64", "arm"))
-}
-
-/// The unit files and drop-ins, by their unit or the name of their directory.
-struct Places<'a>(BTreeMap<&'a str, Vec<&'a SourceFile>>);
-
-impl<'a> Places<'a> {
-    fn new(sources: &'a [SourceFile]) -> Self {
-        let mut files: BTreeMap<&str, Vec<&SourceFile>> = BTreeMap::new();
-        for source in sources {
-            let target = match &source.kind {
-                FileKind::Unit(name) => name.as_str(),
-                FileKind::DropIn { target, .. } => target,
-                FileKind::Credential(_) | FileKind::Other => continue,
-            };
-            files.entry(target).or_default().push(source);
-        }
-        Places(files)
-    }
-
-    /// Returns the file and the line that give a unit an option.
-    fn find(&self, unit: &UnitName, option: &UnitOption) -> (String, usize) {
-        let targets = drop_in_targets(unit);
-        let files = targets.iter().filter_map(|it| self.0.get(it.as_str()));
-        let found = files.flatten().find_map(|file| {
-            let lines = parse_source(&file.content).ok()?;
-            let line = lines.iter().find(|line| is_same(&line.option, option))?;
-            Some((file.path.display().to_string(), line.line))
-        });
-        found.unwrap_or_else(|| (unit.to_string(), 0))
-    }
 }
 
 /// Compares an option as it is written with one as systemd reads it, whose lines are joined.

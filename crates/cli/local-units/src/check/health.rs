@@ -1,42 +1,27 @@
 //! Health checks that cannot fail or cannot pass.
 
-use api_types::v2::FileProblem;
 use model::names::DOMAIN;
 use model::requirements::SECTION;
-use unit_directory::{FileKind, SourceFile};
-
-use super::Units;
-use super::requirements::find_line;
+use unit_directory::DesiredUnit;
 
 const OPTION: &str = "HealthCheck";
 
-pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> {
-    let problem = |source: &SourceFile| {
-        let FileKind::Unit(name) = &source.kind else {
-            return None;
-        };
-        let check = units.get(name)?.file.values(SECTION, OPTION).last()?;
-        let message = if names_the_cluster(check) {
-            format!(
-                "{OPTION}= asks a name of the cluster, which has no address until the unit is ready \
-                 and may then be another instance; use localhost"
-            )
-        } else {
-            format!(
-                "{OPTION}= runs no shell, so the program gets {} as an argument and the check may \
-                 never fail; use /bin/sh -c '...'",
-                shell_operator(check)?
-            )
-        };
-        let (path, line) = find_line(name, OPTION, files);
-        Some(FileProblem {
-            path,
-            line,
-            error: false,
-            message,
-        })
+/// The option that is mistaken, and why.
+pub(super) fn problem(unit: &DesiredUnit) -> Option<(&'static str, String)> {
+    let check = unit.file.values(SECTION, OPTION).last()?;
+    let message = if names_the_cluster(check) {
+        format!(
+            "{OPTION}= asks a name of the cluster, which has no address until the unit is ready \
+             and may then be another instance; use localhost"
+        )
+    } else {
+        format!(
+            "{OPTION}= runs no shell, so the program gets {} as an argument and the check may \
+             never fail; use /bin/sh -c '...'",
+            shell_operator(check)?
+        )
     };
-    files.iter().filter_map(problem).collect()
+    Some((OPTION, message))
 }
 
 /// Whether a check is a URL whose host is in the cluster's domain.

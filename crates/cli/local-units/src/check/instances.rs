@@ -5,61 +5,38 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::Client;
 use model::DesiredState;
-use unit_directory::{FileKind, SourceFile};
 use unitfile::UnitName;
 
 use super::Units;
+use super::places::Places;
 
 /// How many instances of a template are checked that differ only in their names.
 const MAX_ALIKE: usize = 5;
 
 /// The instances that the directory describes. For a template without any, those in the cluster.
-pub(super) async fn to_check(
-    client: &Client,
-    files: &[SourceFile],
-    desired: &Units,
-) -> Vec<String> {
-    let mut templates: BTreeSet<&UnitName> = desired.keys().filter(|it| it.is_template()).collect();
-    let mut instances = instances_of(&templates, desired.keys().cloned());
-    templates.retain(|template| !instances.contains_key(*template));
-    if !templates.is_empty() {
+pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Units) -> Vec<String> {
+    let described = BTreeSet::from_iter(desired.keys().filter_map(UnitName::template));
+    let mut names = Vec::from_iter(desired.keys().cloned());
+    if names
+        .iter()
+        .any(|it| it.is_template() && !described.contains(it))
+    {
         // if the server does not answer, the check itself says so
         let mut units = client.unit_summaries().await.unwrap_or_default();
         units.retain(|unit| unit.desired_state != DesiredState::Inactive);
-        let names = units.iter().filter_map(|it| UnitName::parse(&it.name).ok());
-        instances.extend(instances_of(&templates, names));
+        let present = units.iter().flat_map(|it| UnitName::parse(&it.name));
+        names.extend(present.filter(|it| it.template().is_some_and(|it| !described.contains(&it))));
     }
-    let with_drop_ins: BTreeSet<&str> = files.iter().filter_map(drop_in_target).collect();
-    let selected = instances.into_values().flat_map(|instances| {
-        let has_drop_in = |instance: &String| with_drop_ins.contains(instance.as_str());
-        let (distinct, alike): (Vec<_>, Vec<_>) = instances.into_iter().partition(has_drop_in);
-        distinct
-            .into_iter()
-            .chain(alike.into_iter().take(MAX_ALIKE))
-    });
-    selected.collect()
-}
-
-/// The units that are instances of these templates, by template.
-fn instances_of(
-    templates: &BTreeSet<&UnitName>,
-    units: impl Iterator<Item = UnitName>,
-) -> BTreeMap<UnitName, Vec<String>> {
-    let mut instances: BTreeMap<UnitName, Vec<String>> = BTreeMap::new();
-    for unit in units {
-        if let Some(template) = unit.template().filter(|it| templates.contains(it)) {
-            instances
-                .entry(template)
-                .or_default()
-                .push(unit.to_string());
-        }
-    }
-    instances
-}
-
-fn drop_in_target(file: &SourceFile) -> Option<&str> {
-    match &file.kind {
-        FileKind::DropIn { target, .. } => Some(target),
-        _ => None,
-    }
+    let mut alike: BTreeMap<UnitName, usize> = BTreeMap::new();
+    names.retain(
+        |name| match name.template().filter(|it| desired.contains_key(it)) {
+            Some(template) if !places.has_own(name) => {
+                let count = alike.entry(template).or_default();
+                *count += 1;
+                *count <= MAX_ALIKE
+            }
+            template => template.is_some(),
+        },
+    );
+    names.iter().map(ToString::to_string).collect()
 }

@@ -3,15 +3,13 @@
 use std::collections::BTreeSet;
 
 use api_types::v2::FileProblem;
-use model::requirements::{FilesError, RequirementsError, SECTION, VolumeError};
+use model::requirements::{FilesError, RequirementsError, VolumeError};
 use terminal::output::error_chain;
-use unit_directory::{
-    DesiredUnitError, DirectoryError, FileKind, SourceFile, UnitDirectory, desired_units,
-};
-use unitfile::{ParseErrorKind, UnitName, drop_in_targets, parse_source};
+use unit_directory::{DesiredUnitError, DirectoryError, SourceFile, UnitDirectory, desired_units};
+use unitfile::ParseErrorKind;
 
 use super::Units;
-use crate::files::is_added_drop_in;
+use super::places::{Places, named_in};
 
 /// How many problems of one file are reported.
 const MAX_PER_FILE: usize = 20;
@@ -44,9 +42,6 @@ fn all_problems(
         }
         found = read_once(&files, false).err().unwrap_or_default();
     }
-    // the files of a unit are not read while it has other problems
-    let follows_from_others = FilesError::NoVersion.to_string();
-    problems.retain(|problem| problem.message != follows_from_others);
     problems
 }
 
@@ -54,8 +49,11 @@ fn all_problems(
 fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<FileProblem>> {
     match UnitDirectory::new(files) {
         Ok(directory) => desired_units(&directory).map_err(|errors| {
-            let real = errors.iter().filter(|it| is_complete || !lacks_option(it));
-            real.map(|it| unit_problem(it, files)).collect()
+            let real = errors
+                .iter()
+                .filter(|it| !follows_from_others(it, is_complete));
+            let places = Places::new(files);
+            real.map(|it| unit_problem(it, &places)).collect()
         }),
         Err(errors) => {
             let follows_from_removal = |error: &&DirectoryError| {
@@ -72,15 +70,20 @@ fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<
     }
 }
 
-/// Whether an option needs another one, whose line may have been removed.
-fn lacks_option(error: &DesiredUnitError) -> bool {
-    matches!(
-        error,
-        DesiredUnitError::Requirements {
-            source: RequirementsError::Volume(VolumeError::Needs(..) | VolumeError::NoVolume(_)),
-            ..
+/// Whether an error only follows from another problem of its unit.
+fn follows_from_others(error: &DesiredUnitError, is_complete: bool) -> bool {
+    let DesiredUnitError::Requirements { source, .. } = error else {
+        return false;
+    };
+    match source {
+        // the files of a unit are not read while it has other problems
+        RequirementsError::Files(FilesError::NoVersion) => true,
+        // the option needs another one, whose line may have been removed
+        RequirementsError::Volume(VolumeError::Needs(..) | VolumeError::NoVolume(_)) => {
+            !is_complete
         }
-    )
+        _ => false,
+    }
 }
 
 /// Empties a line, so that the others keep their numbers.
@@ -125,47 +128,18 @@ fn directory_problem(error: &DirectoryError) -> FileProblem {
     }
 }
 
-fn unit_problem(error: &DesiredUnitError, files: &[SourceFile]) -> FileProblem {
+fn unit_problem(error: &DesiredUnitError, places: &Places<'_>) -> FileProblem {
     let (name, message) = match error {
         DesiredUnitError::File(error) => return directory_problem(error),
         DesiredUnitError::Requirements { name, source } => (name, source.to_string()),
         DesiredUnitError::TooLarge { name, source } => (name, source.to_string()),
         DesiredUnitError::Tie { name, source } => (name, source.kind.to_string()),
     };
-    let (path, line) = find_line(name, &message, files);
+    let FileProblem { path, line, .. } = places.warning(name, String::new(), named_in(&message));
     FileProblem {
         path,
         line,
         error: true,
         message,
-    }
-}
-
-/// Finds the `[X-Fleet]` option of a unit that a message is about: it contains the option's value or
-/// name.
-pub(super) fn find_line(unit: &UnitName, message: &str, files: &[SourceFile]) -> (String, usize) {
-    let mut best = (0, unit.to_string(), 0);
-    for file in files.iter().filter(|file| belongs_to(file, unit)) {
-        for line in parse_source(&file.content).unwrap_or_default() {
-            let option = &line.option;
-            let is_named = message
-                .split(|c: char| !c.is_alphanumeric() && c != '-')
-                .any(|word| word == option.name);
-            let has_value = !option.value.is_empty() && message.contains(&option.value);
-            let score = 1 + 2 * usize::from(is_named) + usize::from(has_value);
-            if option.section == SECTION && score >= best.0 {
-                best = (score, file.path.display().to_string(), line.line);
-            }
-        }
-    }
-    (best.1, best.2)
-}
-
-fn belongs_to(file: &SourceFile, unit: &UnitName) -> bool {
-    match &file.kind {
-        FileKind::Unit(name) => name == unit || unit.template().as_ref() == Some(name),
-        FileKind::DropIn { .. } if is_added_drop_in(file) => false,
-        FileKind::DropIn { target, .. } => drop_in_targets(unit).contains(target),
-        FileKind::Credential(_) | FileKind::Other => false,
     }
 }

@@ -3,23 +3,16 @@
 
 use api_types::v2::FileProblem;
 use model::requirements::{RequirementsError, SECTION, validate};
-use unit_directory::SourceFile;
 use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
 
 use super::Units;
-use super::requirements::find_line;
+use super::places::{Places, named_in};
 
-pub(super) fn problems(files: &[SourceFile], units: &Units) -> Vec<FileProblem> {
+pub(super) fn problems(places: &Places<'_>, units: &Units) -> Vec<FileProblem> {
     let mut problems = Vec::new();
     for (name, unit) in units {
         for message in template_mistakes(name, &unit.file) {
-            let (path, line) = find_line(name, &message, files);
-            problems.push(FileProblem {
-                path,
-                line,
-                error: false,
-                message,
-            });
+            problems.push(places.warning(name, message.clone(), named_in(&message)));
         }
     }
     problems

@@ -14,7 +14,7 @@ use model::requirements::{FILES, FILES_VERSION, SECTION, check_named_paths};
 use unit_directory::{FileKind, SourceFile, UnitDirectory};
 use unitfile::{UnitFile, UnitName};
 
-use super::{LocalTree, LocalTrees, ScanError};
+use super::{LocalTree, LocalTrees};
 
 const DROP_IN: &str = "~fleet-files.conf";
 
@@ -31,7 +31,7 @@ pub(crate) struct UnitFiles {
     /// The unit file with its drop-ins.
     pub(crate) file: UnitFile,
     /// None if the unit names no files.
-    pub(crate) tree: Option<Result<Arc<LocalTree>, ScanError>>,
+    pub(crate) tree: Option<anyhow::Result<Arc<LocalTree>>>,
 }
 
 impl DirectoryFiles {

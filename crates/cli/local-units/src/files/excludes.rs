@@ -3,9 +3,10 @@
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use ignore::gitignore::Gitignore;
 
-use super::ScanError;
+use crate::local_file::{self, MAX_SOURCE_BYTES};
 
 const FILE_NAME: &str = ".fleetignore";
 
@@ -28,7 +29,7 @@ impl Excludes {
     ///
     /// # Errors
     /// A file with rules is invalid, or cannot be read: what it excludes must not travel by mistake.
-    pub(crate) fn excludes(&mut self, path: &Path, is_directory: bool) -> Result<bool, ScanError> {
+    pub(crate) fn excludes(&mut self, path: &Path, is_directory: bool) -> anyhow::Result<bool> {
         for directory in path
             .ancestors()
             .skip(1)
@@ -48,19 +49,16 @@ impl Excludes {
     }
 }
 
-fn read(directory: &Path) -> Result<Gitignore, ScanError> {
+fn read(directory: &Path) -> anyhow::Result<Gitignore> {
     let path = directory.join(FILE_NAME);
     if path.symlink_metadata().is_err() {
         return Ok(Gitignore::empty());
     }
-    let invalid = |cause: String| ScanError::Excludes(format!("{}: {cause}", path.display()));
-    let bytes = crate::local_file::read_found(&path, crate::local_file::MAX_SOURCE_BYTES);
-    let bytes = bytes.map_err(|error| invalid(error.to_string()))?;
+    let invalid = || format!("cannot use {}", path.display());
+    let bytes = local_file::read_found(&path, MAX_SOURCE_BYTES).with_context(invalid)?;
     let mut builder = ignore::gitignore::GitignoreBuilder::new(".");
     for line in unitfile::decode_lossy(&bytes).lines() {
-        builder
-            .add_line(None, line)
-            .map_err(|error| invalid(error.to_string()))?;
+        builder.add_line(None, line).with_context(invalid)?;
     }
-    builder.build().map_err(|error| invalid(error.to_string()))
+    builder.build().with_context(invalid)
 }

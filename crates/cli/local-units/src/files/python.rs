@@ -8,6 +8,7 @@ use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use siphasher::sip::{SipHasher13, SipHasher24};
 use tempfile::{NamedTempFile, TempPath};
 
 /// The magic number, the flags, and the time and size or the hash.
@@ -37,12 +38,12 @@ pub(super) fn with_hash(module: &Path) -> io::Result<Option<TempPath>> {
         return Ok(None);
     }
     let key = u32::from_le_bytes([low, high, b'\r', b'\n']).into();
-    let rounds = if version < FIRST_WITH_FEWER_ROUNDS {
-        (2, 4)
+    let text = fs::read(source)?;
+    let hash = if version < FIRST_WITH_FEWER_ROUNDS {
+        SipHasher24::new_with_keys(key, 0).hash(&text)
     } else {
-        (1, 3)
+        SipHasher13::new_with_keys(key, 0).hash(&text)
     };
-    let hash = siphash(key, rounds, &fs::read(source)?);
     bytes[4..8].copy_from_slice(&CHECKED_HASH.to_le_bytes());
     bytes[8..HEADER_SIZE].copy_from_slice(&hash.to_le_bytes());
     let mut copy = NamedTempFile::new()?;
@@ -55,35 +56,6 @@ fn source_of(module: &Path) -> Option<PathBuf> {
     let cache = module.parent().filter(|it| it.ends_with("__pycache__"))?;
     let name = module.file_name()?.to_str()?.strip_suffix(".pyc")?;
     Some(cache.with_file_name(format!("{}.py", name.split_once('.')?.0)))
-}
-
-/// SipHash with the rounds for each word and at the end. The second half of the key is zero. The
-/// standard library does not offer the variant of Python 3.11.
-fn siphash(key: u64, (each, last): (usize, usize), data: &[u8]) -> u64 {
-    let constants = [b"somepseu", b"dorandom", b"lygenera", b"tedbytes"];
-    let mut state = constants.map(|it| u64::from_be_bytes(*it));
-    state[0] ^= key;
-    state[2] ^= key;
-    let mix = |state: &mut [u64; 4], rounds| {
-        let steps = [(0, 1, 13, 32), (2, 3, 16, 0), (0, 3, 21, 0), (2, 1, 17, 32)];
-        for (sum, other, other_bits, sum_bits) in std::iter::repeat_n(steps, rounds).flatten() {
-            state[sum] = state[sum].wrapping_add(state[other]);
-            state[other] = state[other].rotate_left(other_bits) ^ state[sum];
-            state[sum] = state[sum].rotate_left(sum_bits);
-        }
-    };
-    let (words, rest) = data.as_chunks();
-    let mut end = [0; 8];
-    end[..rest.len()].copy_from_slice(rest);
-    end[7] = data.len() as u8;
-    for word in words.iter().chain([&end]).map(|it| u64::from_le_bytes(*it)) {
-        state[3] ^= word;
-        mix(&mut state, each);
-        state[0] ^= word;
-    }
-    state[2] ^= 0xff;
-    mix(&mut state, last);
-    state.into_iter().fold(0, |hash, word| hash ^ word)
 }
 
 #[cfg(test)]

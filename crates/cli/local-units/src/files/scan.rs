@@ -6,15 +6,16 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, bail};
 use model::content::Digest;
 use model::files::{Entry, Manifest, PathError, check_link, check_path};
 use model::limits;
 use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
 
-use super::error::{ScanError, read_error};
 use super::summary::{ListedFile, Summaries};
 use super::{Excludes, LocalTree};
+use crate::local_file::cannot_read;
 
 /// The set-user-ID and set-group-ID bits.
 const SET_ID: u32 = 0o6000;
@@ -42,8 +43,8 @@ pub(super) fn scan(
     mut excludes: Excludes,
     context: &BuildContext,
     summaries: &mut Summaries,
-) -> Result<LocalTree, ScanError> {
-    let root = fs::canonicalize(directory.join(".")).map_err(read_error("its directory"))?;
+) -> anyhow::Result<LocalTree> {
+    let root = fs::canonicalize(directory.join(".")).with_context(cannot_read("its directory"))?;
     let named: BTreeSet<&str> = paths.iter().map(String::as_str).collect();
     let mut listing = Listing::default();
     for path in &named {
@@ -76,20 +77,21 @@ pub(super) fn scan(
 }
 
 /// Follows the links in a path that `Files=` names.
-fn locate(root: &Path, path: &str) -> Result<PathBuf, ScanError> {
-    let source = fs::canonicalize(root.join(path)).map_err(|error| {
-        if error.kind() == io::ErrorKind::NotFound && path.contains(['*', '?', '%']) {
-            ScanError::Pattern(path.to_owned())
-        } else {
-            read_error(path)(error)
+fn locate(root: &Path, path: &str) -> anyhow::Result<PathBuf> {
+    let source = match fs::canonicalize(root.join(path)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound && path.contains(['*', '?', '%']) => {
+            bail!(
+                "{path} does not exist; Files= takes no patterns or specifiers, but whole directories"
+            )
         }
-    })?;
+        source => source.with_context(cannot_read(path))?,
+    };
     if !source.starts_with(root) || source == root {
-        return Err(ScanError::Path(path.to_owned(), PathError::LinkOutside));
+        bail!("{path}: {}", PathError::LinkOutside);
     }
     let credentials = fs::canonicalize(root.join(CREDENTIALS));
     if credentials.is_ok_and(|it| source.starts_with(&it) || it.starts_with(&source)) {
-        return Err(ScanError::Credentials(path.to_owned()));
+        bail!("{path} would publish credentials: every user can read files; use LoadCredential=");
     }
     Ok(source)
 }
@@ -100,47 +102,47 @@ impl Listing {
         &mut self,
         named: &str,
         source: PathBuf,
-        mut is_excluded: impl FnMut(&str, bool) -> Result<bool, ScanError>,
-    ) -> Result<(), ScanError> {
+        mut is_excluded: impl FnMut(&str, bool) -> anyhow::Result<bool>,
+    ) -> anyhow::Result<()> {
         let mut open = vec![(named.to_owned(), source)];
         while let Some((path, source)) = open.pop() {
-            let found = source.symlink_metadata().map_err(read_error(&path))?;
+            let found = source.symlink_metadata().with_context(cannot_read(&path))?;
             if path != named && is_excluded(&path, found.is_dir())? {
                 continue;
             }
-            let invalid = |error| ScanError::Path(path.clone(), error);
-            check_path(&path).map_err(invalid)?;
+
+            check_path(&path).with_context(|| path.clone())?;
             if found.is_dir() {
                 open.extend(children(&path, &source)?);
                 self.entries.insert(path, Entry::Directory);
             } else if found.is_symlink() {
-                let target = fs::read_link(&source).map_err(read_error(&path))?;
+                let target = fs::read_link(&source).with_context(cannot_read(&path))?;
                 let target = target
                     .to_str()
-                    .ok_or_else(|| ScanError::Name(path.clone()))?;
-                check_link(&path, target).map_err(invalid)?;
+                    .with_context(|| format!("{path}: the name is not valid UTF-8"))?;
+                check_link(&path, target).with_context(|| path.clone())?;
                 self.entries.insert(path, Entry::Link(target.to_owned()));
             } else {
                 self.add_file(path, source, &found)?;
             }
             if self.entries.len() + self.files.len() + open.len() > limits::FILES.max {
-                return Err(ScanError::TooMany);
+                bail!(
+                    "Files= names more than {} files, directories and links",
+                    limits::FILES.max
+                );
             }
         }
         Ok(())
     }
 
-    fn add_file(
-        &mut self,
-        path: String,
-        source: PathBuf,
-        found: &Metadata,
-    ) -> Result<(), ScanError> {
+    fn add_file(&mut self, path: String, source: PathBuf, found: &Metadata) -> anyhow::Result<()> {
         if !found.is_file() {
-            return Err(ScanError::Special(path));
+            bail!(
+                "{path} is a device, socket or named pipe; only files, directories and links travel"
+            );
         }
         if found.mode() & SET_ID != 0 {
-            return Err(ScanError::SetId(path));
+            bail!("{path} has the set-user-ID or set-group-ID bit; remove it with \"chmod ug-s\"");
         }
         limits::check_file(&path, found.len())?;
         if found.mode() & OTHERS_MAY_READ == 0 {
@@ -154,7 +156,7 @@ impl Listing {
         Ok(())
     }
 
-    fn into_tree(mut self, summaries: &Summaries) -> Result<LocalTree, ScanError> {
+    fn into_tree(mut self, summaries: &Summaries) -> anyhow::Result<LocalTree> {
         let (mut types, mut sources) = (BTreeMap::new(), HashMap::new());
         for file in self.files {
             let (content, file_type) = summaries.of(&file);
@@ -181,14 +183,14 @@ impl Listing {
 }
 
 /// The entries of a directory, the first name last.
-fn children(path: &str, source: &Path) -> Result<Vec<(String, PathBuf)>, ScanError> {
+fn children(path: &str, source: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     let mut children = Vec::new();
-    for entry in fs::read_dir(source).map_err(read_error(path))? {
-        let entry = entry.map_err(read_error(path))?;
+    for entry in fs::read_dir(source).with_context(cannot_read(path))? {
+        let entry = entry.with_context(cannot_read(path))?;
         let name = entry.file_name();
         let child = format!("{path}/{}", name.to_string_lossy());
         if name.to_str().is_none() {
-            return Err(ScanError::Name(child));
+            bail!("{child}: the name is not valid UTF-8");
         }
         children.push((child, entry.path()));
     }

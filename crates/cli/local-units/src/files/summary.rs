@@ -10,11 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::{panic, thread};
 
+use anyhow::Context;
 use model::content::{Content, Hasher};
 use tempfile::TempPath;
 
-use super::error::{ScanError, read_error};
 use super::python;
+use crate::local_file::cannot_read;
 
 /// How much of a file is in memory at a time. Its type is told from the first part.
 const PART: u64 = 128 << 10;
@@ -70,10 +71,10 @@ pub(super) struct Summaries {
 
 impl Summaries {
     /// Replaces the compiled modules of Python with copies that stay valid on the machines.
-    pub(super) fn adapt_modules(&mut self, files: &mut [ListedFile]) -> Result<(), ScanError> {
+    pub(super) fn adapt_modules(&mut self, files: &mut [ListedFile]) -> anyhow::Result<()> {
         for file in files {
             if !self.modules.contains_key(&file.source) {
-                let copy = python::with_hash(&file.source).map_err(read_error(&file.path))?;
+                let copy = python::with_hash(&file.source).with_context(cannot_read(&file.path))?;
                 self.modules
                     .extend(copy.map(|it| (file.source.clone(), Arc::new(it))));
             }
@@ -85,15 +86,15 @@ impl Summaries {
     }
 
     /// Reads the files that are not known yet.
-    pub(super) fn read(&mut self, files: &[ListedFile]) -> Result<(), ScanError> {
+    pub(super) fn read(&mut self, files: &[ListedFile]) -> anyhow::Result<()> {
         let is_new = |file: &&ListedFile| !self.known.contains_key(file.source.as_os_str());
         let new: Vec<&ListedFile> = files.iter().filter(is_new).collect();
         let next = AtomicUsize::new(0);
-        let work = || -> Result<Vec<(OsString, Summary)>, ScanError> {
+        let work = || -> anyhow::Result<Vec<(OsString, Summary)>> {
             let (mut read, mut buffer) = (Vec::new(), Vec::with_capacity(PART as usize));
             while let Some(file) = new.get(next.fetch_add(1, Relaxed)) {
                 let summary = summarize(&file.source, &mut buffer);
-                let summary = summary.map_err(read_error(&file.path))?;
+                let summary = summary.with_context(cannot_read(&file.path))?;
                 read.push((file.source.clone().into(), summary));
             }
             Ok(read)

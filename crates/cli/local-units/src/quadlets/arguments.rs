@@ -1,7 +1,6 @@
 //! Quadlets as arguments of commands such as `start`. Each is read with those beside it.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
@@ -15,26 +14,12 @@ use super::images::{self, Pulls};
 use super::{Quadlets, parse_source, present_units, quadlet_of};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
+use crate::source_files::list_with_drop_ins;
 
 /// Reads the Quadlets of a directory and their drop-ins, without those of sub-directories.
 pub fn read_siblings(directory: &Path) -> Vec<SourceFile> {
     let root = Path::new(".").join(directory);
-    let list = |below: &Path| {
-        let entries = fs::read_dir(root.join(below))
-            .into_iter()
-            .flatten()
-            .flatten();
-        let names = entries.map(|it| it.file_name());
-        Vec::from_iter(
-            names
-                .filter(|it| !it.as_encoded_bytes().starts_with(b"."))
-                .map(|it| below.join(it)),
-        )
-    };
-    let is_drop_ins = |path: &&PathBuf| path.extension().is_some_and(|it| it == "d");
-    let own = list(Path::new(""));
-    let drop_ins = Vec::from_iter(own.iter().filter(is_drop_ins).flat_map(|path| list(path)));
-    let mut files = Vec::from_iter(own.into_iter().chain(drop_ins).flat_map(SourceFile::new));
+    let mut files = list_with_drop_ins(&root, Path::new(""));
     files.retain_mut(|file| {
         let read = |path| local_file::read_found(&root.join(path), MAX_SOURCE_BYTES).ok();
         let content = is_quadlet_source(file).then(|| read(&file.path)).flatten();

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use client::{Client, ClientError, ClientOptions, Connector, Direct, Strict, TlsError};
+use client::{
+    Client, ClientError, ClientOptions, Connector, Credentials, Direct, Endpoint, Strict, TlsError,
+};
 use ssh::Ssh;
 use terminal::{format, output, warnings};
 use tokio::time::timeout;
@@ -74,6 +76,21 @@ pub(crate) fn connect_to_this_machine(global: &GlobalOptions) -> anyhow::Result<
         Servers::local(global)?,
         Arc::new(Direct),
     )?)
+}
+
+/// Creates a client for the first of these members that answers.
+pub(crate) fn connect_to_members(
+    global: &GlobalOptions,
+    members: &[Endpoint],
+    tls: rustls::ClientConfig,
+) -> Result<Client, TlsError> {
+    let servers = Servers {
+        endpoints: members.to_vec(),
+        credentials: Credentials::Cluster(Arc::new(tls)),
+        known_members: None,
+        user_file: None,
+    };
+    new_client(global, servers, Arc::new(Direct))
 }
 
 /// Creates a client. It connects on the first request.

@@ -13,6 +13,7 @@ mod journal_format;
 mod known_members;
 mod listing;
 
+mod machine_setup;
 mod machines;
 mod moves;
 mod namespace;
@@ -26,10 +27,12 @@ mod server_selection;
 mod similar_units;
 mod submission;
 mod timestamp;
+mod transfer;
 mod unit_argument;
 mod unit_changes;
 mod volumes;
 mod wait;
+mod web_proxy;
 
 use std::io::IsTerminal;
 use std::process::ExitCode;

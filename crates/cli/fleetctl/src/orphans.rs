@@ -7,7 +7,8 @@ use api_types::v2::Orphan;
 use client::Client;
 use model::DesiredState;
 use terminal::format;
-use transfer::ImportCandidate;
+
+use crate::transfer::ImportCandidate;
 
 /// Describes the selected orphans and what to do about them. `None` if there are none.
 pub(crate) async fn find(client: &Client, is_selected: impl Fn(&str) -> bool) -> Option<String> {

@@ -49,10 +49,7 @@ pub struct Options {
 
 /// Opens SSH connections, through the bastion of `--tunnel` if there is one.
 pub struct Ssh {
-    user: String,
-    timeout: Duration,
-    check_host_keys: bool,
-    known_hosts: PathBuf,
+    options: Options,
     bastion: Option<Destination>,
     /// The connection to the bastion, once it is open.
     tunnel: OnceCell<Connection>,
@@ -99,11 +96,8 @@ impl Ssh {
     pub fn new(options: Options) -> Result<Self, SshError> {
         let tunnel = options.bastion.as_deref().filter(|text| !text.is_empty());
         Ok(Ssh {
-            user: options.user,
-            timeout: options.timeout,
-            check_host_keys: options.check_host_keys,
-            known_hosts: options.known_hosts,
             bastion: tunnel.map(Destination::parse).transpose()?,
+            options,
             tunnel: OnceCell::new(),
             opened: AtomicUsize::new(0),
         })
@@ -147,7 +141,7 @@ impl Ssh {
         let control_socket = self.new_control_socket()?;
         let host_key_alias = self.host_key_alias(destination).await?;
         // on a terminal, ssh asks about host keys itself; scripts answer on stdin
-        let answers_on_stdin = self.check_host_keys && !is_interactive();
+        let answers_on_stdin = self.options.check_host_keys && !is_interactive();
         let master_command = reexec::master_command(answers_on_stdin);
         let mut command = master_command.map_err(io_error("run ssh"))?;
         command
@@ -159,7 +153,7 @@ impl Ssh {
             command.arg("-o").arg(option);
         }
         let port = destination.port.to_string();
-        let user = destination.user.as_ref().unwrap_or(&self.user);
+        let user = destination.user.as_ref().unwrap_or(&self.options.user);
         command.args(["-p", &port, "-l", user, "--", &destination.host]);
         let started = self.start_master(command).await;
         let master = started.inspect_err(|_| remove_socket(&control_socket))?;
@@ -204,7 +198,7 @@ impl Ssh {
         let limit = if is_interactive() {
             Duration::MAX
         } else {
-            self.timeout
+            self.options.timeout
         };
         match timeout(limit, login).await {
             Ok(true) => {
@@ -214,7 +208,7 @@ impl Ssh {
             Ok(false) => {
                 if let Some(end_of_messages) = end_of_messages {
                     // the ssh of a ProxyCommand may exit later and have the reason
-                    let _ = timeout(self.timeout, end_of_messages).await;
+                    let _ = timeout(self.options.timeout, end_of_messages).await;
                 }
                 Err(SshError::Failed(messages.failure_reason()))
             }
@@ -234,7 +228,7 @@ impl Ssh {
             "RemoteCommand=none".to_owned(),
             "ClearAllForwardings=yes".to_owned(),
             // rounded up, so that fleetctl's own timeout comes first
-            format!("ConnectTimeout={}", self.timeout.as_secs() + 1),
+            format!("ConnectTimeout={}", self.options.timeout.as_secs() + 1),
             format!("ServerAliveInterval={}", KEEP_ALIVE_INTERVAL.as_secs()),
             format!("ForwardAgent={forward_agent}"),
             "CheckHostIP=no".to_owned(),
@@ -256,8 +250,8 @@ impl Ssh {
     }
 
     fn host_key_options(&self) -> Vec<String> {
-        if self.check_host_keys {
-            let file = self.known_hosts.display().to_string();
+        if self.options.check_host_keys {
+            let file = self.options.known_hosts.display().to_string();
             return vec![
                 "StrictHostKeyChecking=ask".to_owned(),
                 format!("UserKnownHostsFile=\"{}\"", file.replace('%', "%%")),
@@ -274,13 +268,13 @@ impl Ssh {
     /// Prepares the file of known hosts. Returns the entry of a host that is known by its address
     /// only.
     async fn host_key_alias(&self, destination: &Destination) -> Result<Option<String>, SshError> {
-        if !self.check_host_keys {
+        if !self.options.check_host_keys {
             return Ok(None);
         }
-        known_hosts::create_directory(&self.known_hosts)
+        known_hosts::create_directory(&self.options.known_hosts)
             .map_err(io_error("create the directory of --known-hosts-file"))?;
-        let lookup = known_hosts::address_entry(&self.known_hosts, destination);
-        timeout(self.timeout, lookup)
+        let lookup = known_hosts::address_entry(&self.options.known_hosts, destination);
+        timeout(self.options.timeout, lookup)
             .await
             .map_err(|_| SshError::TimedOut)
     }

@@ -9,9 +9,9 @@ use client::Client;
 use local_units::files::LocalTrees;
 use terminal::format::unit_count;
 use terminal::output;
-use transfer::{ImportCandidate, export_dir, export_files};
 
 use super::exit_code;
+use crate::transfer::{ImportCandidate, export_dir, export_files};
 
 /// Export all unit files and desired states to a directory
 #[derive(Debug, Args)]

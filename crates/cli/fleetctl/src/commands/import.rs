@@ -4,6 +4,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use anyhow::{Context, bail};
+use api_types::v1;
 use api_types::v2::PutUnits;
 use api_types::warning::WarningKind;
 use clap::{Args, ValueEnum};
@@ -11,13 +12,13 @@ use client::Client;
 use local_units::files::LocalTrees;
 use model::DesiredState;
 use terminal::{output, table, warnings};
-use transfer::{ImportCandidate, PlannedImport, export_dir, export_files, plan};
 
 use super::exit_code;
 use crate::args::GlobalOptions;
 use crate::connect::{self, Connection};
 use crate::orphans;
 use crate::server_selection::Servers;
+use crate::transfer::{Effect, ImportCandidate, PlannedImport, export_dir, export_files, plan};
 use crate::unit_argument::{is_selected, parse_arguments};
 
 /// Import the units of another cluster or of an export
@@ -85,24 +86,41 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         NewState::Launched => Some(DesiredState::Launched),
     };
     let planned = plan(&candidates, &existing, options.replace, new_state);
-    output::print(&format_plan(&planned));
+    let row = |it: &PlannedImport| [it.name.clone(), it.action.clone()];
+    output::print(&table::with_header(
+        ["UNIT", "ACTION"],
+        planned.iter().map(row),
+    ));
     warn_of_misread_options(&candidates);
-    let any_skipped = planned.iter().any(|unit| unit.action.is_skipped());
-    if options.dry_run {
-        output::eprint(&summary(&planned, 0, "would be imported"));
-        return Ok(exit_code(!any_skipped));
+    let (all, mut units, mut skipped) = (planned.len(), Vec::new(), 0);
+    for unit in planned {
+        match unit.effect {
+            Effect::Change(request) => units.push(request),
+            Effect::Skip => skipped += 1,
+            Effect::None => {}
+        }
     }
-    let new_files = Vec::from_iter(planned.iter().filter_map(PlannedImport::new_file));
+    let unchanged = all - skipped - units.len();
+    let report = |skipped: usize, imported: &str| {
+        let changed = (all - unchanged).saturating_sub(skipped);
+        output::eprint(&format!(
+            "{changed} of {all} units {imported}, {unchanged} unchanged, {skipped} skipped"
+        ));
+        exit_code(skipped == 0)
+    };
+    if options.dry_run {
+        return Ok(report(skipped, "would be imported"));
+    }
+    let new_files = Vec::from_iter(units.iter().flat_map(client::unit_file));
     match files {
         FileSource::ThisCluster => {}
         FileSource::OtherCluster(source) => {
             export_files::copy(&source, &cluster.client, &new_files).await?;
         }
-        FileSource::Export(trees) => trees.upload(&cluster.client, new_files).await?,
+        FileSource::Export(trees) => trees.upload(&cluster.client, &new_files).await?,
     }
-    let refused = send(&cluster.client, &planned).await?;
-    output::eprint(&summary(&planned, refused, "imported"));
-    Ok(exit_code(refused == 0 && !any_skipped))
+    let refused = send(&cluster.client, units).await?;
+    Ok(report(skipped + refused, "imported"))
 }
 
 /// Where the files of the imported units are (`Files=`).
@@ -200,15 +218,10 @@ fn warn_of_misread_options(candidates: &[ImportCandidate]) {
     }
 }
 
-fn format_plan(planned: &[PlannedImport]) -> String {
-    let row = |unit: &PlannedImport| [unit.name.clone(), unit.action.describe()];
-    table::with_header(["UNIT", "ACTION"], planned.iter().map(row))
-}
-
 /// Sends the changes and reports refused ones. Returns their number.
-async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<usize> {
+async fn send(client: &Client, units: Vec<v1::Unit>) -> anyhow::Result<usize> {
     let request = PutUnits {
-        units: planned.iter().filter_map(PlannedImport::request).collect(),
+        units,
         ..PutUnits::default()
     };
     let response = client.put_units(&request).await;
@@ -220,19 +233,4 @@ async fn send(client: &Client, planned: &[PlannedImport]) -> anyhow::Result<usiz
         }
     }
     Ok(refused)
-}
-
-/// The units that the cluster has `refused` count as skipped.
-fn summary(planned: &[PlannedImport], refused: usize, imported: &str) -> String {
-    let changed = planned.iter().filter(|unit| unit.action.is_change());
-    let skipped = planned.iter().filter(|unit| unit.action.is_skipped());
-    let (changed, skipped) = (
-        changed.count().saturating_sub(refused),
-        skipped.count() + refused,
-    );
-    let unchanged = planned.len() - changed - skipped;
-    format!(
-        "{changed} of {} units {imported}, {unchanged} unchanged, {skipped} skipped",
-        planned.len()
-    )
 }

@@ -13,7 +13,8 @@ use os::program::Run;
 use terminal::output;
 use tokio::net::TcpListener;
 use tokio::process::Command;
-use web_proxy::{Audience, Proxy};
+
+use crate::web_proxy::{Audience, Proxy};
 
 /// All users have the same port if possible, so that they can send each other the addresses of views.
 const DEFAULT_PORT: u16 = 7480;
@@ -62,7 +63,7 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
         && let Some(browser) = browser()
     {
         // other users can read the arguments of a program
-        let link = proxy.link(Audience::User(web_proxy::this_user()));
+        let link = proxy.link(Audience::User(crate::web_proxy::this_user()));
         tokio::spawn(open(browser, link));
     }
     tokio::select! {
@@ -81,7 +82,7 @@ fn parse_view(text: &str) -> Result<String, &'static str> {
     };
     let address: Option<Uri> = address.replace('\\', "%5C").parse().ok();
     let view = address.and_then(|address| Some(address.path_and_query()?.to_string()));
-    view.filter(|view| web_proxy::is_local_path(view))
+    view.filter(|view| crate::web_proxy::is_local_path(view))
         .ok_or("expected a unit, or a path such as /machines/n1")
 }
 

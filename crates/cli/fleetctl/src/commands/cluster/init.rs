@@ -1,11 +1,13 @@
 //! `fleetctl cluster init`: creates a cluster with this machine as its first member.
 
+use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
-use identity::JoinToken;
-use machine_setup::LocalPaths;
+use identity::{JoinToken, MachineIdentity};
+use terminal::output;
 
 use super::token;
+use crate::machine_setup::{FleetConf, LocalPaths, ThisMachine, installation};
 
 /// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]
@@ -38,7 +40,36 @@ Example:
   fleetctl cluster init";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let chosen = options.token.as_ref();
-    machine_setup::init(client, &options.paths, chosen).await?;
+    let (chosen, paths) = (options.token.as_ref(), &options.paths);
+    let machine = ThisMachine::new(paths)?;
+    let conf = FleetConf::load(&paths.config)?;
+    installation::complete(&paths.config).await?;
+    let directory = machine.identity_directory();
+    match machine.identity()? {
+        None => {
+            let identity = MachineIdentity::of_first_member(&machine.id, chosen)
+                .context("cannot create certificates")?;
+            identity.save(&directory)?;
+            output::eprint(&format!("Certificates created in {}", directory.display()));
+        }
+        // fleetd has not started since an interrupted `init`
+        Some(identity) if identity.new_authority_key.is_some() => {}
+        // an interrupted `init` may not have activated the token
+        Some(identity) if chosen.is_some_and(|token| token.is_for(&identity.ca)) => {}
+        Some(_) => bail!(
+            "this machine is a member of a cluster already: \"fleetctl cluster token\" prints the command \
+             with which other machines join"
+        ),
+    }
+    machine.start_fleetd(client).await?;
+    output::eprint("fleet.service enabled and started");
+    if !conf.etcd_servers.is_empty() {
+        output::eprint(&format!(
+            "The cluster's store stays the etcd at {} (etcd_servers in {})",
+            conf.etcd_servers,
+            paths.config.display()
+        ));
+    }
+    output::eprint(&format!("Cluster created with machine {}", machine.name()));
     token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

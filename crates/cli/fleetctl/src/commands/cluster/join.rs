@@ -1,16 +1,12 @@
 //! `fleetctl cluster join ADDRESS TOKEN`: makes this machine a member of a cluster. Without a token, a
 //! member finds the others again at their new addresses.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
-use client::{Client, Credentials, Direct, Endpoint};
-use machine_setup::{Clients, Join, LocalPaths};
 
 use crate::args::{GlobalOptions, values};
-use crate::connect::{connect_to_this_machine, new_client};
-use crate::server_selection::Servers;
+use crate::machine_setup::{LocalPaths, join};
 
 /// Make this machine a member of a cluster
 #[derive(Debug, Args)]
@@ -48,27 +44,6 @@ pub(super) fn has_token_or_identity(options: &Options) -> bool {
 }
 
 pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
-    let join = Join {
-        addresses: &options.address,
-        token: options.token.as_deref(),
-        wait: options.wait,
-        paths: &options.paths,
-    };
-    join.run(global).await
-}
-
-impl Clients for GlobalOptions {
-    fn of_this_machine(&self) -> anyhow::Result<Client> {
-        connect_to_this_machine(self)
-    }
-
-    fn of_members(&self, members: &[Endpoint], credentials: Credentials) -> anyhow::Result<Client> {
-        let servers = Servers {
-            endpoints: members.to_vec(),
-            known_members: None,
-            user_file: None,
-            credentials,
-        };
-        Ok(new_client(self, servers, Arc::new(Direct))?)
-    }
+    let (token, paths) = (options.token.as_deref(), &options.paths);
+    join(global, &options.address, token, options.wait, paths).await
 }

@@ -9,14 +9,14 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 
 /// Sends a text to every connection on a port.
-pub(crate) struct Probe(JoinHandle<()>);
+pub(super) struct Probe(JoinHandle<()>);
 
 impl Probe {
     /// Opens `port` on all addresses.
     ///
     /// # Errors
     /// If the port cannot be opened.
-    pub(crate) async fn open(port: u16, text: String) -> anyhow::Result<Self> {
+    pub(super) async fn open(port: u16, text: String) -> anyhow::Result<Self> {
         let listener = match TcpListener::bind((Ipv6Addr::UNSPECIFIED, port)).await {
             // a kernel without IPv6
             Err(error) if error.kind() != ErrorKind::AddrInUse => {
@@ -42,7 +42,7 @@ impl Probe {
     }
 
     /// Closes the port.
-    pub(crate) async fn close(self) {
+    pub(super) async fn close(self) {
         self.0.abort();
         // the port is closed when the task has ended
         let _ = self.0.await;

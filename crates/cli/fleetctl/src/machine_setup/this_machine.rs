@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 /// Where fleetd keeps its files on this machine.
 #[derive(Debug, Args)]
-pub struct LocalPaths {
+pub(crate) struct LocalPaths {
     /// Directory of fleetd's state
     #[arg(
         long,
@@ -49,7 +49,7 @@ pub struct LocalPaths {
 
 impl LocalPaths {
     /// Whether the machine has a certificate, valid or not.
-    pub fn has_identity(&self) -> bool {
+    pub(crate) fn has_identity(&self) -> bool {
         self.state_directory.join("identity").exists()
     }
 }

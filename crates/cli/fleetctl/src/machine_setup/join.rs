@@ -2,21 +2,22 @@
 
 use std::io;
 use std::slice;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{anyhow, bail, ensure};
 use api_types::v2::{JoinRequest, JoinResponse, Member};
-use client::{Client, ClientError, Credentials, Endpoint, HandshakeTimeout, HttpError};
+use client::{Client, ClientError, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
 use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
 use terminal::output;
 use tokio::time::{Instant, sleep};
 
-use crate::fleet_conf::FleetConf;
-use crate::installation;
-use crate::probe::Probe;
-use crate::this_machine::{LocalPaths, ThisMachine};
+use super::fleet_conf::FleetConf;
+use super::installation;
+use super::probe::Probe;
+use super::this_machine::{LocalPaths, ThisMachine};
+use crate::args::GlobalOptions;
+use crate::connect::{connect_to_members, connect_to_this_machine};
 
 /// Maximum number of addresses that are saved.
 const MAX_ADDRESSES: usize = 32;
@@ -24,91 +25,63 @@ const MAX_ADDRESSES: usize = 32;
 /// Interval between requests to members that do not answer.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Creates API clients with the caller's options, such as its timeouts.
-pub trait Clients {
-    /// A client of the fleetd on this machine.
-    ///
-    /// # Errors
-    /// If the options are invalid.
-    fn of_this_machine(&self) -> anyhow::Result<Client>;
-
-    /// A client of the first of `members` that answers.
-    ///
-    /// # Errors
-    /// If the credentials are invalid.
-    fn of_members(&self, members: &[Endpoint], credentials: Credentials) -> anyhow::Result<Client>;
-}
-
-/// How this machine joins.
-pub struct Join<'a> {
-    /// The addresses of members, separated by commas.
-    pub addresses: &'a str,
-    /// The join token. A member needs none.
-    pub token: Option<&'a str>,
-    /// How long to wait for a member that does not answer yet.
-    pub wait: Duration,
-    /// Where fleetd keeps its files.
-    pub paths: &'a LocalPaths,
-}
-
-impl Join<'_> {
-    /// Starts fleetd, and returns when the machine is a member. An interrupted call can be repeated.
-    ///
-    /// # Errors
-    /// If no member answers or admits the machine, or the machine cannot be set up.
-    pub async fn run(&self, clients: &impl Clients) -> anyhow::Result<()> {
-        let token: Option<JoinToken> = self.token.map(str::parse).transpose()?;
-        let addresses = self.addresses.split(',').map(str::trim);
-        let members: Vec<Endpoint> = addresses
-            .map(Endpoint::of_member)
-            .collect::<Result<_, _>>()?;
-        let machine = ThisMachine::new(self.paths)?;
-        let conf = FleetConf::load(&self.paths.config)?;
-        installation::complete(&self.paths.config).await?;
-        let directory = machine.identity_directory();
-        let is_member = match machine.identity()? {
-            Some(identity) => {
-                reconnect(clients, &members, identity, token.as_ref(), &machine).await?
-            }
-            None => false,
-        };
-        if !is_member {
-            let Some(token) = &token else {
-                bail!(
-                    "{} refuses this machine's certificate: the machine was removed from the cluster, is a copy of a \
+/// Starts fleetd, and returns when the machine is a member. An interrupted call can be repeated.
+///
+/// `addresses` are those of members, separated by commas; they get `wait` to answer.
+///
+/// # Errors
+/// If no member answers or admits the machine, or the machine cannot be set up.
+pub(crate) async fn join(
+    global: &GlobalOptions,
+    addresses: &str,
+    token: Option<&str>,
+    wait: Duration,
+    paths: &LocalPaths,
+) -> anyhow::Result<()> {
+    let token: Option<JoinToken> = token.map(str::parse).transpose()?;
+    let addresses = addresses.split(',').map(str::trim);
+    let members: Vec<Endpoint> = addresses
+        .map(Endpoint::of_member)
+        .collect::<Result<_, _>>()?;
+    let machine = ThisMachine::new(paths)?;
+    let conf = FleetConf::load(&paths.config)?;
+    installation::complete(&paths.config).await?;
+    let directory = machine.identity_directory();
+    let is_member = match machine.identity()? {
+        Some(identity) => reconnect(global, &members, identity, token.as_ref(), &machine).await?,
+        None => false,
+    };
+    if !is_member {
+        let Some(token) = &token else {
+            bail!(
+                "{} refuses this machine's certificate: the machine was removed from the cluster, is a copy of a \
                  member, or was off when the CA was replaced. To join, run \"fleetctl cluster token\" there, and the command that it prints here",
-                    names(&members)
-                );
-            };
-            if directory.exists() {
-                // an interrupted command may have left the key of the refused certificate there
-                _ = std::fs::remove_file(machine.join_file());
-            }
-            machine.discard_identity().await?;
-            let identity = request_identity(
-                clients,
-                &members,
-                token,
-                &machine,
-                conf.cluster_port,
-                self.wait,
+                names(&members)
             );
-            identity.await?.save(&directory)?;
-            output::eprint(&format!("Certificate saved in {}", directory.display()));
+        };
+        if directory.exists() {
+            // an interrupted command may have left the key of the refused certificate there
+            _ = std::fs::remove_file(machine.join_file());
         }
-        machine.start_fleetd(&clients.of_this_machine()?).await?;
-        // a machine that was removed and joins again needs another key
-        let _ = std::fs::remove_file(machine.join_file());
-        output::eprint("fleet.service enabled and started");
-        output::print(&format!("Machine {} joined the cluster", machine.name()));
-        Ok(())
+        machine.discard_identity().await?;
+        let identity = request_identity(global, &members, token, &machine, conf.cluster_port, wait);
+        identity.await?.save(&directory)?;
+        output::eprint(&format!("Certificate saved in {}", directory.display()));
     }
+    machine
+        .start_fleetd(&connect_to_this_machine(global)?)
+        .await?;
+    // a machine that was removed and joins again needs another key
+    let _ = std::fs::remove_file(machine.join_file());
+    output::eprint("fleet.service enabled and started");
+    output::print(&format!("Machine {} joined the cluster", machine.name()));
+    Ok(())
 }
 
 /// Saves where the members are now, for the next start of fleetd. Returns `false` if a member does not
 /// accept the identity that an earlier `join` has saved.
 async fn reconnect(
-    clients: &impl Clients,
+    global: &GlobalOptions,
     members: &[Endpoint],
     mut identity: MachineIdentity,
     token: Option<&JoinToken>,
@@ -118,10 +91,7 @@ async fn reconnect(
     for member in members {
         let certificate_and_key = Some((identity.certificate.as_str(), identity.key.as_str()));
         let config = tls::client_config(&identity.ca, certificate_and_key, &[])?;
-        let client = clients.of_members(
-            slice::from_ref(member),
-            Credentials::Cluster(Arc::new(config)),
-        )?;
+        let client = connect_to_members(global, slice::from_ref(member), config)?;
         match client.cluster_status().await {
             Err(ClientError::Http(HttpError::Unreachable { source, .. }))
                 if AuthorityReplaced::has_caused(&source) =>
@@ -136,7 +106,7 @@ async fn reconnect(
             Err(error) if has_other_ca && is_unanswered(&error) => {
                 return Err(explain(error, slice::from_ref(member)));
             }
-            _ if has_other_ca && has_left_this_machine(clients, member).await => return Ok(false),
+            _ if has_other_ca && has_left_this_machine(global, member).await => return Ok(false),
             _ if has_other_ca => bail!(
                 "this machine is a member of another cluster: run \"fleetctl cluster remove\" there, and \"rm -r \
                  /var/lib/fleet/identity && systemctl restart fleet\" here"
@@ -161,8 +131,8 @@ async fn reconnect(
 
 /// Whether a member with another CA was one of this machine's cluster, which no longer works: a backup
 /// of another cluster was restored there.
-async fn has_left_this_machine(clients: &impl Clients, member: &Endpoint) -> bool {
-    let status = async || anyhow::Ok(clients.of_this_machine()?.cluster_status().await?);
+async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
+    let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
     let is_member = |it: &Member| {
         [&it.address, &it.hostname].into_iter().any(|name| {
             Endpoint::of_member(name).is_ok_and(|it| it.host_and_port() == member.host_and_port())
@@ -193,7 +163,7 @@ fn names(members: &[Endpoint]) -> String {
 
 /// Asks a member for a certificate.
 async fn request_identity(
-    clients: &impl Clients,
+    global: &GlobalOptions,
     members: &[Endpoint],
     token: &JoinToken,
     machine: &ThisMachine,
@@ -210,8 +180,7 @@ async fn request_identity(
         port,
         probe: text.clone(),
     };
-    let credentials = Credentials::Cluster(Arc::new(tls::join_config(token)?));
-    let client = clients.of_members(members, credentials)?;
+    let client = connect_to_members(global, members, tls::join_config(token)?)?;
     let probe = Probe::open(port, text).await?;
     output::set_status_line(&format!("Requesting a certificate from {}", names(members)));
     let response = send(&client, &request, token, members, wait).await;

@@ -1,7 +1,7 @@
 //! Transfers units between clusters, and between a cluster and a directory.
 
-pub mod export_dir;
-pub mod export_files;
+pub(crate) mod export_dir;
+pub(crate) mod export_files;
 mod import_plan;
 
 use api_types::v1;
@@ -10,33 +10,33 @@ use model::credentials::without_credential_versions;
 use model::{DesiredState, Requirements};
 use unitfile::{UnitFile, UnitName};
 
-pub use import_plan::{ImportAction, PlannedImport, plan};
+pub(crate) use import_plan::{Effect, PlannedImport, plan};
 
 /// A unit from another cluster or an export, which may be invalid.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ImportCandidate {
+pub(crate) struct ImportCandidate {
     /// The unit name at the source.
-    pub name: String,
+    pub(crate) name: String,
     /// The unit, or why it is invalid.
-    pub unit: Result<TransferredUnit, String>,
+    pub(crate) unit: Result<TransferredUnit, String>,
 }
 
 /// A valid unit from another cluster or an export.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TransferredUnit {
+pub(crate) struct TransferredUnit {
     /// The unit name.
-    pub name: UnitName,
+    pub(crate) name: UnitName,
     /// The unit file.
-    pub file: UnitFile,
+    pub(crate) file: UnitFile,
     /// The desired state.
-    pub desired_state: DesiredState,
+    pub(crate) desired_state: DesiredState,
     /// The machine of a unit with `Sticky=yes`, which has the unit's data.
-    pub machine_id: Option<String>,
+    pub(crate) machine_id: Option<String>,
 }
 
 impl ImportCandidate {
     /// A unit as the API returned it.
-    pub fn new(unit: &v1::Unit) -> Self {
+    pub(crate) fn new(unit: &v1::Unit) -> Self {
         ImportCandidate {
             name: unit.name.clone(),
             unit: validate(unit),
@@ -45,7 +45,7 @@ impl ImportCandidate {
 
     /// A unit that a machine has. It keeps the versions of its credentials: with another unit file,
     /// the machine would stop it.
-    pub fn from_machine(unit: &v1::Unit) -> Self {
+    pub(crate) fn from_machine(unit: &v1::Unit) -> Self {
         let mut candidate = ImportCandidate::new(unit);
         if let (Ok(transferred), Ok(file)) = (&mut candidate.unit, unit_file(unit)) {
             transferred.file = file;
@@ -54,7 +54,7 @@ impl ImportCandidate {
     }
 
     /// A unit of a cluster with other machines.
-    pub fn from_other_cluster(unit: &v1::Unit) -> Self {
+    pub(crate) fn from_other_cluster(unit: &v1::Unit) -> Self {
         ImportCandidate::new(&v1::Unit {
             machine_id: String::new(),
             ..unit.clone()

@@ -21,8 +21,8 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use terminal::output;
 use tokio::net::TcpListener;
 
-pub use peer::{User, this_user};
-pub use sessions::Audience;
+pub(crate) use peer::{User, this_user};
+pub(crate) use sessions::Audience;
 use sessions::Sessions;
 
 /// The beginning of the path of a link.
@@ -37,7 +37,7 @@ type Response = hyper::Response<Either<Full<Bytes>, Incoming>>;
 type Refusal = (StatusCode, String);
 
 /// The server that browsers connect to.
-pub struct Proxy {
+pub(crate) struct Proxy {
     client: Client,
     address: SocketAddr,
     /// The view that links lead to.
@@ -47,7 +47,7 @@ pub struct Proxy {
 
 impl Proxy {
     /// Creates a proxy that is reached at `address`. Its links lead to `first_view`.
-    pub fn new(client: Client, address: SocketAddr, first_view: String) -> Self {
+    pub(crate) fn new(client: Client, address: SocketAddr, first_view: String) -> Self {
         Proxy {
             client,
             address,
@@ -57,7 +57,7 @@ impl Proxy {
     }
 
     /// Creates a link that admits one browser.
-    pub fn link(&self, audience: Audience) -> String {
+    pub(crate) fn link(&self, audience: Audience) -> String {
         format!(
             "http://{}{LINK}{}",
             self.address,
@@ -66,7 +66,7 @@ impl Proxy {
     }
 
     /// Serves connections without end.
-    pub async fn serve(self: Arc<Self>, listener: TcpListener) {
+    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
         loop {
             let Ok((stream, peer)) = listener.accept().await else {
                 tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -213,7 +213,7 @@ fn cookie_prefix(port: u16) -> String {
 }
 
 /// Whether a browser reads an address as a path of the same site.
-pub fn is_local_path(address: &str) -> bool {
+pub(crate) fn is_local_path(address: &str) -> bool {
     address.starts_with('/') && !address.starts_with("//") && !address.contains(['\\', '\t'])
 }
 

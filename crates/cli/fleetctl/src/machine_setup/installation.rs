@@ -13,7 +13,7 @@ use nix::unistd::{AccessFlags, access};
 use tempfile::NamedTempFile;
 use terminal::output;
 
-use crate::this_machine::{run, systemctl};
+use super::this_machine::{run, systemctl};
 
 /// The text of a file in `unitfiles`.
 macro_rules! unitfile {

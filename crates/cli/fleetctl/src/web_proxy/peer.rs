@@ -11,17 +11,17 @@ const ATTEMPTS: usize = 3;
 const ESTABLISHED: &str = "01";
 
 /// The ID of a local user; `None` if the system does not reveal it.
-pub type User = Option<u32>;
+pub(crate) type User = Option<u32>;
 
 /// The user of this process, as [`user_of`] would report it.
-pub fn this_user() -> User {
+pub(crate) fn this_user() -> User {
     fs::File::open(SOCKETS)
         .ok()
         .map(|_| nix::unistd::geteuid().as_raw())
 }
 
 /// The owner of the socket that is connected from `peer` to `local`.
-pub(crate) fn user_of(peer: SocketAddr, local: SocketAddr) -> User {
+pub(super) fn user_of(peer: SocketAddr, local: SocketAddr) -> User {
     let wanted = [&*notation(peer)?, &*notation(local)?, ESTABLISHED];
     let owner = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();

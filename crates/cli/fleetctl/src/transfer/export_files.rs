@@ -23,7 +23,7 @@ pub(super) const FILES: &str = "fleet-files";
 ///
 /// # Errors
 /// The cluster does not have them, or they cannot be written.
-pub async fn write(
+pub(crate) async fn write(
     client: &Client,
     export: &Path,
     unit: &UnitFile,
@@ -66,7 +66,7 @@ pub(super) fn remove_others(export: &Path, units: &[TransferredUnit]) -> io::Res
 }
 
 /// Reads the files of the units of an export. Like the unit files, they may have been edited.
-pub fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
+pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
     let mut trees = LocalTrees::default();
     for candidate in candidates {
         if let Ok(unit) = &mut candidate.unit
@@ -86,8 +86,8 @@ pub fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
 ///
 /// # Errors
 /// The source does not have them, or the destination refuses them.
-pub async fn copy(source: &Client, destination: &Client, units: &[&UnitFile]) -> Result<()> {
-    let manifests: BTreeSet<Digest> = units.iter().filter_map(|it| files_version(it)).collect();
+pub(crate) async fn copy(source: &Client, destination: &Client, units: &[UnitFile]) -> Result<()> {
+    let manifests: BTreeSet<Digest> = units.iter().filter_map(files_version).collect();
     for digest in manifests {
         let directory = TempDir::new().context("cannot create a temporary directory")?;
         let tree = download(source, digest, directory.path()).await;

@@ -47,7 +47,7 @@ struct ManifestEntry {
 ///
 /// # Errors
 /// If the directory has other files, or cannot be written.
-pub fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
+pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
     check_destination(directory)?;
     let previous = read_manifest(directory)?;
     let mut abandoned = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
@@ -72,7 +72,7 @@ pub fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
 ///
 /// # Errors
 /// If the directory has other files, or cannot be read.
-pub fn check_destination(directory: &Path) -> Result<()> {
+pub(crate) fn check_destination(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
     let files = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
     let is_unfinished = files.iter().any(|path| is_staged(path))
@@ -88,7 +88,7 @@ pub fn check_destination(directory: &Path) -> Result<()> {
 ///
 /// # Errors
 /// If the directory does not contain an export.
-pub fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
+pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
     let Some(manifest) = read_manifest(directory)? else {
         bail!(
             "{directory:?} does not contain an export ({MANIFEST} is missing); to submit unit \

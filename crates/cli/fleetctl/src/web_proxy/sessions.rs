@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use identity::secret_hash;
 use uuid::Uuid;
 
-use crate::peer::User;
+use super::peer::User;
 
 /// Who may use a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Audience {
+pub(crate) enum Audience {
     /// Any local user who knows it: the browser of a user who runs `sudo fleetctl`, or an SSH tunnel.
     Anyone,
     /// Only a browser of this user.
@@ -21,19 +21,19 @@ pub enum Audience {
 
 /// Links and sessions by the hashes of their secrets, so that the time of a lookup reveals nothing.
 #[derive(Default)]
-pub(crate) struct Sessions {
+pub(super) struct Sessions {
     links: HashMap<String, Audience>,
     sessions: HashMap<String, User>,
 }
 
 impl Sessions {
     /// Returns the secret of a new link.
-    pub(crate) fn invite(&mut self, audience: Audience) -> String {
+    pub(super) fn invite(&mut self, audience: Audience) -> String {
         insert(&mut self.links, audience)
     }
 
     /// Exchanges the secret of a link for that of a session. Also returns the audience of the link.
-    pub(crate) fn redeem(&mut self, link: &str, user: User) -> Option<(String, Audience)> {
+    pub(super) fn redeem(&mut self, link: &str, user: User) -> Option<(String, Audience)> {
         let hash = secret_hash(link);
         let audience = *self.links.get(&hash)?;
         [Audience::Anyone, Audience::User(user)]
@@ -44,7 +44,7 @@ impl Sessions {
             })
     }
 
-    pub(crate) fn admits(&self, session: &str, user: User) -> bool {
+    pub(super) fn admits(&self, session: &str, user: User) -> bool {
         self.sessions.get(&secret_hash(session)) == Some(&user)
     }
 }

@@ -1,6 +1,5 @@
 //! Spellings that scripts for older versions use, rewritten for clap.
 
-use std::collections::HashMap;
 use std::ffi::{OsStr, OsString};
 
 use clap::{Arg, ArgAction, Command};
@@ -124,45 +123,27 @@ fn find_command<'a>(word: &OsStr, definition: &'a Command) -> Option<&'a str> {
     matching.next().is_none().then_some(first)
 }
 
-/// The names of options, and whether each needs a value.
-struct Options {
-    long: HashMap<String, bool>,
-    short: HashMap<char, bool>,
-}
+/// The options of some commands. Of several with one name, the last counts.
+struct Options<'a>(Vec<&'a Arg>);
 
-impl Options {
-    fn of<'a>(commands: impl Iterator<Item = &'a Command>) -> Self {
-        let mut options = Options {
-            long: HashMap::from([("help".to_owned(), false)]),
-            short: HashMap::new(),
-        };
-        for arg in commands.flat_map(Command::get_arguments) {
-            let has_value = has_required_value(arg);
-            for name in arg
-                .get_long()
-                .into_iter()
-                .chain(arg.get_all_aliases().into_iter().flatten())
-            {
-                options.long.insert(name.to_owned(), has_value);
-            }
-            if let Some(letter) = arg.get_short() {
-                options.short.insert(letter, has_value);
-            }
-        }
-        options
+impl<'a> Options<'a> {
+    fn of(commands: impl Iterator<Item = &'a Command>) -> Self {
+        Options(commands.flat_map(Command::get_arguments).collect())
     }
 
-    /// The name of the option in `--name[=value]` or `-name[=value]`, if there is such an option.
-    fn long_name<'a>(&self, text: &'a str) -> Option<&'a str> {
-        let after_dash = text.strip_prefix('-')?;
-        let name_and_value = after_dash.strip_prefix('-').unwrap_or(after_dash);
-        let name = name_and_value.split('=').next()?;
-        let can_be_long = name.len() > 1 || text.starts_with("--");
-        (can_be_long && self.long.contains_key(name)).then_some(name)
+    /// The option in `--name[=value]` or `-name[=value]`, if there is such an option.
+    fn long(&self, text: &str) -> Option<&'a Arg> {
+        let name = match text.split('=').next()?.strip_prefix('-')? {
+            letter if letter.len() == 1 => return None,
+            name => name.strip_prefix('-').unwrap_or(name),
+        };
+        let has_alias = |arg: &Arg| arg.get_all_aliases().is_some_and(|it| it.contains(&name));
+        let mut all = self.0.iter().copied();
+        all.rfind(|arg| arg.get_long() == Some(name) || has_alias(arg))
     }
 
     fn is_long_with_one_dash(&self, text: &str) -> bool {
-        !text.starts_with("--") && self.long_name(text).is_some()
+        !text.starts_with("--") && self.long(text).is_some()
     }
 
     /// Whether an argument of `fleetctl ssh` is an option of fleetctl, not part of the command.
@@ -175,7 +156,7 @@ impl Options {
         }
         // most programs have these options, too
         let ambiguous = ["help", "version", "debug"];
-        let name = self.long_name(text);
+        let name = self.long(text).and_then(Arg::get_long);
         text.starts_with("--") && name.is_some_and(|name| !ambiguous.contains(&name))
     }
 
@@ -184,8 +165,8 @@ impl Options {
         let Some(text) = arg.to_str().filter(|text| !text.contains('=')) else {
             return false;
         };
-        match self.long_name(text) {
-            Some(name) => self.long.get(name) == Some(&true),
+        match self.long(text) {
+            Some(option) => has_required_value(option),
             None => self.short_needs_value(text.trim_start_matches('-')),
         }
     }
@@ -193,7 +174,8 @@ impl Options {
     /// True for `-m` and for `-Am`, which is `-A -m`; false for `-mx`, which is `-m x`.
     fn short_needs_value(&self, letters: &str) -> bool {
         let mut letters = letters.chars();
-        let with_value = letters.find(|letter| self.short.get(letter) == Some(&true));
+        let short = |letter| self.0.iter().rfind(|it| it.get_short() == Some(letter));
+        let with_value = letters.find(|it| short(*it).is_some_and(|it| has_required_value(it)));
         with_value.is_some() && letters.next().is_none()
     }
 }

@@ -7,7 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
-use local_units::local_file::{self, MAX_SOURCE_BYTES};
+use local_units::local_file::{self, MAX_SOURCE_BYTES, cannot_read};
 use serde::{Deserialize, Serialize};
 use tempfile::{NamedTempFile, TempPath};
 use unitfile::{UnitFile, UnitName};
@@ -48,10 +48,8 @@ struct ManifestEntry {
 /// # Errors
 /// If the directory has other files, or cannot be written.
 pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
-    check_destination(directory)?;
+    let abandoned = check_destination(directory)?;
     let previous = read_manifest(directory)?;
-    let mut abandoned = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
-    abandoned.retain(|path| is_staged(path));
     let texts = units
         .iter()
         .map(|unit| (unit.name.as_str(), unit.file.to_string()));
@@ -68,20 +66,24 @@ pub(crate) fn write(directory: &Path, units: &[TransferredUnit]) -> Result<()> {
     abandoned.iter().try_for_each(|path| remove(path))
 }
 
-/// Creates the directory of an export, if it is missing.
+/// Creates the directory of an export, if it is missing. Returns the files of an interrupted export.
 ///
 /// # Errors
 /// If the directory has other files, or cannot be read.
-pub(crate) fn check_destination(directory: &Path) -> Result<()> {
+pub(crate) fn check_destination(directory: &Path) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(directory).with_context(|| format!("cannot create {directory:?}"))?;
-    let files = list(directory).with_context(|| format!("cannot read {directory:?}"))?;
-    let is_unfinished = files.iter().any(|path| is_staged(path))
-        || files.iter().all(|path| path.ends_with(export_files::FILES));
+    let entries = fs::read_dir(directory).with_context(|| format!("cannot read {directory:?}"))?;
+    let (staged, others): (Vec<_>, _) = entries
+        .flatten()
+        .map(|it| it.path())
+        .partition(|it| is_staged(it));
+    let is_unfinished =
+        !staged.is_empty() || others.iter().all(|it| it.ends_with(export_files::FILES));
     ensure!(
         read_manifest(directory)?.is_some() || is_unfinished,
         "{directory:?} is not empty and does not contain an export; use a new directory"
     );
-    Ok(())
+    Ok(staged)
 }
 
 /// Reads the units of an export.
@@ -97,41 +99,31 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
         );
     };
     let candidates = manifest.units.into_iter().map(|entry| ImportCandidate {
-        unit: read_unit(directory, &entry),
+        unit: read_unit(directory, &entry).map_err(|it| format!("{it:#}")),
         name: entry.name,
     });
     Ok(candidates.collect())
 }
 
-fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit, String> {
-    let name = UnitName::parse(&entry.name).map_err(|error| error.to_string())?;
+fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit> {
+    let name = UnitName::parse(&entry.name)?;
     let path = directory.join(name.as_str());
-    let bytes = local_file::read_found(&path, MAX_SOURCE_BYTES)
-        .map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    let bytes = local_file::read_found(&path, MAX_SOURCE_BYTES).with_context(cannot_read(&path))?;
     let unedited = std::str::from_utf8(&bytes)
         .ok()
         .and_then(|text| UnitFile::from_canonical(text).ok())
         .filter(|file| file.hash().to_string() == entry.hash);
     let file = match unedited {
         Some(file) => file,
-        None => UnitFile::parse(&bytes).map_err(|error| format!("{}: {error}", path.display()))?,
+        None => UnitFile::parse(&bytes).with_context(|| path.display().to_string())?,
     };
-    let desired_state = entry
-        .desired_state
-        .parse()
-        .map_err(|error: model::unit::DesiredStateError| error.to_string())?;
+    let desired_state = entry.desired_state.parse()?;
     Ok(TransferredUnit {
         name,
         file,
         desired_state,
         machine_id: entry.machine_id.clone(),
     })
-}
-
-fn list(directory: &Path) -> io::Result<Vec<PathBuf>> {
-    fs::read_dir(directory)?
-        .map(|entry| Ok(entry?.path()))
-        .collect()
 }
 
 fn is_staged(path: &Path) -> bool {

@@ -30,10 +30,11 @@ impl ClusterStatus {
     /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
     /// call the machine with an ID.
     pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
-        let text = describe(self, &name);
-        let Some(begin) = text.strip_suffix(" may fail.") else {
-            return text;
-        };
+        describe(self, &name)
+    }
+
+    /// The end of the sentence that names the machines which may fail.
+    fn exceptions(&self) -> String {
         let (waiting, emptied) = self.units_that_need_their_machine();
         let clause = |units: &[&str], one, several| match units.len() {
             0 => None,
@@ -58,8 +59,8 @@ impl ClusterStatus {
             "would continue without their data",
         );
         match Vec::from_iter(waiting.into_iter().chain(emptied)).join(", and that ") {
-            none if none.is_empty() => text,
-            exceptions => format!("{begin} may fail, except that {exceptions}."),
+            none if none.is_empty() => none,
+            exceptions => format!(", except that {exceptions}"),
         }
     }
 
@@ -200,6 +201,7 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
         .filter(|member| member.online.is_some() || !member.store_client)
         .partition(|member| member.online == Some(true));
     let necessary = ids(&votes.necessary(status), name);
+    let except = status.exceptions();
     match (votes.spare(status), members.len()) {
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
@@ -220,9 +222,11 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
             "No failure tolerated: {necessary}. {}",
             remedy(status, &missing, name)
         ),
-        (spare, all) if missing.is_empty() => format!("Any {spare} of {all} machines may fail."),
+        (spare, all) if missing.is_empty() => {
+            format!("Any {spare} of {all} machines may fail{except}.")
+        }
         (spare, _) => format!(
-            "Any {spare} of the {} machines that are online may fail.",
+            "Any {spare} of the {} machines that are online may fail{except}.",
             online.len()
         ),
     }
@@ -252,7 +256,8 @@ fn describe_external_etcd(status: &ClusterStatus) -> String {
     let servers = status.etcd_servers.join(", ");
     if status.writable {
         format!(
-            "The cluster's store is etcd at {servers}. The cluster is writable; any machine may fail."
+            "The cluster's store is etcd at {servers}. The cluster is writable; any machine may fail{}.",
+            status.exceptions()
         )
     } else {
         format!(

@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use api_types::v2::{Role, User, UserRequest};
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use identity::{KeyPair, UserFile, check_user_name};
+use model::protocol::CA_REPLACEMENT;
 use terminal::{output, table};
 
 use crate::args::{OutputFormat, values};
@@ -138,6 +139,11 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
             .all(|user| user.name != *name || user.needs_certificate),
         "user {name} exists: remove it first with \"fleetctl cluster user remove {name}\""
     );
+    if options.expires.is_some() {
+        // an earlier server would issue a certificate that never expires
+        let server = client.capabilities().await?;
+        server.require_of_server(CA_REPLACEMENT, "--expires")?;
+    }
     let key_pair = KeyPair::generate()?;
     let request = UserRequest {
         role: options.role.into(),
@@ -148,11 +154,6 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         .put_user(name, &request)
         .await
         .with_context(|| format!("Unable to add user {name}"))?;
-    if options.expires.is_some() && created.expires.is_none() {
-        let removed = client.remove_user(name).await;
-        removed.with_context(|| format!("Unable to remove user {name} again"))?;
-        bail!("Unable to add user {name}: this fleetd does not know --expires; upgrade it first");
-    }
     let file = UserFile {
         user: name.clone(),
         members: created.members,

@@ -29,6 +29,7 @@ mod list_units;
 mod load_start;
 mod man;
 mod move_unit;
+mod options;
 mod promote;
 mod rebalance;
 mod reboot;
@@ -78,6 +79,7 @@ pub(crate) enum Command {
     Apply(apply::Options),
     Promote(promote::Options),
     Check(check::Options),
+    Options(options::Options),
     Convert(convert::Options),
     Scale(scale::Options),
     Restart(restart::Options),
@@ -196,6 +198,7 @@ pub(crate) async fn run(
         Command::Destroy(options) => destroy::run(&client().await?, options).await,
         Command::Apply(options) => apply::run(&client().await?, options).await,
         Command::Check(options) => check::run(&client().await?, options).await,
+        Command::Options(options) => Ok(options::run(options)),
         Command::Convert(options) => convert::run(options),
         Command::Scale(options) => scale::run(&client().await?, options).await,
         Command::Restart(options) => restart::run(&client().await?, options).await,

@@ -75,18 +75,11 @@ pub const START_AGAIN: u32 = 2;
 /// The protocol that has added templates to the schedules of machines.
 pub const TEMPLATES: u32 = 2;
 
-/// The protocol that has added `Address=`. Earlier releases run such a unit without its address.
-pub const ADDRESSES: u32 = 2;
-
 /// The protocol that has added deployments. An earlier leader would not carry them out.
 pub const DEPLOYMENTS: u32 = 3;
 
 /// The protocol that has added [orders](crate::order), and rollouts that restart or reload units.
 pub const ORDERS: u32 = 3;
-
-/// The protocol that has added `UpdateMode=` and `UpdateTimeoutSec=`. An earlier leader would not place
-/// such a unit.
-pub const UPDATE_OPTIONS: u32 = 3;
 
 /// The protocol that has added rollouts with more than
 /// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
@@ -95,10 +88,6 @@ pub const LARGE_ROLLOUTS: u32 = 3;
 /// The protocol that has added [`RolloutProgress`](crate::rollout::RolloutProgress). Earlier releases
 /// would see a rollout as it was before these steps.
 pub const ROLLOUT_PROGRESS: u32 = 3;
-
-/// The protocol that has added `HealthCheck=`. Earlier releases would run such a unit without its
-/// check.
-pub const HEALTH_CHECKS: u32 = 3;
 
 /// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.
 pub const FILES: u32 = 3;
@@ -129,9 +118,6 @@ pub const VOLUMES: u32 = 4;
 /// The protocol that has added [namespaces](crate::namespace) and `Port=NAME:auto`. Earlier releases
 /// would run such a unit with the names of another namespace, or without its port.
 pub const NAMESPACES: u32 = 4;
-
-/// The protocol that has added `MinReady=`. An earlier leader would not place such a unit.
-pub const MIN_READY: u32 = 4;
 
 /// The protocol that has added the [steps](crate::deployment::DataStep) of deployments. An earlier
 /// leader would skip them.

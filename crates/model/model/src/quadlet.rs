@@ -10,7 +10,7 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use unitfile::{UnitFile, UnitName};
 
-use crate::requirements::option_names::{QUADLET, SECTION};
+use crate::requirements::{QUADLET, SECTION};
 
 pub use mount::{Mount, MountSource, normalize};
 

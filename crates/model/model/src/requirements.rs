@@ -1,18 +1,16 @@
 //! The `[X-Fleet]` section of a unit file: what a unit requires of its machine.
 //!
-//! To add an option: name it in `option_names`, read it into a field of [`Requirements`] in
-//! `parse`, and check its values in `validate`. The README of the crate `scheduler` continues with
-//! the rule itself.
+//! `options` is the table of all options. "Add an option" in `crates/README.md` has the steps.
 
 mod error;
 mod expression;
 mod files;
 mod health_check;
 mod instances;
-pub(crate) mod option_names;
+mod option;
+mod options;
 mod parse;
 mod port;
-mod quadlet;
 mod references;
 mod section;
 mod selector;
@@ -20,6 +18,7 @@ mod ties;
 mod update_action;
 mod update_policy;
 mod validate;
+mod values;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -35,22 +34,17 @@ pub use error::RequirementsError;
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
 pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
-pub use instances::{MAX_INSTANCES, instance_file, instances, with_instances};
-pub use option_names::SECTION;
-pub use option_names::{
-    ADDRESS, ALL as OPTIONS, CREDENTIAL_VERSION, FILES, FILES_VERSION, MACHINE_CHOICE, NAMESPACE,
-    has_placement,
-};
-pub use option_names::{IMAGE_VERSION, PODMAN_VERSION, QUADLET, QUADLET_USES, RESOLVE_NAMES};
-pub use option_names::{VOLUME_BACKUP, VOLUME_MODE, VOLUME_OPTIONS, VOLUME_SIZE};
+pub use instances::{instance_file, instances, with_instances};
+pub use option::{FleetOption, Property, Syntax};
+pub use options::*;
 pub use port::{AutoPorts, Port, port_variable};
 pub use references::TemplateReference;
-pub use section::DEFAULT_WEIGHT;
 pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
-pub use update_policy::{UpdatePolicy, later_update_option};
-pub use validate::validate;
+pub use update_policy::UpdatePolicy;
+pub use validate::{required_releases, validate};
+pub use values::{DEFAULT_WEIGHT, MAX_INSTANCES, MAX_SETTLE_TIME};
 pub use volumes::VolumeError;
 pub(crate) use volumes::is_replicated;
 
@@ -131,6 +125,18 @@ pub struct Requirements {
 }
 
 impl Requirements {
+    /// Returns the requirements of a copy whose machine has chosen these ports.
+    #[must_use]
+    pub fn with_ports(&self, chosen: &AutoPorts) -> Requirements {
+        let mut requirements = self.clone();
+        let ports = self.auto_ports.iter().filter_map(|name| {
+            let (number, name) = (*chosen.get(name)?, name.clone());
+            Some(Port { number, name })
+        });
+        requirements.ports.extend(ports);
+        requirements
+    }
+
     /// The value of `MachineID=`, if it names another machine.
     pub fn other_machine_id(&self, machine: &MachineId) -> Option<&String> {
         let required = self.machine_id.as_ref();

@@ -29,8 +29,7 @@ pub use progress::RolloutProgress;
 pub use request::{joins_rollout, needs_rollout};
 pub use step::{RolloutStep, VersionChange};
 
-/// The maximum of `UpdateSettleSec=`. Agents observe units for as long after each start.
-pub const MAX_SETTLE_TIME: Duration = Duration::from_secs(600);
+pub use crate::requirements::MAX_SETTLE_TIME;
 
 /// The default of `UpdateSettleSec=`.
 pub const DEFAULT_SETTLE_TIME: Duration = Duration::from_secs(10);

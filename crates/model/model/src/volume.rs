@@ -33,9 +33,6 @@ pub use ties::{Tied, Ties};
 /// How long the directory that a move has left behind is kept.
 pub const KEEP_MOVED: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// The default of `VolumeMaxLossSec=`.
-pub const DEFAULT_MAX_LOSS: Duration = Duration::from_secs(30);
-
 /// What the event `volume-changed` says of a move, the only change that keeps all writes.
 pub const HAS_MOVED: &str = "has moved from machine";
 

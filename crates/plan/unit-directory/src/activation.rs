@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::requirements::{MACHINE_CHOICE, Peer};
+use model::requirements::{Peer, Property, option_is};
 use model::{DesiredState, Requirements, glob, requirements};
 use quadlet::{QuadletKind, QuadletName};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, expand_specifiers};
@@ -71,7 +71,11 @@ pub(crate) fn load_outcome_jobs(
         };
         job.state = DesiredState::Loaded;
         job.started_by = Some(unit);
-        if !requirements::has_placement(&job.file) {
+        if !job
+            .file
+            .section(requirements::SECTION)
+            .any(|it| option_is(&it.name, Property::Places))
+        {
             let global = with_options(&job.file, vec![fleet_option("Global", "yes")]);
             job.file = global.map_err(|error| (job.name.clone(), error))?;
         }
@@ -144,7 +148,7 @@ fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<
     // the leader chooses the machine, which must suit both
     if leader.requirements().machine_id.is_none() {
         let of_follower = follower.file.section(requirements::SECTION);
-        let choices = of_follower.filter(|it| MACHINE_CHOICE.contains(&it.name.as_str()));
+        let choices = of_follower.filter(|it| option_is(&it.name, Property::Selects));
         options.push((leader.name.clone(), choices.cloned().collect()));
     }
     options

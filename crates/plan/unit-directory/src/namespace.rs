@@ -18,7 +18,7 @@ mod tests;
 use std::collections::BTreeSet;
 
 use model::namespace::{MARK, as_written};
-use model::requirements::{NAMESPACE, QUADLET, QUADLET_USES, SECTION};
+use model::requirements::{NAMESPACE, Property, QUADLET, QUADLET_USES, SECTION, option_is};
 use model::{Namespace, glob};
 use quadlet::{Quadlet, QuadletName};
 use unitfile::{ParseError, UnitFile, UnitName, UnitOption, UnitType, expand_specifiers};
@@ -26,24 +26,21 @@ use unitfile::{ParseError, UnitFile, UnitName, UnitOption, UnitType, expand_spec
 use containers::PodmanNames;
 use directories::Directories;
 
-/// The options whose values are names or patterns of units.
-const REFERENCES: [&str; 29] = [
+/// The options of systemd whose values are names or patterns of units.
+const REFERENCES: [&str; 24] = [
     "After",
     "Also",
-    "AvoidUnits",
     "Before",
     "BindTo",
     "BindsTo",
     "Conflicts",
     "JoinsNamespaceOf",
-    "MachineOf",
     "OnFailure",
     "OnSuccess",
     "PartOf",
     "PropagatesReloadTo",
     "PropagatesStopTo",
     "ReloadPropagatedFrom",
-    "Replaces",
     "RequiredBy",
     "Requires",
     "Requisite",
@@ -55,8 +52,6 @@ const REFERENCES: [&str; 29] = [
     "Upholds",
     "WantedBy",
     "Wants",
-    "X-ConditionMachineOf",
-    "X-Conflicts",
 ];
 
 /// The options whose values are users or groups.
@@ -200,7 +195,7 @@ impl Scope {
             "Description" => value.to_owned(),
             "Alias" | QUADLET => map_words(value, |word| self.own(word)),
             QUADLET_USES => self.used_quadlet(value),
-            _ if REFERENCES.contains(&name) => {
+            _ if REFERENCES.contains(&name) || option_is(name, Property::NamesUnits) => {
                 map_words(value, |word| self.reference(unit, name, word))
             }
             _ if USERS.contains(&name) => map_words(value, |word| if_in(&self.users, word)),

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use api_types::v2::FileProblem;
 use model::quadlet::QuadletName;
-use model::requirements::{OPTIONS, QUADLET, SECTION};
+use model::requirements::{QUADLET, SECTION, option};
 use unit_directory::{FileKind, SourceFile};
 use unitfile::{SourceOption, UnitType, parse_source};
 
@@ -69,17 +69,22 @@ fn own_section(unit_type: UnitType) -> String {
 fn misplaced_option(line: &SourceOption) -> Option<String> {
     let name = line.option.name.as_str();
     let is_misplaced =
-        line.option.section != SECTION && name != IN_UNIT_SECTION && OPTIONS.contains(&name);
+        line.option.section != SECTION && name != IN_UNIT_SECTION && option(name).is_some();
     is_misplaced.then(|| format!("{name}= has no effect here; move it to the section [{SECTION}]"))
 }
 
+/// The known name that a misspelt one probably stands for.
+pub(super) fn most_similar<'a>(
+    name: &str,
+    known: impl Iterator<Item = &'a str>,
+) -> Option<&'a str> {
+    let similarity = |it: &str| strsim::jaro_winkler(&it.to_lowercase(), &name.to_lowercase());
+    let best = known.max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
+    best.filter(|it| similarity(it) > SIMILAR)
+}
+
 fn unknown_section(section: &str, known: &[String]) -> Option<String> {
-    let similarity =
-        |name: &String| strsim::jaro_winkler(&name.to_lowercase(), &section.to_lowercase());
-    let similar = known
-        .iter()
-        .max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    if let Some(similar) = similar.filter(|name| similarity(name) > SIMILAR) {
+    if let Some(similar) = most_similar(section, known.iter().map(String::as_str)) {
         return Some(format!(
             "unknown section [{section}]; did you mean [{similar}]?"
         ));

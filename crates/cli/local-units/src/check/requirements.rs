@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use api_types::v2::FileProblem;
-use model::requirements::{FilesError, RequirementsError, VolumeError};
+use model::requirements::{FilesError, OPTIONS, RequirementsError, VolumeError};
 use terminal::output::error_chain;
 use unit_directory::{DesiredUnitError, DirectoryError, SourceFile, UnitDirectory, desired_units};
 use unitfile::ParseErrorKind;
 
 use super::Units;
+use super::names::most_similar;
 use super::places::{Places, named_in};
 
 /// How many problems of one file are reported.
@@ -129,13 +130,19 @@ fn directory_problem(error: &DirectoryError) -> FileProblem {
 }
 
 fn unit_problem(error: &DesiredUnitError, places: &Places<'_>) -> FileProblem {
-    let (name, message) = match error {
+    let (name, mut message) = match error {
         DesiredUnitError::File(error) => return directory_problem(error),
         DesiredUnitError::Requirements { name, source } => (name, source.to_string()),
         DesiredUnitError::TooLarge { name, source } => (name, source.to_string()),
         DesiredUnitError::Tie { name, source } => (name, source.kind.to_string()),
     };
     let FileProblem { path, line, .. } = places.warning(name, String::new(), named_in(&message));
+    if let DesiredUnitError::Requirements { source, .. } = error
+        && let RequirementsError::UnknownOption(unknown) = source
+        && let Some(similar) = most_similar(unknown, OPTIONS.iter().map(|it| it.name))
+    {
+        message += &format!("; did you mean {similar}=?");
+    }
     FileProblem {
         path,
         line,

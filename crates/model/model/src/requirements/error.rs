@@ -33,9 +33,6 @@ pub enum RequirementsError {
     /// An option that does not exist.
     #[error("unrecognized requirement in [X-Fleet] section: {}", quoted(_0))]
     UnknownOption(String),
-    /// An item of `MachineMetadata=` that is not `key=value`.
-    #[error("invalid MachineMetadata {}: expected key=value", quoted(_0))]
-    Metadata(String),
     /// A malformed pattern.
     #[error("invalid pattern {}: syntax error", quoted(_0))]
     Pattern(String),
@@ -93,21 +90,4 @@ pub enum RequirementsError {
         /// What the option accepts.
         expected: &'static str,
     },
-}
-
-/// Fails with the first value of an option that is not valid.
-pub(super) fn check_values(
-    values: impl IntoIterator<Item = String>,
-    option: &'static str,
-    is_valid: impl Fn(&str) -> bool,
-    expected: &'static str,
-) -> Result<(), RequirementsError> {
-    match values.into_iter().find(|value| !is_valid(value)) {
-        Some(value) => Err(RequirementsError::Value {
-            option,
-            value,
-            expected,
-        }),
-        None => Ok(()),
-    }
 }

@@ -2,7 +2,7 @@
 
 use unitfile::{UnitFile, UnitName, UnitType};
 
-use super::option_names::FILES_VERSION;
+use super::options::FILES_VERSION;
 use super::{RequirementsError, SECTION};
 use crate::files::{PathError, check_path, files_version, named_paths};
 

@@ -1,30 +1,15 @@
 //! How a machine finds out whether a service answers: `HealthCheck=` and its options.
 
-use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use http::Uri;
 use unitfile::UnitType;
 
-use super::option_names::{
-    HEALTH_CHECK, HEALTH_CHECK_ACTION, HEALTH_CHECK_FAILURES, HEALTH_CHECK_INTERVAL,
-    HEALTH_CHECK_START, HEALTH_CHECK_TIMEOUT,
-};
-use super::port::{AutoPorts, auto_ports, port_variable};
+use super::RequirementsError;
+use super::options::{HEALTH_CHECK, SECTION, typed};
+use super::port::{AutoPorts, port_variable};
 use super::section::Section;
-use super::{RequirementsError, SECTION};
 use crate::kind::is_job;
-use crate::time_span::parse_duration;
-
-const DEFAULT_INTERVAL: Duration = Duration::from_secs(5);
-const DEFAULT_TIMEOUT: Duration = Duration::from_secs(2);
-const DEFAULT_FAILURES: u32 = 3;
-/// As `TimeoutStartSec=` of systemd.
-const DEFAULT_START_PERIOD: Duration = Duration::from_secs(90);
-
-const DAY: Duration = Duration::from_secs(86_400);
-const PERIODS: RangeInclusive<Duration> = Duration::from_millis(100)..=DAY;
-const START_PERIODS: RangeInclusive<Duration> = Duration::ZERO..=DAY;
 
 const EXPECTED: &str = "http://HOST[:PORT][/PATH], https://..., tcp://HOST:PORT or a command";
 const EXPECTED_PORT: &str = "a URL without variables, apart from $PORT_NAME with Port=name:auto";
@@ -106,49 +91,34 @@ impl HealthCheck {
     /// Reads the options, and ignores invalid values. An empty `HealthCheck=` removes the check.
     pub(super) fn from_section(section: &Section<'_>) -> Option<HealthCheck> {
         let line = probe_line(section).filter(|_| keeps_running(section))?;
-        let value = |option| section.last_value(option).unwrap_or_default();
-        let period = |option| parse_period(&value(option), &PERIODS);
         Some(HealthCheck {
             probe: parse_probe(section, line).ok()?,
-            interval: period(HEALTH_CHECK_INTERVAL).unwrap_or(DEFAULT_INTERVAL),
-            timeout: period(HEALTH_CHECK_TIMEOUT).unwrap_or(DEFAULT_TIMEOUT),
-            failures: parse_count(&value(HEALTH_CHECK_FAILURES)).unwrap_or(DEFAULT_FAILURES),
-            start_period: parse_period(&value(HEALTH_CHECK_START), &START_PERIODS)
-                .unwrap_or(DEFAULT_START_PERIOD),
-            action: parse_action(&value(HEALTH_CHECK_ACTION)).unwrap_or(HealthAction::Restart),
+            interval: section.get(typed::HEALTH_CHECK_INTERVAL)?,
+            timeout: section.get(typed::HEALTH_CHECK_TIMEOUT)?,
+            failures: section.get(typed::HEALTH_CHECK_FAILURES)?,
+            start_period: section.get(typed::HEALTH_CHECK_START)?,
+            action: if section.get(typed::HEALTH_CHECK_ACTION)? {
+                HealthAction::Report
+            } else {
+                HealthAction::Restart
+            },
         })
     }
 }
 
-/// Validates the options of a unit that is no template. An empty value restores the default.
+/// Validates the `HealthCheck=` of a unit that is no template.
 pub(super) fn validate(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let invalid = |option, value, expected| RequirementsError::Value {
-        option,
-        value,
-        expected,
-    };
     if let Some(line) = probe_line(section) {
         if !keeps_running(section) {
             return Err(RequirementsError::NotService(HEALTH_CHECK));
         }
-        parse_probe(section, line)
-            .map_err(|expected| invalid(HEALTH_CHECK, section.expand(line), expected))?;
+        parse_probe(section, line).map_err(|expected| RequirementsError::Value {
+            option: HEALTH_CHECK,
+            value: section.expand(line),
+            expected,
+        })?;
     }
-    let check = |option, is_valid: &dyn Fn(&str) -> bool, expected| {
-        let mut values = section.values(option);
-        let wrong = values.find(|value| !value.is_empty() && !is_valid(value));
-        wrong.map_or(Ok(()), |value| Err(invalid(option, value, expected)))
-    };
-    for option in [HEALTH_CHECK_INTERVAL, HEALTH_CHECK_TIMEOUT] {
-        let is_period = |text: &str| parse_period(text, &PERIODS).is_some();
-        check(option, &is_period, "a time span from 100ms to 1d")?;
-    }
-    let is_start = |text: &str| parse_period(text, &START_PERIODS).is_some();
-    check(HEALTH_CHECK_START, &is_start, "a time span of up to 1d")?;
-    let is_count = |text: &str| parse_count(text).is_some();
-    check(HEALTH_CHECK_FAILURES, &is_count, "a positive number")?;
-    let is_action = |text: &str| parse_action(text).is_some();
-    check(HEALTH_CHECK_ACTION, &is_action, "restart or report")
+    Ok(())
 }
 
 fn probe_line<'a>(section: &Section<'a>) -> Option<&'a str> {
@@ -213,7 +183,7 @@ fn split_auto_port(
         return Ok((url.to_owned(), None));
     }
     let (variable, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
-    let mut names = auto_ports(section).into_iter();
+    let mut names = section.auto_ports().into_iter();
     let name = names.find(|name| port_variable(name) == variable.trim_matches(['{', '}']));
     Ok((format!("{before}{path}"), Some(name.ok_or(EXPECTED_PORT)?)))
 }
@@ -254,20 +224,4 @@ fn parse_url(text: &str, auto_port: Option<&str>) -> Option<Probe> {
         path,
         is_tls,
     })
-}
-
-fn parse_period(text: &str, allowed: &RangeInclusive<Duration>) -> Option<Duration> {
-    parse_duration(text).filter(|period| allowed.contains(period))
-}
-
-fn parse_count(text: &str) -> Option<u32> {
-    text.parse().ok().filter(|count| *count > 0)
-}
-
-fn parse_action(text: &str) -> Option<HealthAction> {
-    match text {
-        "restart" => Some(HealthAction::Restart),
-        "report" => Some(HealthAction::Report),
-        _ => None,
-    }
 }

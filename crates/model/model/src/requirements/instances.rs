@@ -2,18 +2,13 @@
 //!
 //! The scheduler ignores the option: each instance is a unit of its own.
 
-use unitfile::{UnitFile, UnitName, UnitOption};
+use unitfile::{UnitFile, UnitOption};
 
-use super::option_names::INSTANCES;
-use super::{RequirementsError, SECTION};
-use crate::limits;
-
-/// The highest value of `Instances=`.
-pub const MAX_INSTANCES: u32 = limits::INSTANCES.max as u32;
+use super::options::{INSTANCES, SECTION, typed};
 
 /// The value of `Instances=` in the file of a template. `None` if it has none, or an invalid one.
 pub fn instances(template: &UnitFile) -> Option<u32> {
-    parse(template.values(SECTION, INSTANCES).last()?)
+    (typed::INSTANCES.parse)(template.values(SECTION, INSTANCES).last()?)
 }
 
 /// The unit file of an instance: that of its template without `Instances=`. So another number of
@@ -37,27 +32,6 @@ pub fn with_instances(template: &UnitFile, count: Option<u32>) -> UnitFile {
     UnitFile::from_options(options).unwrap_or_else(|_| template.clone())
 }
 
-/// Instances of older clients have the option, too: they are copies of the template.
-pub(super) fn check(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsError> {
-    let mut values = file.values(SECTION, INSTANCES).peekable();
-    if values.peek().is_some() && unit.instance().is_none() {
-        return Err(RequirementsError::NotTemplate(INSTANCES));
-    }
-    match values.find(|value| parse(value).is_none()) {
-        Some(value) => Err(RequirementsError::Value {
-            option: INSTANCES,
-            value: value.to_owned(),
-            expected: "a number from 0 to 10000",
-        }),
-        None => Ok(()),
-    }
-}
-
-fn parse(value: &str) -> Option<u32> {
-    let number = value.trim().parse().ok()?;
-    (number <= MAX_INSTANCES).then_some(number)
-}
-
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
@@ -69,7 +43,7 @@ mod tests {
     }
 
     fn error(unit: &str, section: &str) -> String {
-        let result = check(&UnitName::parse(unit).unwrap(), &template(section));
+        let result = crate::requirements::validate(&unit.parse().unwrap(), &template(section));
         result.map_or_else(|error| error.to_string(), |()| String::new())
     }
 

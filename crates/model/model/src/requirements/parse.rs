@@ -7,14 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use unitfile::{UnitFile, UnitName};
 
-use super::option_names::{
-    self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, FENCE, GLOBAL,
-    LEGACY_BOOT_ID, LEGACY_CONFLICTS, LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA,
-    MACHINE_ID, MACHINE_METADATA, MACHINE_OF, MAX_PER_MACHINE, MEMORY_RESERVATION, MIN_READY,
-    MOVE_DELAY, MOVE_ORDER, PORT, PREFER, REPLACES, RESCHEDULE_AFTER, SPREAD, STICKY, STOP_DELAY,
-    WAIT_FOR_JOB,
+use super::options::{
+    AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, FENCE, GLOBAL, LEGACY_BOOT_ID, LEGACY_CONFLICTS,
+    LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA, MACHINE_ID, MACHINE_METADATA,
+    MACHINE_OF, PORT, PREFER, REPLACES, SPREAD, STICKY, typed,
 };
-use super::section::{Section, split_key_value};
+use super::section::Section;
+use super::values::split_key_value;
 use super::{
     Expression, ExpressionError, HealthCheck, MachineSelector, Peer, Port, Requirements,
     TemplateReference, references,
@@ -23,15 +22,11 @@ use crate::Resources;
 use crate::address::UnitAddress;
 use crate::files::files_version;
 use crate::kind::is_job;
-use crate::quadlet::QuadletName;
+use crate::quadlet::{PodmanVersion, QuadletName};
 use crate::resources::{parse_cpu, parse_memory};
-use crate::time_span::parse_time_span;
 
 /// How many regular expressions a unit may have. Each takes up to half a megabyte of memory.
 pub(super) const MAX_EXPRESSIONS: usize = 32;
-
-/// The value of `MoveOrder=` that is not the default.
-pub(super) const START_FIRST: &str = "start-first";
 
 /// The prefix of a pattern in `MachineOf=` that requires all matching units.
 const ALL_PREFIX: &str = "all:";
@@ -58,35 +53,40 @@ impl Requirements {
 
     pub(super) fn from_section(section: &Section<'_>) -> Self {
         let (selector, oversized_constraint) = machine_selector(section);
+        let is_quadlet = QuadletName::of(section.file).is_some();
+        let earliest_podman = is_quadlet.then_some(PodmanVersion::EARLIEST);
         Requirements {
             machine_id: machine_id(section),
             peers: peers(section),
             selector,
             oversized_constraint,
-            unknown_option: option_names::unknown(section.file).map(str::to_owned),
+            unknown_option: section.unknown_option(),
             conflicts: conflicts(section),
             replaces: section.items(&[REPLACES]),
             global: section.is_enabled(GLOBAL),
             avoid_units: section.weighted_values(AVOID_UNITS).collect(),
-            max_per_machine: max_per_machine(section),
+            max_per_machine: section.get(typed::MAX_PER_MACHINE),
             reservation: reservation(section),
             sticky: section.is_enabled(STICKY),
-            move_delay: seconds(section, MOVE_DELAY).unwrap_or(0),
+            move_delay: section.get(typed::MOVE_DELAY).unwrap_or_default(),
             fence: section.is_enabled(FENCE) || super::is_replicated(section.file),
             addresses: addresses(section),
             ports: ports(section),
-            auto_ports: super::port::auto_ports(section),
+            auto_ports: section.auto_ports(),
             namespace: crate::Namespace::of(section.file),
-            stop_delay: seconds(section, STOP_DELAY),
-            min_ready: section.last_value(MIN_READY).and_then(|it| it.parse().ok()),
+            stop_delay: section.get(typed::STOP_DELAY),
+            min_ready: section.get(typed::MIN_READY),
             health_check: HealthCheck::from_section(section).map(Box::new),
-            reschedule_after: reschedule_after(section),
-            start_first: section.last_value(MOVE_ORDER).as_deref() == Some(START_FIRST),
-            job_wait: seconds(section, WAIT_FOR_JOB),
+            reschedule_after: section.get(typed::RESCHEDULE_AFTER),
+            start_first: section.get(typed::MOVE_ORDER).unwrap_or_default(),
+            job_wait: section.written(typed::WAIT_FOR_JOB),
             files: files_version(section.file),
             volumes: super::volumes::from_section(section),
-            is_quadlet: QuadletName::of(section.file).is_some(),
-            podman: super::quadlet::podman_version(section.file),
+            is_quadlet,
+            podman: section
+                .all(typed::PODMAN_VERSION)
+                .chain(earliest_podman)
+                .max(),
             is_job: is_job(section.file),
             has_conditions: has_conditions(section.file),
             templates: templates(section),
@@ -190,17 +190,10 @@ fn metadata(section: &Section<'_>) -> BTreeMap<String, BTreeSet<String>> {
     metadata
 }
 
-fn max_per_machine(section: &Section<'_>) -> Option<u32> {
-    section.last_value(MAX_PER_MACHINE)?.parse().ok()
-}
-
 /// Two lines with the same address count once.
 fn addresses(section: &Section<'_>) -> Vec<UnitAddress> {
     let mut addresses: Vec<UnitAddress> = Vec::new();
-    for address in section
-        .values(ADDRESS)
-        .filter_map(|text| text.parse::<UnitAddress>().ok())
-    {
+    for address in section.all(typed::ADDRESS) {
         if addresses.iter().all(|other| other.ip() != address.ip()) {
             addresses.push(address);
         }
@@ -213,32 +206,17 @@ fn ports(section: &Section<'_>) -> BTreeSet<Port> {
     values.filter_map(|text| Port::parse(&text)).collect()
 }
 
-fn reschedule_after(section: &Section<'_>) -> Option<u32> {
-    let failures = section.last_value(RESCHEDULE_AFTER)?.parse().ok()?;
-    (failures > 0).then_some(failures)
-}
-
-fn seconds(section: &Section<'_>, option: &str) -> Option<u64> {
-    parse_time_span(&section.last_value(option)?)
-}
-
 fn reservation(section: &Section<'_>) -> Resources {
-    let memory = section.last_value(MEMORY_RESERVATION);
+    let memory = section.get(typed::MEMORY_RESERVATION);
     let memory_limit = || {
         let mut limits = MEMORY_LIMITS.iter();
         limits.find_map(|option| limit(section, option, parse_memory))
     };
-    let cpu = section.last_value(CPU_RESERVATION);
+    let cpu = section.get(typed::CPU_RESERVATION);
     let cpu_limit = || limit(section, CPU_LIMIT, parse_cpu);
     Resources {
-        memory: memory
-            .and_then(|size| parse_memory(&size))
-            .or_else(memory_limit)
-            .unwrap_or(0),
-        cpu: cpu
-            .and_then(|share| parse_cpu(&share))
-            .or_else(cpu_limit)
-            .unwrap_or(0),
+        memory: memory.or_else(memory_limit).unwrap_or(0),
+        cpu: cpu.or_else(cpu_limit).unwrap_or(0),
     }
 }
 

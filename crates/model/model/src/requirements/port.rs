@@ -1,10 +1,6 @@
 //! Where a unit listens: `Port=`.
 
-use std::collections::{BTreeMap, BTreeSet};
-
-use super::Requirements;
-use super::option_names::PORT;
-use super::section::Section;
+use std::collections::BTreeMap;
 
 /// What `Port=` accepts, for error messages.
 pub(super) const EXPECTED: &str =
@@ -33,20 +29,6 @@ impl Port {
     }
 }
 
-impl Requirements {
-    /// Returns the requirements of a copy whose machine has chosen these ports.
-    #[must_use]
-    pub fn with_ports(&self, chosen: &AutoPorts) -> Requirements {
-        let mut requirements = self.clone();
-        let ports = self.auto_ports.iter().filter_map(|name| {
-            let (number, name) = (*chosen.get(name)?, name.clone());
-            Some(Port { number, name })
-        });
-        requirements.ports.extend(ports);
-        requirements
-    }
-}
-
 /// The environment variable with the number of `Port=NAME:auto`: `PORT_HTTP`, or `PORT` without a name.
 pub fn port_variable(name: &str) -> String {
     match name {
@@ -59,12 +41,6 @@ pub fn port_variable(name: &str) -> String {
 pub(super) fn parse_auto(text: &str) -> Option<&str> {
     let (name, number) = split_name(text);
     (number == "auto").then_some(name)
-}
-
-pub(super) fn auto_ports(section: &Section<'_>) -> BTreeSet<String> {
-    let values = section.values(PORT);
-    let names = values.filter_map(|text| parse_auto(&text).map(str::to_owned));
-    names.collect()
 }
 
 /// A name begins with a letter, so that no IP address passes as one.

@@ -1,11 +1,13 @@
 //! Reads the values of the `[X-Fleet]` section in the forms that its options take.
 
+use std::collections::BTreeSet;
+
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
-use super::SECTION;
-
-/// The weight of a preference that does not state one.
-pub const DEFAULT_WEIGHT: i32 = 50;
+use super::option::{FleetOption, Property, Typed};
+use super::options::{PORT, SECTION, option};
+use super::port::parse_auto;
+use super::values::{parse_boolean, split_weight};
 
 /// The `[X-Fleet]` section of a unit file.
 pub(super) struct Section<'a> {
@@ -15,6 +17,52 @@ pub(super) struct Section<'a> {
 }
 
 impl Section<'_> {
+    /// The last value of an option, or its default if that is missing or invalid.
+    pub(super) fn get<T>(&self, option: &Typed<T>) -> Option<T> {
+        self.written(option)
+            .or_else(|| (option.parse)(option.option.default))
+    }
+
+    /// The last value of an option, if it is valid.
+    pub(super) fn written<T>(&self, option: &Typed<T>) -> Option<T> {
+        (option.parse)(self.texts(&option.option).last()?)
+    }
+
+    /// The valid values of an option.
+    pub(super) fn all<T>(&self, option: &Typed<T>) -> impl Iterator<Item = T> {
+        self.texts(&option.option)
+            .into_iter()
+            .filter_map(|text| (option.parse)(&text))
+    }
+
+    /// The values of an option, as its type gets them.
+    pub(super) fn texts(&self, option: &FleetOption) -> Vec<String> {
+        if option.is(Property::Quoted) {
+            self.items(&[option.name])
+        } else if option.is(Property::Literal) {
+            self.file
+                .values(SECTION, option.name)
+                .map(str::to_owned)
+                .collect()
+        } else {
+            self.values(option.name).collect()
+        }
+    }
+
+    /// The names of the ports that the unit's machine chooses.
+    pub(super) fn auto_ports(&self) -> BTreeSet<String> {
+        let values = self.values(PORT);
+        values
+            .filter_map(|text| parse_auto(&text).map(str::to_owned))
+            .collect()
+    }
+
+    /// The first option that is not in the table.
+    pub(super) fn unknown_option(&self) -> Option<String> {
+        let mut names = self.file.section(SECTION).map(|line| &line.name);
+        names.find(|name| option(name).is_none()).cloned()
+    }
+
     /// The items of all lines of the first option, then those of the next.
     ///
     /// This is the form of fleet 1.0's options: a quoted line is a list, any other a single item.
@@ -54,7 +102,7 @@ impl Section<'_> {
     /// Whether the last line of a boolean option enables it.
     pub(super) fn is_enabled(&self, option: &str) -> bool {
         let last = self.items(&[option]).pop();
-        last.is_some_and(|value| is_true(&value))
+        last.and_then(|value| parse_boolean(&value)) == Some(true)
     }
 
     pub(super) fn expand(&self, text: &str) -> String {
@@ -83,36 +131,4 @@ pub(super) fn quoted_list(value: &str) -> Vec<String> {
     }
     items.push(item);
     items
-}
-
-/// Splits `key=value`. None if there are several `=` or a side is empty.
-pub(super) fn split_key_value(item: &str) -> Option<(&str, &str)> {
-    let (key, value) = item.split_once('=')?;
-    let is_valid = !key.is_empty() && !value.is_empty() && !value.contains('=');
-    is_valid.then_some((key, value))
-}
-
-/// Splits the weight from a value such as `80 zone=a`. A value without a weight has the default.
-pub(super) fn split_weight(value: &str) -> (i32, &str) {
-    let weighted = value.split_once(char::is_whitespace);
-    weighted
-        .and_then(|(weight, text)| Some((weight.parse().ok()?, text.trim())))
-        .unwrap_or((DEFAULT_WEIGHT, value))
-}
-
-/// Whether a boolean is true: what systemd.syntax(7) lists, and `t`, which fleet 1.0 accepts too.
-///
-/// `y` is not among them: fleet 1.0 reads it as false.
-pub(super) fn is_true(value: &str) -> bool {
-    matches!(
-        value.to_lowercase().as_str(),
-        "true" | "yes" | "1" | "on" | "t"
-    )
-}
-
-pub(super) fn is_false(value: &str) -> bool {
-    matches!(
-        value.to_lowercase().as_str(),
-        "false" | "no" | "0" | "off" | "f"
-    )
 }

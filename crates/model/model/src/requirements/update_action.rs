@@ -2,14 +2,12 @@
 
 use unitfile::{UnitFile, UnitOption};
 
-use super::SECTION;
-use super::option_names::{
-    ADDRESS, FILES, FILES_VERSION, MOVE_ORDER, PORT, UPDATE_MODE, is_read_later,
-};
+use super::option::Property;
+use super::options::{self, ADDRESS, MOVE_ORDER, PORT, SECTION, UPDATE_MODE};
 use super::port::parse_auto;
 
 /// The value of `UpdateMode=` with which new files of a unit need only a reload.
-pub(super) const RELOAD: &str = "reload";
+const RELOAD: &str = "reload";
 
 /// What a machine does with a running unit that gets another version.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -41,13 +39,16 @@ impl UpdateAction {
     fn of_option(option: &UnitOption, file: &UnitFile) -> UpdateAction {
         match (option.section.as_str(), option.name.as_str()) {
             ("Unit", "Description" | "Documentation") => UpdateAction::Keep,
-            (SECTION, FILES | FILES_VERSION) => UpdateAction::Reload,
             // it decides whether systemd stops the unit together with its address
             (SECTION, MOVE_ORDER) if file.values(SECTION, ADDRESS).next().is_some() => {
                 UpdateAction::Restart
             }
             (SECTION, PORT) if parse_auto(option.value.trim()).is_some() => UpdateAction::Restart,
-            (SECTION, name) if is_read_later(name) => UpdateAction::Keep,
+            (SECTION, name) => match options::option(name) {
+                Some(it) if it.is(Property::Reloads) => UpdateAction::Reload,
+                Some(it) if !it.is(Property::Restarts) => UpdateAction::Keep,
+                _ => UpdateAction::Restart,
+            },
             _ => UpdateAction::Restart,
         }
     }

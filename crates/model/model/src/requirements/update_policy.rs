@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
-use super::option_names::{UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT};
+use super::Requirements;
+use super::options::typed;
 use super::section::Section;
-use super::{Requirements, SECTION};
+use super::values::parse_limit;
 use crate::kind::is_job;
-use crate::rollout::{DEFAULT_SETTLE_TIME, MAX_SETTLE_TIME};
-use crate::time_span::parse_duration;
 
 /// The default of `UpdateTimeoutSec=` for a unit that has no time limits of its own.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
@@ -35,37 +34,14 @@ impl UpdatePolicy {
             file,
             unit: Some(unit),
         };
-        let parallelism = section.last_value(UPDATE_PARALLELISM);
-        let settle_time = section.last_value(UPDATE_SETTLE);
-        let timeout = section.last_value(UPDATE_TIMEOUT);
         UpdatePolicy {
-            parallelism: parallelism
-                .and_then(|text| text.parse().ok())
-                .filter(|&number| number > 0)
-                .unwrap_or(1),
-            settle_time: settle_time
-                .and_then(|text| parse_duration(&text))
-                .unwrap_or(DEFAULT_SETTLE_TIME)
-                .min(MAX_SETTLE_TIME),
-            timeout: timeout.and_then(|text| parse_limit(&text)).map_or_else(
+            parallelism: section.get(typed::UPDATE_PARALLELISM).unwrap_or_default(),
+            settle_time: section.get(typed::UPDATE_SETTLE).unwrap_or_default(),
+            timeout: section.get(typed::UPDATE_TIMEOUT).map_or_else(
                 || default_timeout(unit, file),
                 |it| (!it.is_zero()).then_some(it),
             ),
         }
-    }
-}
-
-/// Returns an option of a unit file that needs [`UPDATE_OPTIONS`](crate::protocol::UPDATE_OPTIONS).
-pub fn later_update_option(file: &UnitFile) -> Option<&'static str> {
-    let mut options = [UPDATE_MODE, UPDATE_TIMEOUT].into_iter();
-    options.find(|option| file.values(SECTION, option).next().is_some())
-}
-
-/// Parses a time limit. As in systemd, zero and `infinity` mean that there is none; both are zero here.
-pub(super) fn parse_limit(text: &str) -> Option<Duration> {
-    match text {
-        "infinity" => Some(Duration::ZERO),
-        text => parse_duration(text),
     }
 }
 
@@ -120,7 +96,7 @@ mod tests {
         assert_eq!(policy(options), (3, 60));
         assert_eq!(policy("UpdateSettleSec=0.5min"), (1, 30));
         let invalid = "UpdateParallelism=0\nUpdateSettleSec=2h";
-        assert_eq!(policy(invalid), (1, 600));
+        assert_eq!(policy(invalid), (1, 10));
     }
 
     #[test]

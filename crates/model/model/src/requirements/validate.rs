@@ -2,28 +2,23 @@
 
 use unitfile::{UnitFile, UnitName, UnitType};
 
-use super::error::{RequirementsError, check_values};
-use super::option_names::{
-    self, ADDRESS, AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, CPU_RESERVATION, CREDENTIAL_VERSION,
-    FENCE, GLOBAL, LEGACY_CONFLICTS, LEGACY_METADATA, MACHINE_METADATA, MAX_PER_MACHINE,
-    MEMORY_RESERVATION, MIN_READY, MOVE_DELAY, MOVE_ORDER, PORT, PREFER, RESCHEDULE_AFTER, SPREAD,
-    STICKY, STOP_DELAY, UPDATE_MODE, UPDATE_PARALLELISM, UPDATE_SETTLE, UPDATE_TIMEOUT,
-    WAIT_FOR_JOB,
+use super::error::RequirementsError;
+use super::option::{FleetOption, Property};
+use super::options::{
+    AVOID, CONFLICTS, CONSTRAINT, FENCE, INSTANCES, LEGACY_CONFLICTS, OPTIONS, PORT, PREFER,
+    SECTION, typed,
 };
-use super::parse::{MAX_EXPRESSIONS, START_FIRST};
-use super::section::{Section, is_false, is_true, quoted_list, split_key_value, split_weight};
-use super::update_action::{RELOAD, can_reload, reloads};
-use super::update_policy::parse_limit;
-use super::{Expression, Peer, Port, Requirements, SECTION, health_check, instances, port};
-use crate::address::{self, UnitAddress};
-use crate::credentials::split_version;
+use super::parse::MAX_EXPRESSIONS;
+use super::section::{Section, quoted_list};
+use super::update_action::{can_reload, reloads};
+use super::values::split_weight;
+use super::{Expression, Peer, Requirements, health_check, port};
 use crate::fence::max_stop_time;
 use crate::glob::Pattern;
-use crate::limits;
-use crate::namespace::{self, Namespace};
-use crate::resources::{parse_cpu, parse_memory};
-use crate::rollout::MAX_SETTLE_TIME;
-use crate::time_span::parse_time_span;
+use crate::{Release, limits};
+
+/// The options whose values are expressions over the metadata of a machine.
+const EXPRESSIONS: [&str; 3] = [CONSTRAINT, PREFER, AVOID];
 
 /// How many values an `[X-Fleet]` section may have.
 const MAX_VALUES: usize = limits::REQUIREMENTS.max;
@@ -48,24 +43,20 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     };
     let requirements = Requirements::from_section(&section);
     check_peers(&requirements)?;
-    super::volumes::validate(unit, &section, &requirements)?;
-    check_combinations(&requirements)?;
-    check_option_names(file)?;
-    check_metadata(&section)?;
-    check_patterns(&requirements)?;
-    check_booleans(&section)?;
-    instances::check(unit, file)?;
-    super::quadlet::check(unit, file)?;
-    super::files::check(unit, file)?;
-    check_namespace(unit, &section)?;
-    if !requirements.auto_ports.is_empty() && unit.unit_type() != UnitType::Service {
-        return Err(RequirementsError::AutoPort);
+    check_combinations(&section, &requirements)?;
+    if let Some(name) = requirements.unknown_option {
+        return Err(RequirementsError::UnknownOption(name));
     }
+    for option in OPTIONS {
+        check_values(&section, option)?;
+    }
+    check_patterns(&requirements)?;
+    check_name(unit, &section, &requirements)?;
+    super::volumes::validate(unit, &section, &requirements)?;
+    super::files::check(unit, file)?;
     // The values of a template may contain specifiers, which only its instances expand.
     if section.unit.is_some() {
-        check_weights(&section)?;
         check_expressions(&section)?;
-        check_scalar_values(&section)?;
         health_check::validate(&section)?;
     }
     if reloads(file) && !can_reload(file) {
@@ -86,7 +77,7 @@ fn check_value_count(file: &UnitFile) -> Result<(), RequirementsError> {
         } else {
             quoted_list(&line.value).len()
         };
-        expressions += usize::from(option_names::EXPRESSIONS.contains(&option));
+        expressions += usize::from(EXPRESSIONS.contains(&option));
     }
     for (what, count, limit) in [
         ("values", values, MAX_VALUES),
@@ -135,10 +126,13 @@ fn first_match(peers: &[Peer], patterns: &[String]) -> Option<(String, String)> 
     None
 }
 
-fn check_combinations(requirements: &Requirements) -> Result<(), RequirementsError> {
+fn check_combinations(
+    section: &Section<'_>,
+    requirements: &Requirements,
+) -> Result<(), RequirementsError> {
     let machine_id = requirements.machine_id.is_some();
     let global = requirements.global;
-    let fence = requirements.fence;
+    let fence = section.is_enabled(FENCE);
     let address = !requirements.addresses.is_empty();
     let start_first = requirements.start_first;
     let reschedule_after = requirements.reschedule_after.is_some();
@@ -167,32 +161,50 @@ fn check_combinations(requirements: &Requirements) -> Result<(), RequirementsErr
     }
 }
 
-fn check_option_names(file: &UnitFile) -> Result<(), RequirementsError> {
-    match option_names::unknown(file) {
-        Some(name) => Err(RequirementsError::UnknownOption(name.to_owned())),
-        None => Ok(()),
+/// Checks the values of an option against its type.
+fn check_values(section: &Section<'_>, option: &FleetOption) -> Result<(), RequirementsError> {
+    let is_final = |value: &str| {
+        section.unit.is_some()
+            || option.is(Property::Literal)
+            || (option.is(Property::CheckedEarly) && !value.contains('%'))
+    };
+    let is_valid = |value: &str| {
+        (value.is_empty() && option.is(Property::Resets)) || (option.syntax.accepts)(value)
+    };
+    let mut values = section.texts(option).into_iter();
+    let wrong = values.find(|value| is_final(value) && !is_valid(value));
+    wrong.map_or(Ok(()), |value| Err(invalid(option, value)))
+}
+
+fn invalid(option: &FleetOption, value: String) -> RequirementsError {
+    RequirementsError::Value {
+        option: option.name,
+        value,
+        expected: option.syntax.expected,
     }
 }
 
-fn check_namespace(unit: &UnitName, section: &Section<'_>) -> Result<(), RequirementsError> {
-    let (option, file) = (option_names::NAMESPACE, section.file);
-    let values = file.values(SECTION, option).map(str::to_owned);
-    let is_valid = |name: &str| name.parse::<Namespace>().is_ok();
-    check_values(values, option, is_valid, namespace::EXPECTED)?;
-    match Namespace::of(file) {
-        Some(it) if !it.contains(unit.as_str()) => Err(RequirementsError::Namespace(it)),
+/// Checks the options that only units with certain names can have.
+fn check_name(
+    unit: &UnitName,
+    section: &Section<'_>,
+    requirements: &Requirements,
+) -> Result<(), RequirementsError> {
+    // instances of older clients have the option, too: they are copies of the template
+    if section.get(typed::INSTANCES).is_some() && unit.instance().is_none() {
+        return Err(RequirementsError::NotTemplate(INSTANCES));
+    }
+    if unit.unit_type() != UnitType::Service {
+        if let Some(quadlet) = section.get(typed::QUADLET) {
+            return Err(invalid(&typed::QUADLET.option, quadlet.to_string()));
+        }
+        if !requirements.auto_ports.is_empty() {
+            return Err(RequirementsError::AutoPort);
+        }
+    }
+    match &requirements.namespace {
+        Some(it) if !it.contains(unit.as_str()) => Err(RequirementsError::Namespace(it.clone())),
         _ => Ok(()),
-    }
-}
-
-fn check_metadata(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let items = section.items(&[LEGACY_METADATA, MACHINE_METADATA]);
-    match items
-        .into_iter()
-        .find(|item| split_key_value(item).is_none())
-    {
-        Some(item) => Err(RequirementsError::Metadata(item)),
-        None => Ok(()),
     }
 }
 
@@ -211,32 +223,8 @@ fn check_patterns(requirements: &Requirements) -> Result<(), RequirementsError> 
     }
 }
 
-fn check_booleans(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let has_specifier = |value: &str| section.unit.is_none() && value.contains('%');
-    let is_valid = |value: &str| is_true(value) || is_false(value) || has_specifier(value);
-    let expected = "yes or no";
-    // fleet 1.0 reads this one as a list.
-    check_values(section.items(&[GLOBAL]), GLOBAL, is_valid, expected)?;
-    for option in [STICKY, FENCE, option_names::RESOLVE_NAMES] {
-        check_values(section.values(option), option, is_valid, expected)?;
-    }
-    Ok(())
-}
-
-fn check_weights(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let is_valid = |value: &str| {
-        let (weight, text) = split_weight(value);
-        (1..=100).contains(&weight) && !text.is_empty()
-    };
-    let expected = "[WEIGHT] VALUE with a weight from 1 to 100";
-    for option in [PREFER, AVOID, SPREAD, AVOID_UNITS] {
-        check_values(section.values(option), option, is_valid, expected)?;
-    }
-    Ok(())
-}
-
 fn check_expressions(section: &Section<'_>) -> Result<(), RequirementsError> {
-    for option in option_names::EXPRESSIONS {
+    for option in EXPRESSIONS {
         for value in section.values(option) {
             let text = match option {
                 CONSTRAINT => &value,
@@ -254,41 +242,18 @@ fn check_expressions(section: &Section<'_>) -> Result<(), RequirementsError> {
     Ok(())
 }
 
-fn check_scalar_values(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let is_memory = |value: &str| parse_memory(value).is_some();
-    let is_cpu = |value: &str| parse_cpu(value).is_some();
-    let is_positive = |value: &str| value.parse().is_ok_and(|number: u32| number > 0);
-    let is_time_span = |value: &str| parse_time_span(value).is_some();
-    let is_settle_time = |value: &str| {
-        parse_time_span(value).is_some_and(|seconds| seconds <= MAX_SETTLE_TIME.as_secs())
+/// The settings of a unit file that need a certain release on all machines, such as `Address=`.
+pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
+    let is_used = |name| {
+        file.values(SECTION, name)
+            .last()
+            .is_some_and(|it| !it.is_empty())
     };
-    let is_move_order = |value: &str| ["stop-first", START_FIRST].contains(&value);
-    let check = |option, is_valid: &dyn Fn(&str) -> bool, expected| {
-        check_values(section.values(option), option, is_valid, expected)
-    };
-    check(MEMORY_RESERVATION, &is_memory, "a size such as 512M")?;
-    check(CPU_RESERVATION, &is_cpu, "a percentage such as 50%")?;
-    let is_address = |value: &str| value.parse::<UnitAddress>().is_ok();
-    check(ADDRESS, &is_address, address::EXPECTED)?;
-    let is_port = |value: &str| Port::parse(value).is_some() || port::parse_auto(value).is_some();
-    check(PORT, &is_port, port::EXPECTED)?;
-    check(MAX_PER_MACHINE, &is_positive, "a positive number")?;
-    check(MIN_READY, &is_positive, "a positive number")?;
-    check(RESCHEDULE_AFTER, &is_positive, "a positive number")?;
-    check(MOVE_DELAY, &is_time_span, "a time span such as 90 or 5min")?;
-    check(STOP_DELAY, &is_time_span, "a time span such as 10 or 1min")?;
-    check(MOVE_ORDER, &is_move_order, "stop-first or start-first")?;
-    let is_update_mode = |value: &str| ["restart", RELOAD].contains(&value);
-    check(UPDATE_MODE, &is_update_mode, "restart or reload")?;
-    let is_limit = |value: &str| parse_limit(value).is_some();
-    check(UPDATE_TIMEOUT, &is_limit, "a time span, or infinity")?;
-    check(UPDATE_PARALLELISM, &is_positive, "a positive number")?;
-    check(
-        WAIT_FOR_JOB,
-        &is_time_span,
-        "a time span such as 90 or 5min",
-    )?;
-    check(UPDATE_SETTLE, &is_settle_time, "a time span of up to 10min")?;
-    let is_credential_version = |value: &str| split_version(value).is_some();
-    check(CREDENTIAL_VERSION, &is_credential_version, "NAME:VERSION")
+    let used = OPTIONS
+        .iter()
+        .filter(|it| it.is(Property::AllMachines) && is_used(it.name));
+    let mut required = Vec::from_iter(used.map(|it| (format!("{}=", it.name), it.since)));
+    let auto_port = file.values(SECTION, PORT).find_map(port::parse_auto);
+    required.extend(auto_port.map(|_| (format!("{PORT}=auto"), Release::V1_3)));
+    required
 }

@@ -4,27 +4,16 @@ use std::time::Duration;
 
 use unitfile::{UnitFile, UnitName};
 
-use super::option_names::{
+use super::options::{
     QUADLET_USES, STICKY, VOLUME_BACKUP, VOLUME_DUMP, VOLUME_MAX_LOSS, VOLUME_MODE, VOLUME_PATH,
-    VOLUME_SIZE, VOLUME_VERIFY,
+    VOLUME_SIZE, VOLUME_VERIFY, typed,
 };
 use super::section::Section;
+use super::values::{BEFORE_DEPLOYMENT, MIN_SIZE, REPLICATE};
 use super::{Requirements, RequirementsError, SECTION};
 use crate::files::words;
-use crate::parse_time_span;
 use crate::quadlet::{Mount, MountSource, QuadletName};
-use crate::resources::parse_memory;
-use crate::volume::{
-    DATA_DIRECTORY, DEFAULT_MAX_LOSS, STATE_DIRECTORY, VolumeMode, VolumeName, Volumes,
-};
-
-const REPLICATE: &str = "replicate";
-
-/// The value of `VolumeBackup=` that is no calendar time.
-const BEFORE_DEPLOYMENT: &str = "deployment";
-
-/// The smallest `VolumeSize=`: btrfs needs a part of it for itself.
-const MIN_SIZE: u64 = 256 << 20;
+use crate::volume::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeMode, VolumeName, Volumes};
 
 /// Options about volumes that do not fit the unit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -93,11 +82,8 @@ fn mode(section: &Section<'_>) -> VolumeMode {
     let is_cache = section.last_value(STICKY).is_some() && !section.is_enabled(STICKY);
     match section.last_value(VOLUME_MODE).as_deref() {
         Some(REPLICATE) => VolumeMode::Replicate {
-            size: size(section).unwrap_or(MIN_SIZE),
-            max_loss: section
-                .last_value(VOLUME_MAX_LOSS)
-                .and_then(|it| parse_time_span(&it))
-                .map_or(DEFAULT_MAX_LOSS, Duration::from_secs),
+            size: section.get(typed::VOLUME_SIZE).unwrap_or(MIN_SIZE),
+            max_loss: Duration::from_secs(section.get(typed::VOLUME_MAX_LOSS).unwrap_or_default()),
         },
         Some("follow") => VolumeMode::Follow,
         Some("scratch") => VolumeMode::Scratch,
@@ -105,10 +91,6 @@ fn mode(section: &Section<'_>) -> VolumeMode {
         _ if is_cache => VolumeMode::Scratch,
         _ => VolumeMode::Local,
     }
-}
-
-fn size(section: &Section<'_>) -> Option<u64> {
-    parse_memory(&section.last_value(VOLUME_SIZE)?)
 }
 
 /// The values of a list after its last empty line.
@@ -170,32 +152,22 @@ pub(super) fn validate(
     section: &Section<'_>,
     requirements: &Requirements,
 ) -> Result<(), RequirementsError> {
-    check_values(section)?;
     let has = |option| section.last_value(option).is_some_and(|it| !it.is_empty());
     let (mode, written) = (mode(section), written_names(section));
     let is_replicated = mode.size().is_some();
-    let needs = [
-        (
-            VOLUME_BACKUP,
-            mode.is_managed(),
-            "VolumeMode=follow or replicate",
-        ),
-        (
-            VOLUME_DUMP,
-            mode.is_managed(),
-            "VolumeMode=follow or replicate",
-        ),
-        (
-            VOLUME_VERIFY,
-            mode.is_managed(),
-            "VolumeMode=follow or replicate",
-        ),
-        (VOLUME_SIZE, is_replicated, "VolumeMode=replicate"),
-        (VOLUME_MAX_LOSS, is_replicated, "VolumeMode=replicate"),
-    ];
-    if let Some((option, _, other)) = needs.iter().find(|(it, is_met, _)| has(*it) && !is_met) {
-        return Err(VolumeError::Needs(option, other).into());
-    }
+    let needs =
+        |options: &[&'static str], is_met: bool, other| match options.iter().find(|it| has(**it)) {
+            Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
+            _ => Ok(()),
+        };
+    let backups = [VOLUME_BACKUP, VOLUME_DUMP, VOLUME_VERIFY];
+    needs(
+        &backups,
+        mode.is_managed(),
+        "VolumeMode=follow or replicate",
+    )?;
+    let replicas = [VOLUME_SIZE, VOLUME_MAX_LOSS];
+    needs(&replicas, is_replicated, "VolumeMode=replicate")?;
     if !mode.is_managed() {
         return Ok(());
     }
@@ -223,54 +195,6 @@ pub(super) fn validate(
         return Ok(());
     };
     Err(error.into())
-}
-
-fn check_values(section: &Section<'_>) -> Result<(), RequirementsError> {
-    let check = |option, is_valid: &dyn Fn(&str) -> bool, expected| {
-        let has_specifier = |value: &String| section.unit.is_none() && value.contains('%');
-        let values = section.values(option);
-        let values = values.filter(|value| !value.is_empty() && !has_specifier(value));
-        super::error::check_values(values, option, is_valid, expected)
-    };
-    let is_mode = |value: &str| ["local", "scratch", "follow", REPLICATE].contains(&value);
-    check(VOLUME_MODE, &is_mode, "local, scratch, follow or replicate")?;
-    let is_path = |value: &str| VolumeName::path(value).is_some();
-    check(
-        VOLUME_PATH,
-        &is_path,
-        "a directory that holds only the unit's data, such as /srv/db",
-    )?;
-    let is_size = |value: &str| parse_memory(value).is_some_and(|size| size >= MIN_SIZE);
-    check(VOLUME_SIZE, &is_size, "a size of 256M or more")?;
-    let is_time_span = |value: &str| parse_time_span(value).is_some();
-    check(
-        VOLUME_MAX_LOSS,
-        &is_time_span,
-        "a time span such as 30 or 5min",
-    )?;
-    check(
-        VOLUME_VERIFY,
-        &looks_like_calendar_time,
-        "a calendar time such as weekly",
-    )?;
-    let is_backup = |value: &str| value == BEFORE_DEPLOYMENT || looks_like_calendar_time(value);
-    check(
-        VOLUME_BACKUP,
-        &is_backup,
-        "a calendar time such as daily or 03:30, or deployment",
-    )
-}
-
-/// Only systemd knows the whole syntax; see systemd.time(7).
-fn looks_like_calendar_time(value: &str) -> bool {
-    const WORDS: &str =
-        "minutely hourly daily weekly monthly quarterly semiannually yearly annually";
-    const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
-    let first = value.split(' ').next().unwrap_or(value).to_lowercase();
-    let is_numeric = first.starts_with(|c: char| c.is_ascii_digit() || c == '*');
-    WORDS.split(' ').any(|word| word == first)
-        || DAYS.iter().any(|day| first.starts_with(day))
-        || (is_numeric && first.contains([':', '-']))
 }
 
 #[cfg(test)]

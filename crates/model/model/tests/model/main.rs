@@ -4,4 +4,5 @@
 mod ca_replacement;
 mod files;
 mod health;
+mod options;
 mod requirements;

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use model::Requirements;
 use model::requirements::{
-    MACHINE_CHOICE, PODMAN_VERSION, SECTION, VOLUME_BACKUP, VOLUME_MODE, stop_dependencies,
+    OPTIONS, PODMAN_VERSION, Property, SECTION, VOLUME_BACKUP, VOLUME_MODE, stop_dependencies,
 };
 use quadlet::{MountSource, PodmanVersion, Quadlet, QuadletKind, Used};
 use unitfile::{UnitFile, UnitName};
@@ -269,8 +269,9 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
 
 /// The anchor chooses the machine, which must suit all members.
 fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &[UnitName]) {
-    let choices = MACHINE_CHOICE
-        .into_iter()
+    let choices = OPTIONS.iter().filter(|it| it.is(Property::Selects));
+    let choices = choices
+        .map(|it| it.name)
         .filter(|option| *option != "Sticky");
     for option in choices.chain([PODMAN_VERSION]) {
         let values = follower

@@ -6,11 +6,8 @@ use std::sync::Arc;
 use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
-use model::protocol::{
-    ADDRESSES, HEALTH_CHECKS, MIN_READY, NAMESPACES, UPDATE_OPTIONS, VOLUME_VERIFY,
-};
-use model::requirements::later_update_option;
-use model::{Cluster, DesiredState, Requirements};
+use model::requirements::required_releases;
+use model::{Cluster, DesiredState, Release, Requirements};
 use unitfile::UnitName;
 
 use super::{RequestError, UnitChange};
@@ -20,11 +17,10 @@ pub(crate) struct ChangedUnit<'a> {
     name: &'a UnitName,
     requirements: Arc<Requirements>,
     desired: DesiredState,
-    has_new_file: bool,
     /// Whether the change launches the unit, or gives a launched one another address.
     takes_addresses: bool,
-    /// An option of its new file that only the rollouts of 1.2.0 know.
-    update_option: Option<&'static str>,
+    /// The settings of its new file that all machines must support.
+    releases: Vec<(String, Release)>,
 }
 
 impl<'a> ChangedUnit<'a> {
@@ -46,8 +42,7 @@ impl<'a> ChangedUnit<'a> {
             name,
             requirements,
             desired,
-            has_new_file: change.file().is_some(),
-            update_option: change.file().and_then(later_update_option),
+            releases: change.file().map(required_releases).unwrap_or_default(),
             takes_addresses: desired == DesiredState::Launched && !had_addresses,
         }
     }
@@ -55,27 +50,7 @@ impl<'a> ChangedUnit<'a> {
     /// Whether [`check_addresses`] may refuse the change. It never refuses to stop a unit.
     pub(crate) fn needs_check(&self) -> bool {
         (self.takes_addresses && !self.requirements.addresses.is_empty())
-            || self.new_options().next().is_some()
-    }
-
-    /// The options of a new unit file that earlier releases would ignore, with their protocols.
-    fn new_options(&self) -> impl Iterator<Item = (&'static str, u32)> {
-        let it = &self.requirements;
-        let is_verified = it.volumes.iter().any(|it| !it.verify_times.is_empty());
-        let options = [
-            (!it.addresses.is_empty(), "Address", ADDRESSES),
-            (it.health_check.is_some(), "HealthCheck", HEALTH_CHECKS),
-            (it.namespace.is_some(), "Namespace", NAMESPACES),
-            (!it.auto_ports.is_empty(), "Port=auto", NAMESPACES),
-            (it.min_ready.is_some(), "MinReady", MIN_READY),
-            (is_verified, "VolumeVerify", VOLUME_VERIFY),
-        ];
-        let used = options
-            .into_iter()
-            .filter(|(is_used, ..)| *is_used && self.has_new_file);
-        let update_option = self.update_option.map(|option| (option, UPDATE_OPTIONS));
-        used.map(|(_, option, protocol)| (option, protocol))
-            .chain(update_option)
+            || !self.releases.is_empty()
     }
 }
 
@@ -137,11 +112,10 @@ fn launched_with_addresses<'a>(
 /// Refuses a unit file while the cluster has a machine of an earlier release, which would ignore one of
 /// its options.
 fn check_releases(unit: &ChangedUnit<'_>, cluster: &Cluster) -> Result<(), RequestError> {
-    for (option, protocol) in unit.new_options() {
-        if let Some(machine) = cluster.machine_without(protocol) {
-            let sign = if option.contains('=') { "" } else { "=" };
+    for (setting, release) in &unit.releases {
+        if let Some(machine) = cluster.machine_without(release.protocol()) {
             return Err(RequestError::conflict(format!(
-                "{option}{sign} cannot be used before all machines are upgraded: machine {} runs fleetd {}",
+                "{setting} cannot be used before all machines are upgraded: machine {} runs fleetd {}",
                 machine.id.short(),
                 machine.version
             )));

@@ -22,16 +22,7 @@ pub(super) fn setting(setting: &Setting) -> Option<String> {
     ))
 }
 
-/// What is doubtful about the value of an option.
-pub(super) fn value(option: &str, value: &str) -> Vec<String> {
-    match option {
-        "metadata" => metadata(value),
-        "public_ip" => public_ip(value).into_iter().collect(),
-        _ => Vec::new(),
-    }
-}
-
-fn metadata(text: &str) -> Vec<String> {
+pub(super) fn metadata(text: &str) -> Vec<String> {
     let mut keys = BTreeSet::new();
     let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
     let problem = |item: &str| {
@@ -56,13 +47,13 @@ fn metadata(text: &str) -> Vec<String> {
     items.filter_map(problem).collect()
 }
 
-fn public_ip(text: &str) -> Option<String> {
+pub(super) fn public_ip(text: &str) -> Vec<String> {
     let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
     let has_port = |(host, port): (&str, &str)| is_host_name(host) && port.parse::<u16>().is_ok();
     let remedy = match without_zone.parse::<IpAddr>() {
         Ok(address) if address.is_unspecified() => "leave the option empty to find the address",
-        Ok(_) => return None,
-        Err(_) if text.is_empty() || is_host_name(text) => return None,
+        Ok(_) => return Vec::new(),
+        Err(_) if text.is_empty() || is_host_name(text) => return Vec::new(),
         Err(_)
             if text.parse::<SocketAddr>().is_ok() || text.split_once(':').is_some_and(has_port) =>
         {
@@ -77,9 +68,9 @@ fn public_ip(text: &str) -> Option<String> {
         }
         Err(_) => "expected one IP address or DNS name",
     };
-    Some(format!(
+    vec![format!(
         "other machines cannot connect to {text:?}; {remedy}"
-    ))
+    )]
 }
 
 /// Whether a text can be a DNS name. One that ends in a number is a mistyped IPv4 address.

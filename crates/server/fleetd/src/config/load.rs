@@ -178,7 +178,7 @@ impl Loader {
             if let Err(problem) = (known.set)(config, value) {
                 return self.refuse(origin, option, value, problem);
             }
-            for problem in lint::value(option, value) {
+            for problem in known.lints.iter().flat_map(|lint| lint(value)) {
                 self.warn(format!("{origin}: option {option}: {problem}"));
             }
         } else if option == STORE_LISTEN {

@@ -83,33 +83,14 @@ fn fields(config: &Config) -> Vec<String> {
         .collect()
 }
 
-/// An option with its default and its text.
-type Row = (String, String, String);
-
-fn rows() -> Vec<Row> {
-    let rows = OPTIONS.iter();
-    rows.map(|option| {
-        let text = plain(option.text);
-        (option.name.to_owned(), option.default.to_owned(), text)
-    })
-    .collect()
-}
-
-/// A text without line breaks, quotes, and the marks and links of Markdown.
+/// A text without the marks and links of Markdown.
 fn plain(text: &str) -> String {
     let mut plain = String::new();
     for (index, part) in text.split("](").enumerate() {
         let link_end = part.find(')').filter(|_| index > 0);
         plain.push_str(link_end.map_or(part, |end| &part[end + 1..]));
     }
-    plain.retain(|character| !matches!(character, '`' | '"' | '['));
-    plain.split_whitespace().collect::<Vec<_>>().join(" ")
-}
-
-/// The names of the options that are reloaded, as the documents list them.
-fn reloaded() -> String {
-    let options = OPTIONS.iter().filter(|option| option.reload);
-    options.map(|it| it.name).collect::<Vec<_>>().join(", ")
+    plain.replace('[', "").replace('`', "\"")
 }
 
 #[test]
@@ -126,35 +107,39 @@ fn every_default_is_valid() {
 /// `unitfiles/fleet.conf` has every option in a comment, with its text and default.
 #[test]
 fn sample_file_has_every_option() {
-    let sample = include_str!("../../../../../unitfiles/fleet.conf");
-    let (header, options) = sample.split_once("\n\n").unwrap();
-    assert!(header.contains(&reloaded()), "{header}");
-    let options = options.split("\n\n").map(|paragraph| {
-        let (text, setting) = paragraph.trim_end().rsplit_once("\n#").unwrap();
-        let (name, default) = setting.split_once('=').unwrap();
-        let text = plain(&format!("\n{text}").replace("\n# ", " "));
-        (name.to_owned(), default.to_owned(), text)
-    });
-    assert_eq!(options.collect::<Vec<Row>>(), rows());
-    let unchanged = parse(Some((Path::new("fleet.conf"), sample)), std::iter::empty());
+    let path = Path::new("../../../unitfiles/fleet.conf");
+    let present = std::fs::read_to_string(path).unwrap();
+    let mut sample = format!("{}\n", present.split_once("\n\n").unwrap().0);
+    for option in OPTIONS {
+        sample += "\n#";
+        for word in plain(option.text)
+            .split_whitespace()
+            .chain(option.reload.then_some("Reloadable."))
+        {
+            let is_full = sample.lines().next_back().unwrap().len() + word.len() >= 100;
+            sample.extend([if is_full { "\n# " } else { " " }, word]);
+        }
+        sample.extend(["\n#", option.name, "=", option.default, "\n"]);
+    }
+    testkit::scenario::check(path, &sample);
+    let unchanged = parse(Some((Path::new("fleet.conf"), &sample)), std::iter::empty());
     assert_eq!(unchanged.unwrap(), LoadedConfig::default());
 }
 
 /// `docs/reference/configuration.md` has every option in a table.
 #[test]
 fn reference_page_has_every_option() {
-    let page = include_str!("../../../../../docs/reference/configuration.md");
-    assert!(page.contains(&reloaded()));
-    let table_rows = page.lines().filter(|line| line.starts_with("| `"));
-    let table_rows = table_rows.map(|line| {
-        let cells: Vec<String> = line.split('|').map(plain).collect();
-        let [_, name, default, text, _] = &cells[..] else {
-            panic!("{line}");
-        };
-        (name.clone(), default.clone(), text.clone())
+    let rows = OPTIONS.iter().map(|it| {
+        let default = format!("`{}`", it.default).replace("``", "");
+        let change = if it.reload { "reload" } else { "restart" };
+        format!(
+            "| `{}` | {default} |{} | {change} | {} |\n",
+            it.name, it.text, it.since
+        )
     });
-    let (mut documented, mut expected): (Vec<Row>, _) = (table_rows.collect(), rows());
-    documented.sort();
-    expected.sort();
-    assert_eq!(documented, expected);
+    testkit::scenario::check_table(
+        "reference/configuration.md",
+        "Options",
+        &String::from_iter(rows),
+    );
 }

@@ -14,11 +14,11 @@ use model::credentials::used_credentials;
 use model::deployment::Refused;
 use model::limits::DIRECTORY_REQUEST;
 use model::protocol::{CANARIES, DEPLOYMENTS};
-use model::requirements::{ADDRESS, NAMESPACE, SECTION};
+use model::requirements::{ADDRESS, SECTION, required_releases};
 use model::{Cluster, DesiredState};
 use records::CredentialValue;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
-use unitfile::UnitOption;
+use unitfile::UnitFile;
 
 use crate::author::Author;
 use crate::error::ApiError;
@@ -306,10 +306,12 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
 fn check_new_addresses(api: &Api, plan: &Plan, cluster: &Cluster) -> Result<(), Refusal> {
     let plan = &plan.deployment;
     let mut files = plan.files.values();
-    let is_checked = |option: &UnitOption| {
-        [ADDRESS, NAMESPACE].contains(&&*option.name) || option.value.ends_with("auto")
+    let is_checked = |file: &UnitFile| {
+        let mut releases = required_releases(file).into_iter();
+        file.values(SECTION, ADDRESS).next().is_some()
+            || releases.any(|(_, it)| it.protocol() > DEPLOYMENTS)
     };
-    if !files.any(|file| file.section(SECTION).any(is_checked)) {
+    if !files.any(|file| is_checked(file)) {
         return Ok(());
     }
     let changed = plan.content.units.iter().filter_map(|unit| {

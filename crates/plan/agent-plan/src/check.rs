@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::UnitSpec;
+use model::glob::Pattern;
 use model::requirements::{HealthCheck, Probe};
 
 use crate::time::Pauses;
@@ -34,6 +35,7 @@ pub struct Check<'a> {
 impl Check<'_> {
     /// Whether `other` competes with the unit for the port that is checked: both have it as `Port=`.
     /// If one of them starts the other, they serve the port together, as a proxy and its backend do.
+    /// So does a unit that holds an `Address=` for a server without one, or follows it by `MachineOf=`.
     pub(crate) fn has_rival(&self, other: &UnitSpec) -> bool {
         let (Probe::Http { address, .. } | Probe::Tcp(address)) = &self.options.probe else {
             return false;
@@ -44,7 +46,18 @@ impl Check<'_> {
                 && !unit.starts.contains(&other.names.systemd)
         };
         let unit = &self.version.spec;
-        unit.names.record != other.names.record && competes(unit, other) && competes(other, unit)
+        let holds_address =
+            !unit.requirements.addresses.is_empty() && other.requirements.addresses.is_empty();
+        let mut peers = unit
+            .requirements
+            .peers
+            .iter()
+            .flat_map(|it| Pattern::parse(&it.pattern()));
+        unit.names.record != other.names.record
+            && competes(unit, other)
+            && competes(other, unit)
+            && !holds_address
+            && !peers.any(|it| it.matches(other.names.record.as_str()))
     }
 }
 

@@ -6,6 +6,9 @@ use unit_directory::DesiredUnit;
 
 const OPTION: &str = "HealthCheck";
 
+/// The options with which programs such as awk, cut and psql take a separator.
+const SEPARATOR_OPTIONS: [&str; 5] = ["-F", "-d", "--delimiter", "--field-separator", "-separator"];
+
 /// The option that is mistaken, and why.
 pub(super) fn problem(unit: &DesiredUnit) -> Option<(&'static str, String)> {
     let check = unit.file.values(SECTION, OPTION).last()?;
@@ -32,10 +35,11 @@ fn names_the_cluster(check: &str) -> bool {
     host.is_some_and(|host| host.trim_end_matches('.').ends_with(&format!(".{DOMAIN}")))
 }
 
-/// Returns the first operator of a shell that is a word of a command, outside of quotes.
+/// Returns the first operator of a shell that is a word of a command, outside of quotes, and is
+/// followed by a program. In `awk -F | ...` it is a separator.
 fn shell_operator(command: &str) -> Option<&str> {
     let (mut quote, mut is_escaped) = (None, false);
-    let mut words = command.split(|c: char| {
+    let words = command.split(|c: char| {
         match c {
             _ if std::mem::take(&mut is_escaped) => return false,
             '\\' => is_escaped = true,
@@ -45,7 +49,20 @@ fn shell_operator(command: &str) -> Option<&str> {
         }
         quote.is_none() && c.is_whitespace()
     });
-    words.find(|word| word.starts_with('|') || *word == "&&")
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+    let is_program = |word: &str| word.starts_with(char::is_alphabetic) || word.contains("bin/");
+    (1..words.len()).find_map(|index| {
+        let word = words[index];
+        let rest = word.trim_start_matches(['|', '&']);
+        let next = if rest.is_empty() {
+            *words.get(index + 1)?
+        } else {
+            rest
+        };
+        let is_separator = SEPARATOR_OPTIONS.contains(&words[index - 1]);
+        ((word.starts_with('|') || word == "&&") && is_program(next) && !is_separator)
+            .then_some(word)
+    })
 }
 
 #[cfg(test)]
@@ -68,6 +85,9 @@ mod tests {
             ("curl -f 'http://localhost/' || exit 1", Some("||")),
             ("test -e /a && test -e /b", Some("&&")),
             (r#"/bin/sh -c "echo \" | grep -q a""#, None),
+            ("awk -F | END{exit} /run/state", None),
+            ("grep -q | /run/state", None),
+            ("sort -t | -c /run/state", None),
             ("grep -E a|b /run/state", None),
         ] {
             assert_eq!(shell_operator(command), operator, "{command}");

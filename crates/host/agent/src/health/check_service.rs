@@ -13,8 +13,8 @@ use crate::unit_context::{context, with_names_of};
 /// Ends the output of the command with the line that has asked for it, and the exit status.
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
 
-/// Looks for the program in the directories of its first argument, as systemd does. `$PATH` comes last.
-const SEARCH: &str = r#"set -f; IFS=:; for end in $$1; do end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
+/// Looks for the program in the unit's `$PATH`, and then in the directories of its first argument.
+const SEARCH: &str = r#"set -f; IFS=:; for end in $$PATH $$1; do end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
 
 /// Where systemd looks for the program of a service without `ExecSearchPath=`.
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -16,10 +16,18 @@ impl View<'_> {
 
     /// The unit that keeps a planned move of `unit` off a machine. A unit that shares a port on its
     /// present machine, as with `SO_REUSEPORT`, may share it on the next one.
+    ///
+    /// Instances of one template may be made to share it, and the other one serves if they are not. So
+    /// they do not hold up a drain, unless they can wait for the machine, as in a reboot.
     pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
-        let holders = self.port_holders(unit, to);
-        let holder = holders.min_by_key(|&other| &self.snapshot.units[other].name)?;
-        let from = self.placements.machine_of(unit)?;
+        let (units, from) = (&self.snapshot.units, self.placements.machine_of(unit)?);
+        let cordon = self.snapshot.machines[from].cordon();
+        let must_leave = cordon.is_some_and(|it| it.drain.is_some() && it.grace.is_zero());
+        let template = must_leave.then(|| units[unit].name.template()).flatten();
+        let holders = self
+            .port_holders(unit, to)
+            .filter(|&other| template.is_none() || units[other].name.template() != template);
+        let holder = holders.min_by_key(|&other| &units[other].name)?;
         (!self.is_port_taken(unit, from)).then_some(holder)
     }
 

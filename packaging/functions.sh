@@ -56,7 +56,7 @@ stop_fleetd_only() {
     # The name servers are fleetd's program, too. Units then ask the machine's name servers.
     [ ! -d /run/fleet/names ] || systemctl stop fleet-names.socket fleet-resolver.socket \
         fleet-names.service fleet-resolver.service fleet-resolved-link.service \
-        'fleet-names-relay.*' 'fleet-names-link.*' || true
+        'fleet-names-relay.sock*' 'fleet:names-*' || true
     { [ -d /run/systemd/system ] && systemctl --quiet is-active fleet.service; } || return 0
     touch "$was_running"
     drop_ins=/run/systemd/system/fleet.service.d

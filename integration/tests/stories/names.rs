@@ -121,7 +121,7 @@ fn services_find_the_ready_instances_by_name() -> Result<()> {
             &format!("echo dns_listen={} >>/etc/fleet/fleet.conf", m2.address()),
         ])?;
         m2.freeze("fleetd")?;
-        m2.read(["systemctl", "stop", "fleet-names-relay.service"])?;
+        m2.read(["systemctl", "stop", "fleet:names-relay.service"])?;
         let both =
             "getent ahostsv4 m1.member.fleet.internal && busybox nslookup -type=a www.corp.test";
         let answers = in_service(

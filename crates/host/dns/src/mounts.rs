@@ -112,6 +112,8 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
         };
         let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
         services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
+        let former = crate::units::former_name(RELAY_LINK_SERVICE);
+        services.extend(tools.wanted_by(&former).await?);
         stream::iter(services)
             .for_each_concurrent(PARALLEL_MOUNTS, mount)
             .await;

@@ -17,11 +17,12 @@ use crate::{LOOPBACK, NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, link, resolv_
 const SERVER_SOCKET: &str = "fleet-names.socket";
 const SERVER_SERVICE: &str = "fleet-names.service";
 const RELAY_SOCKET: &str = "fleet-names-relay.socket";
-const RELAY_SERVICE: &str = "fleet-names-relay.service";
+const RELAY_SERVICE: &str = "fleet:names-relay.service";
 const RESOLVED: &str = "systemd-resolved.service";
 const ROUTE_PATH: &str = "fleet-resolved-route.path";
-const ROUTE_SERVICE: &str = "fleet-resolved-route.service";
+const ROUTE_SERVICE: &str = "fleet:resolved-route.service";
 const ROUTE_SCRIPT: &str = "resolved-route.sh";
+const HEADER: &str = "# written by fleetd\n";
 
 /// systemd-resolved routes domains by interface, and ignores an interface without an address.
 const LINK: &str = "fleet-dns";
@@ -75,6 +76,7 @@ impl NameUnits {
         let script = include_bytes!("resolved-route.sh");
         replace(&self.files.directory.join(ROUTE_SCRIPT), script)?;
         let replaced = self.write_units()?;
+        self.release_former_names(systemd).await?;
         if !replaced.is_empty() {
             systemd.reload().await.map_err(io::Error::other)?;
         }
@@ -111,6 +113,7 @@ impl NameUnits {
         if !self.files.directory.exists() {
             return Ok(());
         }
+        self.release_former_names(systemd).await?;
         let names = self.units().map(|(name, _)| name);
         stop(systemd, &names).await?;
         let paths = names.iter().map(|name| self.directory.join(name));
@@ -121,14 +124,42 @@ impl NameUnits {
         systemd.reload().await.map_err(io::Error::other)
     }
 
+    /// Replaces the services of 1.3.0 while their sockets stay open.
+    async fn release_former_names(&self, systemd: &impl Systemd) -> io::Result<()> {
+        for name in [RELAY_SERVICE, RELAY_LINK_SERVICE, ROUTE_SERVICE] {
+            let former = former_name(name);
+            let path = self.directory.join(&former);
+            if !fs::read_to_string(&path).is_ok_and(|text| text.starts_with(HEADER)) {
+                continue;
+            }
+            fs::remove_file(path)?;
+            systemd.reload().await.map_err(io::Error::other)?;
+            let status = systemd
+                .status(&[unit(&former)?])
+                .await
+                .map_err(io::Error::other)?;
+            // a unit that still has a file is that of a user
+            if status
+                .values()
+                .any(|it| it.is_up() && it.load == "not-found")
+            {
+                if self.directory.join(name).exists() {
+                    systemd
+                        .start(&unit(name)?)
+                        .await
+                        .map_err(io::Error::other)?;
+                }
+                stop(systemd, &[&former]).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Returns the units that had another text before. systemd finds new ones without a reload.
     fn write_units(&self) -> io::Result<Vec<&'static str>> {
         let mut replaced = Vec::new();
         for (name, text) in self.units() {
-            let (path, text) = (
-                self.directory.join(name),
-                format!("# written by fleetd\n{text}"),
-            );
+            let (path, text) = (self.directory.join(name), format!("{HEADER}{text}"));
             let previous = fs::read_to_string(&path).ok();
             if previous.as_ref() != Some(&text) {
                 replace(&path, text.as_bytes())?;
@@ -164,7 +195,9 @@ impl NameUnits {
             (RELAY_LINK_SERVICE, self.relay_link()),
             (
                 RELAY_SOCKET,
-                socket(&relay, &[([0, 0, 0, 0], 53).into()]) + &link::socket_options(),
+                socket(&relay, &[([0, 0, 0, 0], 53).into()])
+                    + &format!("Service={RELAY_SERVICE}\n")
+                    + &link::socket_options(),
             ),
             (RELAY_SERVICE, self.service(&relay, "relay-names")),
             (ROUTE_PATH, route_path()),
@@ -254,6 +287,11 @@ impl NameUnits {
     }
 }
 
+/// The name that a service had in 1.3.0, where it took that name from users.
+pub(crate) fn former_name(name: &str) -> String {
+    name.replace(':', "-")
+}
+
 /// `FreeBind=` allows an address that the machine gets later, such as that of a unit.
 fn socket(description: &str, addresses: &[SocketAddr]) -> String {
     let header =
@@ -268,7 +306,7 @@ fn route_path() -> String {
     format!(
         "[Unit]\nDescription=Changes of the name servers of systemd-resolved\n\
          PartOf={RESOLVED_LINK_SERVICE}\n\
-         [Path]\nPathChanged=/run/systemd/resolve/resolv.conf\n"
+         [Path]\nUnit={ROUTE_SERVICE}\nPathChanged=/run/systemd/resolve/resolv.conf\n"
     )
 }
 

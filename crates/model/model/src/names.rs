@@ -47,7 +47,7 @@ pub const PORT: u16 = 7453;
 
 /// The service that connects the machine to the relay, which gets all DNS queries of the units that
 /// use the names.
-pub const RELAY_LINK_SERVICE: &str = "fleet-names-link.service";
+pub const RELAY_LINK_SERVICE: &str = "fleet:names-link.service";
 
 /// The network interface behind which the relay listens.
 pub const RELAY_INTERFACE: &str = "fleet-relay";

@@ -4,11 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use agent::{CredentialResult, CredentialSource, RestoreResult};
-use api_types::v2::CredentialChange;
+use api_types::v2::{BackupTarget, CredentialChange};
 use futures_util::future::BoxFuture;
 use identity::{CredentialCipher, credential_label, new_credential_version};
 use model::credentials::UsedCredential;
+use model::volume::{BACKUP_KEY, BACKUP_TARGET};
 use records::{CredentialRecord, CredentialValue, CredentialWrite, IdentityRecords};
+
+/// The author of the values that no user has set.
+const FLEETD: &str = "fleetd";
 
 /// The cluster's credentials.
 #[derive(Debug, Clone)]
@@ -89,7 +93,11 @@ impl Credentials {
                 && cipher.decrypt(&credential_label(name, &record.version), &stored)? == *value
             {
                 let (changed, version) = (false, record.version.clone());
-                changes.push(CredentialChange { changed, version });
+                changes.push(CredentialChange {
+                    changed,
+                    version,
+                    warnings: Vec::new(),
+                });
                 continue;
             }
             if stored_versions.is_none() {
@@ -99,7 +107,11 @@ impl Credentials {
             let versions = versions.map_or(&[][..], Vec::as_slice);
             let version = self.version_of(cipher, name, value, versions).await?;
             let changed = true;
-            changes.push(CredentialChange { changed, version });
+            changes.push(CredentialChange {
+                changed,
+                version,
+                warnings: Vec::new(),
+            });
         }
         Ok(changes)
     }
@@ -244,7 +256,7 @@ impl Credentials {
             record: CredentialRecord {
                 version,
                 time: crate::clock::unix_time().as_secs(),
-                author: "fleetd".to_owned(),
+                author: FLEETD.to_owned(),
                 size: value.len() as u64,
                 overridden: false,
                 set: String::new(),
@@ -253,6 +265,19 @@ impl Credentials {
             name,
         };
         Ok(self.records.restore_credential(&write).await?)
+    }
+
+    /// Whether the credentials with the names of the key and the target of backups are Flotilla's. Until it
+    /// has stored one of them, users may have these names, as before 1.3.0.
+    pub(crate) async fn has_backup_settings(&self) -> Result<bool, CredentialError> {
+        let key = self.records.credential(BACKUP_KEY).await?;
+        let target = UsedCredential {
+            name: BACKUP_TARGET.to_owned(),
+            version: None,
+        };
+        let target = self.read_used(&target).await?.unwrap_or_default();
+        Ok(key.is_some_and(|it| it.author == FLEETD)
+            || serde_json::from_slice::<BackupTarget>(&target).is_ok())
     }
 
     pub(crate) async fn cipher(&self) -> Result<CredentialCipher, CredentialError> {

@@ -109,6 +109,7 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
         .set_credential(name, &value, false)
         .await
         .with_context(|| format!("Unable to set {name}"))?;
+    change.warnings.iter().for_each(terminal::warnings::warn);
     output::print(&if change.changed {
         format!("Credential {name} set")
     } else {

@@ -36,6 +36,9 @@ pub struct CredentialChange {
     pub changed: bool,
     /// The version of the value. Empty if it has none yet, as with `dry-run=1`.
     pub version: String,
+    /// What the author should know.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<crate::warning::Warning>,
 }
 
 /// Sets several credentials, or compares them with the cluster's. The response has a

@@ -106,4 +106,6 @@ kinds! {
     VariableSyntax = "variable-syntax",
     /// a machine cannot provide a `VolumeSize=`
     VolumeSize = "volume-size",
+    /// a credential named `*.store-login` is too short to work as a login
+    WeakLogin = "weak-login",
 }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
+use api_types::warning::WarningKind;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
@@ -25,6 +26,7 @@ use crate::credentials::{CredentialError, Credentials, NewValues};
 use crate::error::ApiError;
 use crate::json;
 use crate::request::{QueryParameters, read_body, read_json};
+use crate::strict::Strictness;
 use crate::worker;
 
 /// `GET /fleet/v2/credentials`
@@ -50,16 +52,28 @@ pub(crate) async fn put(
     Path(name): Path<String>,
     query: QueryParameters,
     author: Author,
+    strictness: Strictness,
     body: Body,
 ) -> Result<Response, ApiError> {
     api.credentials()?;
     check_name(&name)?;
     let value = read_body(body).await?;
     let set = query.first("set").unwrap_or_default();
+    let short = gateway::check_password(&value)
+        .err()
+        .filter(|_| gateway::is_login(&name));
+    let warnings =
+        Vec::from_iter(short.map(|it| {
+            WarningKind::WeakLogin.says(format!("{name} does not open the store: {it}"))
+        }));
+    strictness.check(&warnings)?;
     let values = [(name, value.to_vec())];
     let changes = api.put_credentials(&values, set, query.is_on("dry-run"), &author);
     let change = changes.await?.into_iter().next();
-    Ok(json::response(&change.unwrap_or_default()))
+    Ok(json::response(&CredentialChange {
+        warnings,
+        ..change.unwrap_or_default()
+    }))
 }
 
 /// `PUT /fleet/v2/credentials` stores several values.
@@ -94,11 +108,6 @@ fn decode(credentials: Vec<NewCredential>) -> Result<Vec<(String, Vec<u8>)>, Api
 }
 
 fn check_name(name: &str) -> Result<(), ApiError> {
-    if [BACKUP_KEY, BACKUP_TARGET].contains(&name) {
-        return Err(ApiError::conflict(format!(
-            "only \"fleetctl volume target\" changes {name}"
-        )));
-    }
     if is_credential_name(name) {
         return Ok(());
     }
@@ -113,9 +122,7 @@ pub(crate) async fn delete(
     Path(name): Path<String>,
 ) -> Result<StatusCode, ApiError> {
     let credentials = api.credentials()?;
-    if is_credential_name(&name) {
-        check_name(&name)?;
-    }
+    api.protect_backup_settings(&name).await?;
     let mut users = api.credential_users().await?;
     if let Some(units) = users.remove(&name) {
         let message = format!("it is used by {}", units.join(", "));
@@ -174,10 +181,7 @@ impl Api {
         let set = parse_set(set)?;
         for (name, value) in values {
             check_credential(name, value.len()).map_err(ApiError::too_large)?;
-            if gateway::is_login(name) {
-                let refuse = |error| ApiError::bad_request(format!("{name}: {error}"));
-                gateway::check_password(value).map_err(refuse)?;
-            }
+            self.protect_backup_settings(name).await?;
         }
         self.check_units(values).await?;
         if dry_run {
@@ -193,6 +197,26 @@ impl Api {
         let changes = credentials.set(new).await.map_err(failed)?;
         self.delete_unkept_credentials().await?;
         Ok(changes)
+    }
+
+    /// Refuses to change the credentials that the backups of volumes depend on.
+    async fn protect_backup_settings(&self, name: &str) -> Result<(), ApiError> {
+        if ![BACKUP_KEY, BACKUP_TARGET].contains(&name) {
+            return Ok(());
+        }
+        let volumes = self.read_records(&[RecordKind::Volumes]).await?.volumes;
+        if volumes.all.is_empty()
+            && !self
+                .credentials()?
+                .has_backup_settings()
+                .await
+                .map_err(failed)?
+        {
+            return Ok(());
+        }
+        Err(ApiError::conflict(format!(
+            "only \"fleetctl volume target\" changes {name}"
+        )))
     }
 
     /// Refuses new values that a paused rollout would keep from the units.

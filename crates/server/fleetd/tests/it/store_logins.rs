@@ -39,7 +39,8 @@ async fn a_login_has_its_keys_until_its_credential_is_deleted() {
         decode::<Value>(&found)["count"].take()
     };
     let short = credential(&member, "PUT", "secret").await;
-    assert_eq!(short.status, 400);
+    assert_eq!(short.status, 200);
+    assert_eq!(authenticate(&member, "secret").await.status, 400);
     assert!(short.body.contains("at least 32 characters"), "{short:?}");
     assert_eq!(authenticate(&member, FIRST).await.status, 400);
 

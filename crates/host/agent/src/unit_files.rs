@@ -117,6 +117,8 @@ pub(crate) struct UnitFiles {
     unit_file_lock: Mutex<()>,
     /// The ports in the drop-ins of units with `Port=NAME:auto`.
     ports: Mutex<BTreeMap<UnitName, model::requirements::AutoPorts>>,
+    /// For which version and when the machine's files were searched for the resolver, and the result.
+    resolver_search: Mutex<Option<(Hash, std::time::Instant, bool)>>,
 }
 
 impl UnitFiles {
@@ -147,6 +149,7 @@ impl UnitFiles {
             trees: Trees::new(&directories),
             unit_file_lock: Mutex::default(),
             ports: Mutex::default(),
+            resolver_search: Mutex::default(),
             directories,
         };
         files.restore_receipts()?;

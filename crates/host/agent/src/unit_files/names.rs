@@ -7,6 +7,7 @@ mod filter;
 mod mentions;
 
 use std::net::IpAddr;
+use std::time::{Duration, Instant};
 
 use agent_plan::Version;
 use dns::{UnitView, View};
@@ -29,6 +30,9 @@ const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 /// With nss-resolve, the C library ignores resolv.conf. It would ask systemd-resolved at a socket in this
 /// directory, and get the names of no namespace.
 const WITHOUT_RESOLVED: &str = "TemporaryFileSystem=/run/systemd/resolve:ro\n";
+
+/// For how long the instances of a version share one search of the machine's configuration.
+const SEARCH_VALIDITY: Duration = Duration::from_secs(2);
 
 impl UnitFiles {
     /// Gives a unit the names if it uses them. Returns whether systemd must reload its files.
@@ -70,6 +74,7 @@ impl UnitFiles {
             .map(|it| self.trees.tree(it));
         if mentions::in_unit(version, credentials, resolver_is_mentioned_in)
             || tree.is_some_and(|tree| mentions::in_tree(&tree.path, resolver_is_mentioned_in))
+            || (quadlet.is_none() && self.is_resolver_configured(version))
         {
             drop_in +=
                 &format!("Wants={RESOLVER_SOCKET}\nAfter={RESOLVER_SOCKET} {RESOLVER_SERVICE}\n");
@@ -88,6 +93,17 @@ impl UnitFiles {
             None => service_options(&own),
         };
         self.write_drop_in(name, DROP_IN, &drop_in)
+    }
+
+    /// Whether a configuration file of the machine names the resolver.
+    fn is_resolver_configured(&self, version: &Version) -> bool {
+        let mut last = self.resolver_search.lock();
+        last.take_if(|(hash, at, _)| *hash != version.hash || at.elapsed() > SEARCH_VALIDITY);
+        let (.., is_found) = last.get_or_insert_with(|| {
+            let is_found = mentions::in_configuration(resolver_is_mentioned_in);
+            (version.hash, Instant::now(), is_found)
+        });
+        *is_found
     }
 
     /// Whether a unit has the drop-in without the files that it names, as after a boot.

@@ -57,6 +57,21 @@ pub(super) fn in_tree(root: &Path, search: Search) -> bool {
     (paths.take(MAX_SEARCHED_ENTRIES)).any(|path| in_file(&path, search))
 }
 
+/// Searches the machine's configuration, which a program reads without being told to.
+pub(super) fn in_configuration(search: Search) -> bool {
+    fn below(directory: &Path, search: Search) -> bool {
+        let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+        entries.any(|entry| match entry.file_type() {
+            Ok(it) if it.is_dir() => entry.file_name() != "systemd" && below(&entry.path(), search),
+            Ok(it) => it.is_file() && in_file(&entry.path(), search),
+            Err(_) => false,
+        })
+    }
+    ["/etc", "/usr/local/etc"]
+        .iter()
+        .any(|it| below(Path::new(it), search))
+}
+
 /// Returns the absolute paths in a command line, also after a prefix such as `-` or `--config=`.
 fn paths_in(line: &str) -> impl Iterator<Item = &Path> {
     let words = line.split(|c: char| c.is_whitespace() || "\"';".contains(c));

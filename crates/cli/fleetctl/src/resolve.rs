@@ -307,6 +307,7 @@ impl<'a> Resolver<'a> {
         let name = parse_name(argument)?;
         let written_name = UnitName::parse(self.client.namespace().plain(name.as_str()))?;
         let directory = path.parent().unwrap_or(Path::new(""));
+        self.trees.keep_stored(self.client, directory, &file).await;
         let pinned = self.trees.pin(&written_name, file, directory);
         let mut file = pinned.with_context(failed)?;
         if let Some(scope) = &self.scope {

@@ -30,7 +30,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use client::{Client, UploadProgress};
 use model::content::Digest;
-use model::files::{Manifest, files_version, named_paths, with_files_version};
+use model::files::{Manifest, check_path, files_version, named_paths, with_files_version};
 use model::requirements::check_named_paths;
 use model::resources::format_size;
 use quadlet::{BuildContext, Quadlet};
@@ -107,6 +107,32 @@ impl LocalTrees {
         )?);
         self.trees.insert(key, Arc::clone(&tree));
         Ok(tree)
+    }
+
+    /// Keeps the files of a unit as 1.2.0 has sent them, with unchanged modules of Python, if the cluster
+    /// has only that version of them. Otherwise an unchanged directory would restart its units.
+    pub async fn keep_stored(&mut self, client: &Client, directory: &Path, file: &UnitFile) {
+        let paths = named_paths(file);
+        let is_valid = !paths.is_empty() && paths.iter().all(|it| check_path(it).is_ok());
+        let key = (directory.to_owned(), paths, BuildContext::default());
+        if !is_valid || self.trees.contains_key(&key) {
+            return;
+        }
+        let Ok(adapted) = self.read(directory, file) else {
+            return;
+        };
+        if self.summaries.modules.is_empty() || !self.trees.contains_key(&key) {
+            return;
+        }
+        let stored = client.manifests().await.unwrap_or_default();
+        let is_stored = |tree: &LocalTree| stored.iter().any(|it| it.manifest == tree.digest);
+        if !is_stored(&adapted) {
+            self.trees.remove(&key);
+            self.summaries.keeps_modules = true;
+            let unchanged = self.read(directory, file).ok().filter(|it| is_stored(it));
+            self.summaries.keeps_modules = false;
+            self.trees.insert(key, unchanged.unwrap_or(adapted));
+        }
     }
 
     /// Whether `directory` has the files of this version of a unit, unchanged.

@@ -1,5 +1,7 @@
 //! The options `--var` and `--var-file`.
 
+mod comments;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
@@ -15,6 +17,7 @@ use unit_directory::{
 use unitfile::{UnitFile, UnitName};
 
 use crate::local_file::{self, MAX_SOURCE_BYTES};
+pub use comments::Comments;
 
 /// Words of Go's templates, as in `docker inspect --format`.
 const GO_KEYWORDS: [&str; 2] = ["end", "else"];
@@ -50,23 +53,28 @@ pub(crate) struct Substitution {
 pub struct UsedVariables {
     /// The variables that got a value, empty or not.
     pub names: VariableNames,
+    /// The values that end at a comment.
+    pub comments: Comments,
     /// The placeholders that stay, because no variables are given.
     literal: Vec<Placeholder>,
-    /// The placeholders in credentials that got an empty value.
+    /// The placeholders that got an empty value, and leave nothing of a credential.
     emptied: Vec<Placeholder>,
-    /// The same in other files, where an empty value is often intended.
-    emptied_in_units: Vec<Placeholder>,
+    /// The other placeholders that got an empty value, which is often intended.
+    emptied_parts: Vec<Placeholder>,
 }
 
 impl UsedVariables {
-    /// Whether a placeholder has no value, or an empty one.
+    /// Whether a placeholder has no value, an empty one, or one that ends at a comment.
     pub fn has_gaps(&self) -> bool {
-        !(self.literal.is_empty() && self.emptied.is_empty() && self.emptied_in_units.is_empty())
+        !(self.literal.is_empty()
+            && self.emptied.is_empty()
+            && self.emptied_parts.is_empty()
+            && self.comments.is_empty())
     }
 
-    /// Warns of the placeholders in unit files that the set has had a value for, and that are empty.
+    /// Warns of the placeholders that the set has had a value for, and that are empty.
     pub fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
-        let emptied = self.emptied_in_units.iter();
+        let emptied = self.emptied_parts.iter();
         for it in emptied.filter(|it| known.filled.contains(&it.name)) {
             let (place, name) = (place(directory, it), &it.name);
             warnings::warn(&WarningKind::EmptyVariable.says(format!(
@@ -196,8 +204,9 @@ impl VariableOptions {
     /// A file cannot be read, or an assignment is invalid.
     pub(crate) fn read(&self) -> anyhow::Result<Substitution> {
         let (mut variables, mut expected) = (Variables::default(), BTreeSet::new());
+        let mut files = Vec::new();
         for path in &self.variable_files {
-            read_file(path, &mut variables)?;
+            files.push((path.as_path(), read_file(path, &mut variables)?));
         }
         for assignment in &self.assignments {
             expected.insert(
@@ -208,19 +217,24 @@ impl VariableOptions {
             );
         }
         let is_given = !(self.assignments.is_empty() && self.variable_files.is_empty());
+        let comments = Comments::new(&variables, &files)?;
         Ok(Substitution {
             variables: is_given.then_some(variables),
             expected,
+            used: UsedVariables {
+                comments,
+                ..UsedVariables::default()
+            },
             ..Substitution::default()
         })
     }
 }
 
-/// Adds the variables of a file, and prints its warnings.
+/// Adds the variables of a file, and prints its warnings. Returns its text.
 ///
 /// # Errors
 /// The file cannot be read, or a line is invalid.
-pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
+pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<String> {
     let name = path.display();
     let bytes = local_file::read(path, MAX_SOURCE_BYTES);
     let bytes = bytes.with_context(|| format!("cannot read {name}"))?;
@@ -230,12 +244,15 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<()> {
     for (line, warning) in warnings {
         warnings::warn(&WarningKind::VariableSyntax.says(format!("{name}:{line}: {warning}")));
     }
-    Ok(())
+    Ok(text.into_owned())
 }
 
 impl Substitution {
     pub(crate) fn apply_to(&mut self, file: &mut SourceFile) {
         let is_credential = matches!(file.kind, FileKind::Credential(_));
+        if is_credential {
+            self.used.comments.note(file);
+        }
         match self.variables.as_ref().map(|it| it.substitute(file)) {
             Some(Ok(found)) => {
                 let names = &mut self.used.names;
@@ -245,10 +262,10 @@ impl Substitution {
                 names
                     .empty
                     .extend(found.empty.iter().map(|it| it.name.clone()));
-                if is_credential {
+                if is_credential && file.content.trim_ascii().is_empty() {
                     self.used.emptied.extend(found.empty);
                 } else {
-                    self.used.emptied_in_units.extend(found.empty);
+                    self.used.emptied_parts.extend(found.empty);
                 }
                 self.missing.extend(found.missing);
                 self.altered.extend(found.altered);

@@ -102,6 +102,19 @@ impl Variables {
         Ok(warnings)
     }
 
+    /// The lines of a file of variables whose values are in effect, and end at a comment: their numbers,
+    /// the names, and the values with the comments, as 1.2.0 has read them.
+    pub fn shortened<'a>(&self, text: &'a str) -> Vec<(usize, &'a str, &'a str)> {
+        let shortened = |(number, line): (usize, &'a str)| {
+            let (name, rest) = line.trim_start_matches('\u{feff}').trim().split_once('=')?;
+            let name = without_export(name).unwrap_or(name).trim();
+            let (value, whole) = (value_in_file(rest).0, rest.trim());
+            let is_cut = value != whole && !whole.starts_with(['"', '\'']);
+            (is_cut && self.0.get(name)? == value).then_some((number, name, whole))
+        };
+        (1..).zip(text.lines()).filter_map(shortened).collect()
+    }
+
     fn insert(&mut self, name: &str, value: &str) -> Result<(), AssignmentError> {
         if !is_name(name) {
             return Err(AssignmentError::Syntax);

@@ -171,7 +171,7 @@ async fn checked_files(
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
     let mut quadlets = Quadlets::translate(client, path, &mut files).await;
-    let named = DirectoryFiles::pin(path, &mut files);
+    let named = DirectoryFiles::pin(client, path, &mut files).await;
     let mut check = check(client, path, &files, &named).await;
     check.add(path, quadlets.problems(client, &files).await);
     check.apply_warning_policy();
@@ -206,7 +206,8 @@ async fn check_variables(
     if !options.allow_empty {
         used.warn_of_emptied(&known, &options.directory);
     }
-    let errors = used.forgotten(&known, &options.directory, options.allow_empty);
+    let mut errors = used.forgotten(&known, &options.directory, options.allow_empty);
+    errors.extend(used.comments.errors(client, &name, &known).await?);
     ensure!(errors.is_empty(), "{}", errors.join("\n"));
     Ok(())
 }

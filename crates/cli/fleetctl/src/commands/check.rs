@@ -72,7 +72,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             files.retain(|file| is_named(&file.path));
             quadlets.keep_problems(is_named);
         }
-        let named = DirectoryFiles::pin(directory, &mut files);
+        let named = DirectoryFiles::pin(client, directory, &mut files).await;
         let mut result = check(client, directory, &files, &named).await;
         result.add(directory, quadlets.problems(client, &files).await);
         result.apply_warning_policy();

@@ -37,7 +37,11 @@ pub(crate) struct UnitFiles {
 impl DirectoryFiles {
     /// Reads the files that the units of a directory name, and takes them out of `sources`. Adds the
     /// drop-ins with their digests. [`check`](crate::check::check) reports the errors.
-    pub fn pin(root: &Path, sources: &mut Vec<SourceFile>) -> DirectoryFiles {
+    pub async fn pin(
+        client: &Client,
+        root: &Path,
+        sources: &mut Vec<SourceFile>,
+    ) -> DirectoryFiles {
         let mut found = DirectoryFiles::default();
         let is_concerned = |source: &SourceFile| {
             let text = unitfile::decode_lossy(&source.content);
@@ -61,6 +65,7 @@ impl DirectoryFiles {
             let paths = named_paths(&file);
             if check_named_paths(&name, &paths).is_ok() {
                 named.extend(paths.iter().map(|path| parent.join(path)));
+                trees.keep_stored(client, &root.join(&parent), &file).await;
                 let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file));
                 found.units.insert(name, UnitFiles { file, tree });
             }

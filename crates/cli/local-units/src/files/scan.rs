@@ -69,7 +69,7 @@ pub(super) fn scan(
         }
     }
     // an image gets the files as they are
-    if *context == BuildContext::default() {
+    if *context == BuildContext::default() && !summaries.keeps_modules {
         summaries.adapt_modules(&mut listing.files)?;
     }
     summaries.read(&listing.files)?;

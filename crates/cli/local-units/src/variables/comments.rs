@@ -1,0 +1,118 @@
+//! Keeps a comment in a file of variables from shortening a value that a set has.
+//!
+//! Up to 1.2.0, ` # ` was part of the value, as it may be in a password.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use client::Client;
+use model::deployment::VariableNames;
+use unit_directory::{FileKind, SourceFile, Variables, placeholders};
+
+/// The values that end at a comment.
+#[derive(Clone, Default)]
+pub struct Comments {
+    lines: Vec<Line>,
+    /// The variables without their comments, and with them.
+    readings: [Variables; 2],
+    /// The credentials that use them, with their placeholders.
+    credentials: Vec<SourceFile>,
+}
+
+#[derive(Clone)]
+struct Line {
+    place: String,
+    name: String,
+    /// The value with the comment.
+    whole: String,
+}
+
+impl Comments {
+    /// `files` are the paths and texts from which the variables were read.
+    pub(super) fn new(variables: &Variables, files: &[(&Path, String)]) -> anyhow::Result<Self> {
+        let (mut lines, mut with_comments) = (Vec::new(), variables.clone());
+        for (path, text) in files {
+            for (number, name, whole) in variables.shortened(text) {
+                with_comments.set(&format!("{name}={whole}"))?;
+                let (name, whole) = (name.to_owned(), whole.to_owned());
+                let place = format!("{}:{number}", path.display());
+                lines.push(Line { place, name, whole });
+            }
+        }
+        Ok(Comments {
+            lines,
+            readings: [variables.clone(), with_comments],
+            credentials: Vec::new(),
+        })
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.lines.is_empty()
+    }
+
+    /// Notes a credential, before its variables are replaced.
+    pub(super) fn note(&mut self, credential: &SourceFile) {
+        if self.lines_of(credential).next().is_some() {
+            self.credentials.push(credential.clone());
+        }
+    }
+
+    fn lines_of(&self, file: &SourceFile) -> impl Iterator<Item = &Line> {
+        self.lines
+            .iter()
+            .filter(|line| placeholders(file).iter().any(|it| it.name == line.name))
+    }
+
+    /// Returns an error for each line that would shorten a value of a set. `known` are its variables.
+    pub async fn errors(
+        &self,
+        client: &Client,
+        set: &str,
+        known: &VariableNames,
+    ) -> anyhow::Result<BTreeSet<String>> {
+        if self.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let summaries = client.unit_summaries().await?.into_iter();
+        let own = BTreeSet::from_iter(summaries.filter(|it| it.set == set).map(|it| it.name));
+        let mut units = client.units().await?;
+        units.retain(|it| own.contains(&it.name));
+        let options = || units.iter().flat_map(|it| &it.options);
+        let mut shortened = Vec::from_iter(
+            self.lines
+                .iter()
+                .filter(|line| options().any(|it| it.value.contains(&line.whole))),
+        );
+        let stored = client.credentials().await?;
+        for file in &self.credentials {
+            let FileKind::Credential(name) = &file.kind else {
+                continue;
+            };
+            let name = client.namespace().qualify(name);
+            // none for a viewer, who cannot compare values
+            let differs = async |variables: &Variables| {
+                let mut file = file.clone();
+                variables.substitute(&mut file).ok()?;
+                let compared = client.set_credential(&name, &file.content, true).await;
+                Some(compared.ok()?.changed)
+            };
+            // Another change of the credential hides the value. A set that remembers no variable was
+            // applied with 1.2.0, which kept the comment.
+            let is_of_1_2 = known.filled.is_empty()
+                && known.empty.is_empty()
+                && stored.iter().any(|it| it.name == name && it.set == set);
+            let [short, whole] = &self.readings;
+            if differs(short).await == Some(true)
+                && (is_of_1_2 || differs(whole).await == Some(false))
+            {
+                shortened.extend(self.lines_of(file));
+            }
+        }
+        let error = |Line { place, name, .. }: &Line| {
+            format!(
+                "{place}: error: the comment would shorten the value of {name} that the set has; put the value in quotes"
+            )
+        };
+        Ok(shortened.into_iter().map(error).collect())
+    }
+}

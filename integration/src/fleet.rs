@@ -33,8 +33,13 @@ impl Version {
         number: "1.2.0",
         commit: "578e194a",
     };
+    /// The fourth release.
+    pub const V1_3: Version = Version {
+        number: "1.3.0",
+        commit: "cc578471",
+    };
     /// All releases, oldest first.
-    pub const RELEASED: [Version; 3] = [Version::V1_0, Version::V1_1, Version::V1_2];
+    pub const RELEASED: [Version; 4] = [Version::V1_0, Version::V1_1, Version::V1_2, Version::V1_3];
 
     /// Where `cargo xtask previous-release` puts its `source` and its `programs`.
     pub fn folder(self) -> PathBuf {

@@ -1,6 +1,8 @@
 //! The scripts in `integration/compatibility` give the results that each released version has given.
 //! Its README describes them.
 
+mod cases;
+mod generated;
 mod player;
 mod recording;
 mod results;
@@ -53,7 +55,9 @@ mod long {
     #[test]
     fn the_released_programs_give_the_recorded_results() -> Result<()> {
         let (all, updates) = (Script::read_all()?, std::env::var_os("UPDATE").is_some());
-        for version in Version::RELEASED {
+        let selected = std::env::var("RELEASE").ok();
+        let is_selected = |it: &Version| selected.as_ref().is_none_or(|number| number == it.number);
+        for version in Version::RELEASED.into_iter().filter(is_selected) {
             let fleet = Fleet::released(version)?;
             if updates {
                 pack_examples(version)?;

@@ -50,6 +50,16 @@ fn machines_are_upgraded_from_1_2_on_the_embedded_store() -> Result<()> {
 }
 
 #[test]
+fn machines_are_upgraded_from_1_3_on_the_embedded_store() -> Result<()> {
+    run(
+        "upgrade-3s",
+        Version::V1_3,
+        Backing::EmbeddedStore,
+        upgrade_and_return,
+    )
+}
+
+#[test]
 fn machines_are_upgraded_from_1_0_on_etcd() -> Result<()> {
     run(
         "upgrade-0e",
@@ -74,6 +84,16 @@ fn machines_are_upgraded_from_1_2_on_etcd() -> Result<()> {
     run(
         "upgrade-2e",
         Version::V1_2,
+        Backing::Etcd,
+        upgrade_and_return,
+    )
+}
+
+#[test]
+fn machines_are_upgraded_from_1_3_on_etcd() -> Result<()> {
+    run(
+        "upgrade-3e",
+        Version::V1_3,
         Backing::Etcd,
         upgrade_and_return,
     )

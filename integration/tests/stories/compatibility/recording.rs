@@ -51,7 +51,8 @@ pub(super) fn write(version: Version, script: &Script, outcomes: &[Outcome]) -> 
     Ok(std::fs::write(path(version, script), text)?)
 }
 
-fn parse(text: &str) -> Result<(Vec<String>, Vec<Outcome>)> {
+/// Returns the commands of a recording, and their outcomes.
+pub(super) fn parse(text: &str) -> Result<(Vec<String>, Vec<Outcome>)> {
     let (mut commands, mut outcomes, mut stdout) = (Vec::new(), Vec::new(), String::new());
     for line in text.split_terminator('\n') {
         if let Some(command) = line.strip_prefix("$ ") {

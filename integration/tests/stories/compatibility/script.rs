@@ -98,7 +98,7 @@ impl Script {
         steps.filter(|step| matches!(step.action, Action::Compare(_)))
     }
 
-    fn parse(name: &str, text: &str) -> Result<Script> {
+    pub(super) fn parse(name: &str, text: &str) -> Result<Script> {
         let mut script = Script {
             name: name.to_owned(),
             since: 0,

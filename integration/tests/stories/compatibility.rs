@@ -51,6 +51,12 @@ mod long {
     use super::results::Outcome;
     use super::*;
 
+    #[test]
+    fn units_of_1_2_that_1_3_broke_run_again() -> Result<()> {
+        let script = Script::parse("restored", include_str!("compatibility/restored.txt"))?;
+        play_all("restored", Fleet::built()?, &[&script]).map(drop)
+    }
+
     /// With `UPDATE=1`, records the results that are missing or differ.
     #[test]
     fn the_released_programs_give_the_recorded_results() -> Result<()> {

@@ -59,6 +59,15 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         pending_seconds: wait_limit(blocking.block_attempts).map_or(0, |limit| limit.as_secs()),
     };
     let scaled = client.scale(template.as_str(), &request).await;
+    // a viewer may ask for the present count
+    if let Err(ClientError::Api { code: 403, .. }) = scaled
+        && let Ok(units) = client.unit_summaries().await
+        && unit_directory::scale(&template, *count, &units)
+            .is_ok_and(|it| it.start.is_empty() && it.remove.is_empty())
+    {
+        output::eprint(&format!("{template} has {count} instances already"));
+        return Ok(ExitCode::SUCCESS);
+    }
     let scaled = scaled.map_err(|error| match error {
         // the message names the template or its instance
         ClientError::Api { code: 409, .. } => anyhow::Error::new(error),

@@ -8,9 +8,7 @@ mod mount;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
-use unitfile::{UnitFile, UnitName};
-
-use crate::requirements::{QUADLET, SECTION};
+use unitfile::UnitName;
 
 pub use mount::{Mount, MountSource, normalize};
 
@@ -99,11 +97,6 @@ impl QuadletName {
             stem: stem.to_owned(),
             service: UnitName::parse(&kind.service_of(stem)).ok()?,
         })
-    }
-
-    /// The source of a stored unit. `None` if the unit is no Quadlet.
-    pub fn of(file: &UnitFile) -> Option<Self> {
-        Self::parse(file.values(SECTION, QUADLET).last()?)
     }
 
     /// The name without its suffix.

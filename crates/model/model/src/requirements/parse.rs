@@ -10,7 +10,7 @@ use unitfile::{UnitFile, UnitName};
 use super::options::{
     AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, FENCE, GLOBAL, LEGACY_BOOT_ID, LEGACY_CONFLICTS,
     LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA, MACHINE_ID, MACHINE_METADATA,
-    MACHINE_OF, PORT, PREFER, REPLACES, SPREAD, STICKY, typed,
+    MACHINE_OF, PORT, PREFER, QUADLET, REPLACES, SECTION, SPREAD, STICKY, typed,
 };
 use super::section::Section;
 use super::values::split_key_value;
@@ -18,12 +18,12 @@ use super::{
     Expression, ExpressionError, HealthCheck, MachineSelector, Peer, Port, Requirements,
     TemplateReference, references,
 };
-use crate::Resources;
 use crate::address::UnitAddress;
 use crate::files::files_version;
 use crate::kind::is_job;
 use crate::quadlet::{PodmanVersion, QuadletName};
 use crate::resources::{parse_cpu, parse_memory};
+use crate::{Namespace, Resources};
 
 /// How many regular expressions a unit may have. Each takes up to half a megabyte of memory.
 pub(super) const MAX_EXPRESSIONS: usize = 32;
@@ -73,7 +73,7 @@ impl Requirements {
             addresses: addresses(section),
             ports: ports(section),
             auto_ports: section.auto_ports(),
-            namespace: crate::Namespace::of(section.file),
+            namespace: Namespace::of(section.file),
             stop_delay: section.get(typed::STOP_DELAY),
             min_ready: section.get(typed::MIN_READY),
             health_check: HealthCheck::from_section(section).map(Box::new),
@@ -92,6 +92,13 @@ impl Requirements {
             templates: templates(section),
             stops_with: super::ties::stops_with(section),
         }
+    }
+}
+
+impl QuadletName {
+    /// The source of a stored unit. `None` if the unit is no Quadlet.
+    pub fn of(file: &UnitFile) -> Option<Self> {
+        Self::parse(file.values(SECTION, QUADLET).last()?)
     }
 }
 

@@ -77,7 +77,26 @@ const V1_2: Release = Release {
     deployments: &["succeeded", "succeeded", "failed", "succeeded"],
 };
 
-const RELEASES: [Release; 3] = [V1_0, V1_1, V1_2];
+/// The set in the namespace has volumes and automatic ports, and was scaled.
+const V1_3: Release = Release {
+    version: "1.3.0",
+    machine: "5a309a32494292fb79d4240602b11a89",
+    boot: "b20c9f43-4c6a-4261-a8ca-70a7ddbdbfdc/1322988",
+    submitted: [1_798_523_067, 1_798_523_056],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("job.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+        ("staging--notes@.service", "inactive", "staging--notes"),
+        ("staging--notes@1.service", "launched", "staging--notes"),
+        ("staging--notes@2.service", "launched", "staging--notes"),
+    ],
+    ..V1_2
+};
+
+const RELEASES: [Release; 4] = [V1_0, V1_1, V1_2, V1_3];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -120,14 +139,16 @@ async fn a_backup_of_each_release_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_files_is_restored() {
-    let dir = tempfile::tempdir().unwrap();
-    let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
-    unpack(&V1_2.file("files.backup.gz"), &path);
-    let backup = Backup::open(&path, &[]).unwrap();
-    assert!(backup.has(&Content::of(b"page of the fixture\n").digest));
-    std::fs::write(&path, &backup.records).unwrap();
-    store::restore(&path, &store_dir).await.unwrap();
-    check_content(&V1_2, &store_dir).await;
+    for release in [V1_2, V1_3] {
+        let dir = tempfile::tempdir().unwrap();
+        let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
+        unpack(&release.file("files.backup.gz"), &path);
+        let backup = Backup::open(&path, &[]).unwrap();
+        assert!(backup.has(&Content::of(b"page of the fixture\n").digest));
+        std::fs::write(&path, &backup.records).unwrap();
+        store::restore(&path, &store_dir).await.unwrap();
+        check_content(&release, &store_dir).await;
+    }
 }
 
 /// Starts the machine with its identity and this store, and compares everything that users had stored.

@@ -159,7 +159,10 @@ fn cause(error: &Error) -> String {
 fn invalid_option(error: &Error) -> String {
     let option_and_value = context(error, ContextKind::InvalidArg);
     let option = option_and_value.split([' ', '[', '=']).next();
-    option.unwrap_or_default().to_owned()
+    option
+        .filter(|it| !it.is_empty())
+        .unwrap_or(&option_and_value)
+        .to_owned()
 }
 
 fn context(error: &Error, kind: ContextKind) -> String {

@@ -83,7 +83,8 @@ impl Comments {
                 .iter()
                 .filter(|line| options().any(|it| it.value.contains(&line.whole))),
         );
-        let stored = client.credentials().await?;
+        // a cluster without certificates has none
+        let stored = client.credentials().await.unwrap_or_default();
         for file in &self.credentials {
             let FileKind::Credential(name) = &file.kind else {
                 continue;

@@ -12,7 +12,11 @@ stable() { sed -E 's/^(CredentialVersion=.*):.*/\1/; s/(PORT\w*=)2[0-9]{4}/\1/g;
 
 submit() { clean_up $unit ${file#*/}; fleetctl submit $set/$unit >&2 && fleetctl cat $unit | stable; }
 
-load() { clean_up $unit ${file#*/}; fleetctl load $set/$unit >&2 && systemctl cat $unit | stable; }
+load() {
+    clean_up $unit ${file#*/}
+    fleetctl uncordon $FIRST >&2
+    fleetctl load $set/$unit >&2 && systemctl cat $unit | stable
+}
 
 with_variable() {
     echo 'VALUE={{value}}' >$set/credentials/$set.env
@@ -23,9 +27,10 @@ with_variable() {
 
 check() { with_variable "$1" check; }
 
-# The second value is that of the next deployment.
+# The second value is that of the next deployment. The unit does not start: its stop may take minutes.
 apply() {
     clean_up --set $set
+    fleetctl cordon $FIRST $SECOND >&2
     with_variable "$1" apply --no-block "${@:3}" && fleetctl cat $unit | stable || return
     with_variable "$2" apply --dry-run || [ $? = 2 ]
 }

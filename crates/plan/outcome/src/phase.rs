@@ -93,6 +93,10 @@ fn phase_without_machine(goal: Goal, status: &UnitStatus) -> Phase {
 
 fn load_phase(status: &UnitStatus) -> Phase {
     match current_state(status) {
+        // the machine is fetching its files
+        Some(state) if state.starting && status.current_state == DesiredState::Inactive => {
+            Phase::InProgress(Reason::state(status))
+        }
         Some(state) if !state.problem.is_empty() => failed(status, state),
         Some(_) if status.current_state == DesiredState::Loaded => {
             on_previous_machine(status).map_or(Phase::Reached, Phase::InProgress)
@@ -290,6 +294,18 @@ mod tests {
             started("launched", "loaded/inactive/dead"),
             Phase::ProbablyReached
         );
+    }
+
+    #[test]
+    fn a_load_waits_for_the_files() {
+        let mut status = status(
+            "loaded",
+            "inactive",
+            "not-found/inactive/dead/fetching its files",
+        );
+        assert!(matches!(load_phase(&status), Phase::Failed(_)));
+        status.states[0].starting = true;
+        assert!(matches!(load_phase(&status), Phase::InProgress(_)));
     }
 
     #[test]

@@ -88,6 +88,8 @@ pub(crate) async fn resolve(
         FileAction::Keep | FileAction::CannotReplace => None,
     }));
     resolver.quadlets.prepare(client, &mut submitted).await?;
+    let named = submitted.iter().map(|(name, file)| (*name, &**file));
+    crate::namespace::check_boundary(client, named.collect()).await?;
     let files = submitted.iter().map(|(_, file)| &**file);
     resolver.trees.upload(client, files).await?;
     Ok((units, watch))

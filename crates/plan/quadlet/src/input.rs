@@ -10,7 +10,7 @@ use model::files::{self, words};
 use model::names::PODMAN_VARIABLE;
 use model::requirements::{Probe, SECTION, port_variable};
 use model::{Namespace, Requirements, fence};
-use unitfile::{UnitName, UnitOption, expand_specifiers};
+use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
 
 use crate::implied::MARK;
 use crate::moved_mounts::MovedMounts;
@@ -19,7 +19,7 @@ use crate::{DEPENDENCIES, Mount, Quadlet, QuadletKind, Used, health};
 
 /// The network of containers that have the cluster's names and name no network. Since 1.2.0, they can
 /// find each other there by the names of their containers.
-const NAMES_NETWORK: &str = "fleet-names";
+pub const NAMES_NETWORK: &str = "fleet-names";
 
 /// SIGKILL is a failure unless it comes from podman's stop. systemd sets the variable for a stop command
 /// only if the program has ended before it.
@@ -48,30 +48,8 @@ impl GeneratorInput {
             .instance()
             .and_then(|it| quadlet.name.with_instance(it));
         let name = instance.unwrap_or_else(|| quadlet.name.clone());
-        let mut source = Source {
-            options: quadlet.file.read_options().to_vec(),
-            quadlet,
-        };
-        // what the generator derives from the name of the service, it writes with specifiers
-        source.remove("ServiceName");
-        source
-            .options
-            .retain(|it| it.name != MARK && it.section != SECTION);
         let mut uses = quadlet.uses();
-        source.rename_dependencies(&uses);
-        source.use_pinned_image(&mut uses);
-        source.move_relative_mounts(unit);
-        source.pass_variable_ports();
-        source.keep_written_name(unit);
-        if has_resolver {
-            source.resolve_names();
-        }
-        match quadlet.kind() {
-            QuadletKind::Container => source.adapt_container(unit),
-            // otherwise the update of its only member would stop the pod
-            QuadletKind::Pod => source.add("PodmanArgs", "--exit-policy=continue"),
-            _ => {}
-        }
+        let source = Source::new(unit, quadlet, &mut uses, has_resolver);
         let references = quadlet.references();
         uses.retain(|used| references.contains(&used.name));
         let stand_ins = uses.iter().map(|it| (it.name.to_string(), it.stand_in()));
@@ -131,13 +109,49 @@ impl GeneratorInput {
     }
 }
 
+/// A stored Quadlet as the generator gets it on a machine that serves the cluster's names.
+pub(crate) fn adapted(unit: &UnitName, quadlet: &Quadlet) -> Quadlet {
+    let source = Source::new(unit, quadlet, &mut quadlet.uses(), true);
+    Quadlet {
+        name: quadlet.name.clone(),
+        file: UnitFile::from_options(source.options).unwrap_or_else(|_| quadlet.file.clone()),
+    }
+}
+
 /// A source that is being adapted.
 struct Source<'a> {
     quadlet: &'a Quadlet,
     options: Vec<UnitOption>,
 }
 
-impl Source<'_> {
+impl<'a> Source<'a> {
+    fn new(unit: &UnitName, quadlet: &'a Quadlet, uses: &mut [Used], has_resolver: bool) -> Self {
+        let mut source = Source {
+            options: quadlet.file.read_options().to_vec(),
+            quadlet,
+        };
+        // what the generator derives from the name of the service, it writes with specifiers
+        source.remove("ServiceName");
+        source
+            .options
+            .retain(|it| it.name != MARK && it.section != SECTION);
+        source.rename_dependencies(uses);
+        source.use_pinned_image(uses);
+        source.move_relative_mounts(unit);
+        source.pass_variable_ports();
+        source.keep_written_name(unit);
+        if has_resolver {
+            source.resolve_names();
+        }
+        match quadlet.kind() {
+            QuadletKind::Container => source.adapt_container(unit),
+            // otherwise the update of its only member would stop the pod
+            QuadletKind::Pod => source.add("PodmanArgs", "--exit-policy=continue"),
+            _ => {}
+        }
+        source
+    }
+
     fn add_to(&mut self, section: &str, name: &str, value: impl Into<String>) {
         self.options.push(UnitOption {
             section: section.to_owned(),

@@ -17,6 +17,7 @@
 //! | `names` | whether a container gets the cluster's names, and which servers it has for others |
 //! | `implied` | the options that fleetctl adds to a source |
 //! | `input` | the files that a machine gives podman's generator |
+//! | `invocation` | the options that podman gets, however they are written |
 //! | `moved_mounts` | where its relative mounts are on a machine |
 //! | `health` | the command with which a machine checks a container |
 //! | `exec` | the container for `fleetctl exec` while the unit has none |
@@ -32,6 +33,7 @@ mod image;
 mod implied;
 mod input;
 mod installed;
+mod invocation;
 mod kube;
 mod mounts;
 mod moved_mounts;
@@ -43,10 +45,11 @@ pub use context::BuildContext;
 pub use health::check_command;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
 pub use implied::{Implied, as_source, has_own_install};
-pub use input::{GeneratorInput, SECRET_PREFIX};
+pub use input::{GeneratorInput, NAMES_NETWORK, SECRET_PREFIX};
 pub use installed::Installed;
+pub use invocation::Invocation;
 pub use model::quadlet::{Mount, MountSource, PodmanVersion, QuadletKind, QuadletName};
 pub use model::volume::DATA_DIRECTORY;
 pub use names::NameServers;
-pub use source::{DEPENDENCIES, Quadlet};
+pub use source::{DEPENDENCIES, NETWORK_MODES, Quadlet};
 pub use uses::Used;

@@ -36,7 +36,7 @@ const LATER_OPTIONS: [(PodmanVersion, &[&str]); 3] = [
 ];
 
 /// The values of `Network=` that name no network which containers could share.
-const NETWORK_MODES: [&str; 8] = [
+pub const NETWORK_MODES: [&str; 8] = [
     "bridge",
     "default",
     "host",

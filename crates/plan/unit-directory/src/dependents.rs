@@ -6,6 +6,7 @@ use api_types::warning::{Warning, WarningKind};
 use deployment_plan::Plan;
 use model::requirements::ties;
 use model::{Cluster, DesiredState};
+use quadlet::{Quadlet, QuadletKind};
 use unitfile::{Hash, UnitName};
 
 /// Returns a warning for each launched unit of any set that the removal of another one takes down.
@@ -31,4 +32,23 @@ pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> 
     };
     let launched = units.filter(|(_, _, state)| *state == DesiredState::Launched);
     launched.filter_map(warning).collect()
+}
+
+/// A network that a directory lacks may be another set's, but not one that its deployment removes.
+pub(crate) fn removed_networks(plan: &Plan) -> impl Iterator<Item = String> {
+    let is_removed = |name: &str| {
+        plan.content
+            .unit(name)
+            .is_some_and(|it| it.action.is_removal())
+    };
+    let staying = plan.content.units.iter().filter(|it| it.is_present());
+    staying.filter_map(move |unit| {
+        let mut uses = Quadlet::of(plan.files.get(&unit.hash)?)?.uses().into_iter();
+        let lost = uses
+            .find(|it| it.name.kind == QuadletKind::Network && is_removed(it.service.as_str()))?;
+        Some(format!(
+            "{} joins {}, which the directory no longer has",
+            unit.name, lost.name
+        ))
+    })
 }

@@ -24,7 +24,7 @@
 //! | `dependents` | units that need one which a deployment removes |
 //! | `other_directory` | another application whose directory has the same name |
 //! | `separated` | units that name one another and may run on different machines |
-//! | `shared` | containers, volumes and paths that another set or namespace has too |
+//! | `boundary` | what units share with those of other sets and namespaces |
 //! | `unmanaged` | instances that systemd creates, and that an update does not restart |
 //!
 //! `model::deployment` compares the units with those of the cluster, and orders the changes.
@@ -32,6 +32,7 @@
 //! The crate has no clock, no randomness and no I/O: fleetctl reads the files.
 
 mod activation;
+mod boundary;
 mod credentials;
 mod data;
 mod dependents;
@@ -50,7 +51,6 @@ mod refusal;
 mod request_files;
 mod scale;
 mod separated;
-mod shared;
 mod source_file;
 mod undo;
 mod unit_directory;
@@ -58,6 +58,7 @@ mod unmanaged;
 mod unused_files;
 mod variables;
 
+pub use boundary::{Boundary, Findings};
 pub use credentials::{KnownCredentials, missing_credential, returning_credentials};
 pub use describe::{describe, progress};
 pub use desired::{DesiredUnit, DesiredUnitError, desired_units};

@@ -25,6 +25,7 @@ use unitfile::{ParseError, UnitFile, UnitName, UnitOption, UnitType, expand_spec
 
 use containers::PodmanNames;
 use directories::Directories;
+pub(crate) use directories::directory_root;
 
 /// The options of systemd whose values are names or patterns of units.
 const REFERENCES: [&str; 24] = [
@@ -180,12 +181,15 @@ impl Scope {
         Ok(UnitFile::from_options(options)?)
     }
 
-    /// The first path in a text that would lead to a directory of another namespace, with the path
-    /// that this one has in its place.
-    pub fn foreign_path(&self, text: &str) -> Option<(String, String)> {
-        let (root, name) = self.directories.first_in(text)?;
-        let own = self.namespace.prefixed(name);
-        Some((format!("{root}{name}"), format!("{root}{own}")))
+    /// Refuses a credential with the path of a directory that has got the prefix: a credential reaches
+    /// its unit as it is written.
+    pub(crate) fn refuse_credential(&self, name: &str, value: &[u8]) -> Option<String> {
+        let (root, directory) = self.directories.first_in(&String::from_utf8_lossy(value))?;
+        Some(format!(
+            "credential {name} names {root}{directory}, which is {root}{} in this namespace: write \
+             {{{{NAME}}}} in its place and set that with --var, or accept this with --allow-shared",
+            self.namespace.prefixed(directory)
+        ))
     }
 
     fn value(&self, unit: &UnitName, option: &UnitOption) -> String {
@@ -199,7 +203,7 @@ impl Scope {
                 map_words(value, |word| self.reference(unit, name, word))
             }
             _ if USERS.contains(&name) => map_words(value, |word| if_in(&self.users, word)),
-            _ if directories::is_option(name) => map_words(value, |word| self.directory(word)),
+            _ if directory_root(name).is_some() => map_words(value, |word| self.directory(word)),
             _ if name.starts_with("Exec") || name == "HealthCheck" => {
                 self.paths(&self.command(value))
             }

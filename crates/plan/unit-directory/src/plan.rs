@@ -11,12 +11,12 @@ use model::{Cluster, requirements};
 use unitfile::UnitName;
 
 use crate::activation::manual_jobs;
-use crate::dependents::lost_dependencies;
+use crate::boundary::Boundary;
+use crate::dependents::{lost_dependencies, removed_networks};
 use crate::describe::{Description, planned_progress, progress};
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::other_directory::other_directory;
 use crate::separated::separated_units;
-use crate::shared::Comparison;
 use crate::unmanaged::outdated_instances;
 use crate::unused_files::{check_compose, check_pruning, unused_files};
 use crate::{DesiredUnitError, KnownCredentials, Refusal, UnitDirectory, data, desired_units};
@@ -75,22 +75,31 @@ impl Plan {
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
         let namesake = other_directory(&plan.deployment, cluster);
-        let comparison = Comparison {
-            set,
-            directory,
-            units: &desired,
-            content: &plan.deployment.content,
+        let boundary = Boundary {
+            units: desired
+                .iter()
+                .map(|(name, unit)| (name, &unit.file))
+                .collect(),
+            set: Some(set),
+            credentials: &directory.credentials,
             cluster,
             allow_shared: options.allow_shared,
         };
-        let shared = comparison.findings();
+        let mut shared = boundary.check();
+        shared.refusals.extend(removed_networks(&plan.deployment));
+        if let Some(scope) = directory.scope().filter(|_| !options.allow_shared) {
+            let values = directory.credentials.iter();
+            shared
+                .refusals
+                .extend(values.filter_map(|(name, value)| scope.refuse_credential(name, value)));
+        }
         if !shared.refusals.is_empty() {
-            return Err(Refusal(shared.refusals));
+            return Err(Refusal(Vec::from_iter(shared.refusals)));
         }
         plan.warnings = [
             Vec::from_iter(namesake.filter(|_| options.default_name)),
             replaced,
-            shared.warnings,
+            Vec::from_iter(shared.warnings),
             unused_files(directory, &plan.deployment.content, cluster),
             lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),

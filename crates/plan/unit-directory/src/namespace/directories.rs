@@ -27,8 +27,12 @@ const ROOTS: [(&str, &[&str]); 5] = [
 #[derive(Debug, Clone, Default)]
 pub(super) struct Directories(BTreeSet<(String, String)>);
 
-pub(super) fn is_option(name: &str) -> bool {
-    ROOTS.iter().any(|(option, _)| *option == name)
+/// Where systemd creates the directories of an option such as `StateDirectory=`.
+pub(crate) fn directory_root(option: &str) -> Option<&'static str> {
+    ROOTS
+        .iter()
+        .find(|it| it.0 == option)
+        .map(|(_, roots)| roots[0])
 }
 
 impl Directories {

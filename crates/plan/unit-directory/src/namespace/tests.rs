@@ -5,6 +5,7 @@
 //! | `PATH: LINE; LINE` | writes a file of the directory |
 //! | `rm PREFIX` | removes files |
 //! | `apply SET [NAMESPACE] [--prune] [--allow-shared]` | prints refusals and warnings, or stores the units |
+//! | `twice PATH: LINE; LINE` | applies one file as production and as staging, and forgets both |
 //! | `show UNIT`, `written UNIT` | prints the stored file; the file as `cat` shows it |
 //! | `networks UNIT` | prints the networks that podman's generator gets |
 
@@ -32,7 +33,7 @@ fn scenarios() {
     });
 }
 
-#[derive(Default)]
+#[derive(Default, Clone)]
 struct Player {
     files: BTreeMap<String, String>,
     cluster: Cluster,
@@ -46,6 +47,12 @@ impl Player {
                 Ok(warnings) => return warnings.into_iter().map(|it| it + "\n").collect(),
                 Err(refusal) => return format!("refused: {refusal}\n"),
             },
+            ["twice", file @ ..] => {
+                let mut copy = self.clone();
+                copy.play(&file.join(" "));
+                copy.apply("app", &[]).unwrap();
+                return copy.play("apply app staging");
+            }
             ["show", unit] => return one_line(self.file(unit)).trim_end().to_owned() + "\n",
             ["written", unit] => {
                 return one_line(&as_written(self.file(unit))).trim_end().to_owned() + "\n";

@@ -1,0 +1,148 @@
+//! The options that podman gets for a container, a pod, a volume or a network.
+//!
+//! An option has many spellings: a key of a Quadlet, `PodmanArgs=`, or `podman run` in a command, each
+//! with short and long names. Here they all become the long option of podman's command line.
+
+use model::files::words;
+use unitfile::{UnitName, expand_specifiers};
+
+use crate::{Quadlet, input};
+
+/// The options that concern a machine: the long name, a second one, and the key of a Quadlet.
+const OPTIONS: [(&str, &str, &str); 12] = [
+    ("--device", "", "AddDevice"),
+    ("--hostname", "-h", "HostName"),
+    ("--ip", "", "IP"),
+    ("--ip6", "", "IP6"),
+    ("--mount", "", "Mount"),
+    ("--network", "--net", "Network"),
+    ("--network-alias", "--net-alias", "NetworkAlias"),
+    ("--pod", "", "Pod"),
+    ("--publish", "-p", "PublishPort"),
+    ("--rootfs", "", "Rootfs"),
+    ("--subnet", "", "Subnet"),
+    ("--volume", "-v", "Volume"),
+];
+
+/// The usual options without a value. Any other would take the image for its value.
+const SWITCHES: &str =
+    "--detach --init --interactive --privileged --read-only --replace --rm --tty";
+
+/// The short options without a value.
+const SHORT_SWITCHES: [char; 5] = ['d', 'i', 't', 'q', 'P'];
+
+/// The options of one command of podman or Docker, with their long names.
+#[derive(Debug, Default)]
+pub struct Invocation(Vec<(String, String)>);
+
+impl Invocation {
+    /// The options that the generator writes for a stored Quadlet, after a machine has adapted it.
+    pub fn of_quadlet(unit: &UnitName, quadlet: &Quadlet) -> Invocation {
+        let (adapted, uses) = (input::adapted(unit, quadlet), quadlet.uses());
+        let resolve = |field: &str| {
+            let name = field.trim_end_matches([':', ',']);
+            let used = uses.iter().find(|it| it.name.to_string() == name);
+            used.map_or(name, |it| &it.podman_name).to_owned() + &field[name.len()..]
+        };
+        let mut arguments = vec![format!("--name={}", adapted.podman_name())];
+        for (option, _, key) in OPTIONS {
+            let values = match key {
+                "Volume" | "Rootfs" => adapted.values(key).into_iter().map(str::to_owned).collect(),
+                _ => adapted.words(key),
+            };
+            for value in values {
+                let mode = if value.ends_with(".container") {
+                    "container:"
+                } else {
+                    ""
+                };
+                let value = String::from_iter(value.split_inclusive([':', ',', '=']).map(resolve));
+                arguments.push(format!("{option}={mode}{value}"));
+            }
+        }
+        arguments.extend(
+            adapted
+                .value("Device")
+                .map(|it| format!("--opt=device={it}")),
+        );
+        arguments.extend(adapted.value("Options").map(|it| format!("--opt=o={it}")));
+        arguments.extend(adapted.words("PodmanArgs"));
+        Invocation::parse(&Vec::from_iter(
+            arguments.iter().map(|it| expand_specifiers(it, unit)),
+        ))
+    }
+
+    /// The containers that a command line creates, even within `sh -c`.
+    pub fn in_command(line: &str) -> Vec<Invocation> {
+        let is_engine = |word: &String| {
+            !word.contains(['=', ' ']) && (word.ends_with("podman") || word.ends_with("docker"))
+        };
+        let outer = words(line);
+        let scripts = outer
+            .iter()
+            .filter(|it| it.contains(' '))
+            .map(|it| words(it));
+        let mut found = Vec::new();
+        for command in scripts.chain([outer.clone()]) {
+            let mut rest = command.iter();
+            while rest.any(is_engine) && rest.any(|it| it == "run" || it == "create") {
+                found.push(Invocation::parse(&mut rest));
+            }
+        }
+        found
+    }
+
+    /// Reads options up to the image.
+    fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
+        let (mut arguments, mut options) = (arguments.into_iter().peekable(), Vec::new());
+        // a variable may stand for further options
+        while let Some(word) = arguments.next_if(|it| it.starts_with(['-', '$', '\\'])) {
+            let Some((name, attached)) = split_option(word) else {
+                continue;
+            };
+            let value =
+                attached.or_else(|| Some(arguments.next_if(|it| !it.starts_with('-'))?.as_str()));
+            let long = OPTIONS
+                .iter()
+                .find(|it| it.1 == name)
+                .map(|it| it.0.to_owned());
+            options.extend(value.map(|it| (long.unwrap_or(name), it.to_owned())));
+        }
+        Invocation(options)
+    }
+
+    /// The options with their values.
+    pub fn options(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0
+            .iter()
+            .map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
+    /// The values of an option.
+    pub fn values(&self, option: &str) -> impl Iterator<Item = &str> {
+        self.options()
+            .filter(move |it| it.0 == option)
+            .map(|it| it.1)
+    }
+}
+
+/// Splits `--name=web` or `-dp80:80` into the option and its value. `None` if it takes no value.
+fn split_option(word: &str) -> Option<(String, Option<&str>)> {
+    if word.starts_with("--") {
+        let (name, value) = word
+            .split_once('=')
+            .map_or((word, None), |it| (it.0, Some(it.1)));
+        return SWITCHES
+            .split(' ')
+            .all(|it| it != name)
+            .then(|| (name.to_owned(), value));
+    }
+    let (letter, value) = word
+        .strip_prefix('-')?
+        .trim_start_matches(SHORT_SWITCHES)
+        .split_at_checked(1)?;
+    Some((
+        format!("-{letter}"),
+        Some(value.trim_start_matches('=')).filter(|it| !it.is_empty()),
+    ))
+}

@@ -1,0 +1,346 @@
+//! Keeps units from what those of other namespaces and sets have.
+//!
+//! Each finished unit is reduced to the resources that it uses. One rule, [`Boundary::judge`], decides
+//! on a resource that two units use, however their files spell it.
+//!
+//! | file | content |
+//! |---|---|
+//! | `resource` | names, paths and ports, and when two of them overlap |
+//! | `footprint` | the resources that a unit takes from systemd and podman |
+//! | `mentions` | the resources that any of its words may refer to |
+//! | `tenant` | a unit with its resources |
+
+mod footprint;
+mod mentions;
+mod resource;
+mod tenant;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::warning::{Warning, WarningKind};
+use model::credentials::used_credentials;
+use model::{Cluster, DesiredState, Namespace, Requirements};
+use quadlet::{NAMES_NETWORK, QuadletKind, QuadletName};
+use unitfile::{UnitFile, UnitName};
+
+use footprint::{Usage, expanded};
+use resource::Resource;
+use tenant::{Tenant, Use, share_networks};
+
+/// What an operator must know before units are stored.
+#[derive(Debug, Default)]
+pub struct Findings {
+    /// What would harm another unit.
+    pub refusals: BTreeSet<String>,
+    /// What may do so.
+    pub warnings: BTreeSet<Warning>,
+}
+
+/// Units that are about to be stored in a cluster.
+pub struct Boundary<'a> {
+    /// The units, with the prefixes of their namespace.
+    pub(crate) units: BTreeMap<&'a UnitName, &'a UnitFile>,
+    /// Their set. Its other units may share anything with them.
+    pub(crate) set: Option<&'a str>,
+    /// The values of their credentials, as far as they are known.
+    pub(crate) credentials: &'a BTreeMap<String, Vec<u8>>,
+    /// The cluster before the change.
+    pub(crate) cluster: &'a Cluster,
+    /// Whether the operator accepts all that they share with other namespaces.
+    pub(crate) allow_shared: bool,
+}
+
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Verdict {
+    Harm(String),
+    Doubt(String),
+}
+
+impl<'a> Boundary<'a> {
+    /// Checks units that are stored without a directory.
+    pub fn check_units(units: BTreeMap<&UnitName, &UnitFile>, cluster: &Cluster) -> Findings {
+        let credentials = &BTreeMap::new();
+        Boundary {
+            units,
+            set: None,
+            credentials,
+            cluster,
+            allow_shared: false,
+        }
+        .check()
+    }
+
+    /// Compares the units with the others of the cluster.
+    pub(crate) fn check(&self) -> Findings {
+        let (own, others) = self.tenants();
+        let mut index: BTreeMap<&Resource, Vec<Use<'_>>> = BTreeMap::new();
+        for used in others
+            .iter()
+            .flat_map(Tenant::uses)
+            .filter(|it| it.usage > Usage::Names)
+        {
+            index.entry(used.resource).or_default().push(used);
+        }
+        let has_namespaces = own.iter().chain(&others).any(|it| it.namespace.is_some());
+        let claimed = BTreeSet::from_iter(own.iter().flat_map(|it| it.footprint.claims()));
+        let mut findings = Findings::default();
+        for used in own.iter().flat_map(Tenant::uses) {
+            // the unit that claims it gets the verdict
+            if used.usage < Usage::Claims && claimed.contains(used.resource) {
+                continue;
+            }
+            let rivals = if has_namespaces && used.resource.has_extent() {
+                Vec::from_iter(
+                    index
+                        .iter()
+                        .filter(|it| used.resource.overlaps(it.0))
+                        .map(|it| it.1),
+                )
+            } else {
+                Vec::from_iter(index.get(used.resource))
+            };
+            let verdicts = rivals.into_iter().flatten().filter_map(|other| {
+                Some((
+                    self.judge(used, *other)?,
+                    used.unit.namespace != other.unit.namespace,
+                ))
+            });
+            let Some((verdict, is_separate)) = verdicts.min() else {
+                continue;
+            };
+            // what a unit has in the cluster already must not block its updates
+            match (verdict, self.is_new(used), is_separate) {
+                (Verdict::Harm(text), true, _) => findings.refusals.insert(text),
+                (Verdict::Harm(text) | Verdict::Doubt(text), _, true) => findings
+                    .warnings
+                    .insert(WarningKind::OutsideNamespace.says(text)),
+                (Verdict::Doubt(text), true, false) => findings
+                    .warnings
+                    .insert(WarningKind::SharedResource.says(text)),
+                (_, false, false) => continue,
+            };
+        }
+        findings
+    }
+
+    /// Returns the units to be stored, and those that stay beside them.
+    fn tenants(&self) -> (Vec<Tenant<'a>>, Vec<Tenant<'a>>) {
+        let others = self.cluster.units.values().filter(|it| {
+            (it.desired != DesiredState::Inactive || it.name.is_template())
+                && (self.set.is_none() || it.set.as_deref() != self.set)
+                && !self.units.contains_key(&it.name)
+        });
+        let mut others = Vec::from_iter(
+            others.filter_map(|it| Some(Tenant::new(&it.name, self.stored(&it.name)?))),
+        );
+        let own = self.units.iter().filter(|_| !others.is_empty());
+        let mut own = Vec::from_iter(own.map(|(name, file)| Tenant::new(name, file)));
+        if own.iter().all(|it| it.namespace.is_none()) {
+            return (own, others);
+        }
+        share_networks(&mut own);
+        for unit in own.iter_mut().chain(&mut others) {
+            self.add_mentions(unit);
+        }
+        (own, others)
+    }
+
+    fn add_mentions(&self, unit: &mut Tenant<'_>) {
+        unit.footprint.add_mentions(&expanded(unit.name, unit.file));
+        let used = used_credentials(unit.file);
+        for value in used.iter().filter_map(|it| self.credentials.get(&it.name)) {
+            let text = String::from_utf8_lossy(value);
+            unit.footprint.add_peers(&text);
+            if QuadletName::of(unit.file).is_none() {
+                unit.footprint.add_places(&text, false);
+            }
+        }
+    }
+
+    /// Decides on two uses of resources that overlap. `None` if they do no harm.
+    fn judge(&self, own: Use<'_>, other: Use<'_>) -> Option<Verdict> {
+        let is_copy = own.unit.written_name() == other.unit.written_name();
+        match (own.usage, other.usage) {
+            (Usage::Claims, Usage::Claims) if own.unit.namespace == other.unit.namespace => {
+                self.judge_in_namespace(own, other)
+            }
+            _ if own.unit.namespace == other.unit.namespace || self.allow_shared => None,
+            (Usage::Claims, Usage::Claims) => self.judge_claims(own, other, is_copy),
+            _ if own.unit.namespace.is_none() => None,
+            (_, Usage::Claims) => self.judge_reference(own, other),
+            (Usage::Names, _) => None,
+            _ => (is_copy && own.resource == other.resource)
+                .then(|| Verdict::Doubt(self.unseparated(own, other))),
+        }
+    }
+
+    fn judge_in_namespace(&self, own: Use<'_>, other: Use<'_>) -> Option<Verdict> {
+        let both = |rest| self.both(own, other) + rest;
+        Some(match own.resource {
+            _ if self.set.is_none()
+                || own.unit.name.is_template()
+                || other.unit.name.is_template() =>
+            {
+                return None;
+            }
+            Resource::Container(_) if self.must_share_machine(own.unit, other.unit) => {
+                Verdict::Harm(both(
+                    ", and would replace each other's container: rename one",
+                ))
+            }
+            Resource::Container(_) => Verdict::Doubt(both(
+                "; on one machine they replace each other's container: rename one",
+            )),
+            Resource::Volume(_) => Verdict::Doubt(both("; on one machine they share its data")),
+            _ => return None,
+        })
+    }
+
+    fn judge_claims(&self, own: Use<'_>, other: Use<'_>, is_copy: bool) -> Option<Verdict> {
+        let is_certain = match own.resource {
+            // the API refuses an address twice, even with `--allow-shared`
+            Resource::Address(_) => return None,
+            Resource::Port { .. } | Resource::Subnet(_)
+                if self.must_share_machine(own.unit, other.unit) =>
+            {
+                true
+            }
+            // the scheduler keeps declared ports apart
+            Resource::Port { number, .. }
+                if own
+                    .unit
+                    .requirements()
+                    .ports
+                    .iter()
+                    .any(|it| it.number == *number) =>
+            {
+                return None;
+            }
+            Resource::Port { .. } | Resource::Subnet(_) => false,
+            Resource::Path(_) => is_copy && own.resource == other.resource,
+            // containers join that network without asking, and few use their names in it
+            Resource::Host { network, .. } => network != NAMES_NETWORK,
+            _ => true,
+        };
+        // a template may never get an instance
+        let is_certain =
+            is_certain && !own.unit.name.is_template() && !other.unit.name.is_template();
+        Some(Verdict::new(is_certain, self.unseparated(own, other)))
+    }
+
+    fn judge_reference(&self, own: Use<'_>, other: Use<'_>) -> Option<Verdict> {
+        let (name, namespace) = (own.unit.name, own.unit.namespace.as_ref()?);
+        let is_explicit = |it: &Namespace| own.resource.to_string().contains(&it.prefixed(""));
+        let is_network =
+            QuadletName::of(other.unit.file).is_some_and(|it| it.kind == QuadletKind::Network);
+        if is_network || other.unit.namespace.as_ref().is_some_and(is_explicit) {
+            return None;
+        }
+        let copy = namespace.prefixed(other.unit.written_name());
+        let has_copy = self.units.keys().any(|it| it.as_str() == copy);
+        let (what, remedy, is_certain) = match other.resource {
+            // usually the name of its program or its database
+            Resource::Host { .. } if copy == name.as_str() => return None,
+            Resource::Host { network, .. } if has_copy => (
+                format!("{} of {}", other.resource, other.unit.name),
+                format!("to reach {copy}, put that only into a .network of the directory"),
+                network != NAMES_NETWORK,
+            ),
+            Resource::Unit(_) => (
+                other.resource.to_string(),
+                "apply that unit in the namespace too".to_owned(),
+                false,
+            ),
+            resource => (
+                format!("{resource} of {}", other.unit.name),
+                "set it with --var".to_owned(),
+                false,
+            ),
+        };
+        Some(Verdict::new(
+            is_certain,
+            format!(
+                "{name} uses {what}, which is not in the namespace {namespace}: {remedy}, {}",
+                self.way_out()
+            ),
+        ))
+    }
+
+    fn both(&self, own: Use<'_>, other: Use<'_>) -> String {
+        let set = self
+            .cluster
+            .units
+            .get(other.unit.name)
+            .and_then(|it| it.set.as_ref());
+        let set = set
+            .map(|it| format!(" of the set {it:?}"))
+            .unwrap_or_default();
+        format!(
+            "{} and {}{set} both have {}",
+            own.unit.name, other.unit.name, own.resource
+        )
+    }
+
+    fn unseparated(&self, own: Use<'_>, other: Use<'_>) -> String {
+        format!(
+            "{}, which a namespace does not separate: {}, {}",
+            self.both(own, other),
+            own.resource.remedy(),
+            self.way_out()
+        )
+    }
+
+    fn way_out(&self) -> &'static str {
+        match self.set {
+            Some(_) => "or accept this with --allow-shared",
+            None => "or use \"fleetctl apply --allow-shared\"",
+        }
+    }
+
+    fn must_share_machine(&self, unit: &Tenant<'_>, other: &Tenant<'_>) -> bool {
+        let (own, machine) = (unit.requirements(), self.cluster.targets.get(other.name));
+        let is_there = |id: &String| machine.is_some_and(|it| it.as_str().starts_with(id));
+        let is_anywhere = |it: &Requirements| {
+            it.global && it.selector.metadata.is_empty() && it.selector.constraints.is_empty()
+        };
+        own.machine_id.as_ref().is_some_and(is_there)
+            || is_anywhere(&own)
+            || is_anywhere(&other.requirements())
+            || (own.machine_id.is_none() && machine.is_some() && self.cluster.machines.len() == 1)
+    }
+
+    /// Whether the version in the cluster lacks this use.
+    fn is_new(&self, used: Use<'_>) -> bool {
+        self.stored(used.unit.name).is_none_or(|file| {
+            let mut stored = Tenant::new(used.unit.name, file);
+            if stored.footprint.networks.is_empty() {
+                stored
+                    .footprint
+                    .networks
+                    .clone_from(&used.unit.footprint.networks);
+            }
+            self.add_mentions(&mut stored);
+            stored.footprint.resources.get(used.resource) < Some(&used.usage)
+        })
+    }
+
+    fn stored(&self, unit: &UnitName) -> Option<&'a UnitFile> {
+        Some(
+            &self
+                .cluster
+                .files
+                .get(&self.cluster.units.get(unit)?.hash)?
+                .file,
+        )
+    }
+}
+
+impl Verdict {
+    fn new(is_certain: bool, text: String) -> Verdict {
+        if is_certain {
+            Verdict::Harm(text)
+        } else {
+            Verdict::Doubt(text)
+        }
+    }
+}

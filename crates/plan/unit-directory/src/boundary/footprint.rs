@@ -1,0 +1,264 @@
+//! What a finished unit takes from systemd and podman.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use model::Requirements;
+use model::files::words;
+use quadlet::{Invocation, Mount, MountSource, NETWORK_MODES, Quadlet, QuadletKind};
+use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
+
+use super::resource::Resource;
+use crate::namespace::directory_root;
+
+/// The beginnings of the names of disks in `/dev`. Other devices may serve several programs.
+const DISKS: &str = "disk/ dm- loop mapper/ md mmcblk nbd nvme rbd sd vd xvd zvol/";
+
+/// How a unit uses a resource.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Usage {
+    /// It reads it, or refers to it.
+    Names,
+    /// Its program gets it, and may write to it.
+    MayWrite,
+    /// It creates it, writes to it, or answers on it.
+    Claims,
+}
+
+/// The resources of one unit.
+#[derive(Debug, Default)]
+pub(super) struct Footprint {
+    pub(super) resources: BTreeMap<Resource, Usage>,
+    /// The networks in which its containers look up names.
+    pub(super) networks: BTreeSet<String>,
+}
+
+impl Footprint {
+    pub(super) fn of(unit: &UnitName, file: &UnitFile) -> Footprint {
+        let (mut found, file) = (Footprint::default(), &expanded(unit, file));
+        found.claim([Resource::Unit(unit.to_string())]);
+        file.read_options()
+            .iter()
+            .for_each(|option| found.add_option(option));
+        let Requirements {
+            addresses, ports, ..
+        } = Requirements::from_unit_file(unit, file);
+        found.claim(addresses.iter().map(|it| Resource::Address(it.ip())));
+        // a unit with an address is expected to listen only there
+        let ports = ports.iter().filter(|_| addresses.is_empty());
+        found.claim(ports.filter_map(|it| Resource::port(&it.number.to_string(), false)));
+        if let Some(quadlet) = Quadlet::of(file) {
+            found.add_invocation(quadlet.kind(), &Invocation::of_quadlet(unit, &quadlet));
+            if quadlet.kind() == QuadletKind::Kube {
+                found.claim([Resource::Manifest(written_name(unit, file).to_owned())]);
+            }
+        }
+        found
+    }
+
+    pub(super) fn add(&mut self, usage: Usage, resources: impl IntoIterator<Item = Resource>) {
+        for resource in resources {
+            let known = self.resources.entry(resource).or_insert(usage);
+            *known = usage.max(*known);
+        }
+    }
+
+    fn claim(&mut self, resources: impl IntoIterator<Item = Resource>) {
+        self.add(Usage::Claims, resources);
+    }
+
+    pub(super) fn claims(&self) -> impl Iterator<Item = &Resource> {
+        self.resources
+            .iter()
+            .filter(|it| *it.1 == Usage::Claims)
+            .map(|it| it.0)
+    }
+
+    fn add_option(
+        &mut self,
+        UnitOption {
+            section,
+            name,
+            value,
+        }: &UnitOption,
+    ) {
+        if name.starts_with("Exec") && section != "Container" {
+            for invocation in Invocation::in_command(value) {
+                self.add_invocation(QuadletKind::Container, &invocation);
+            }
+        }
+        for word in words(value) {
+            let (first, rest) = word.split_once(':').unwrap_or((&word, ""));
+            match name.as_str() {
+                "Alias" => self.claim([Resource::Unit(word)]),
+                "BindPaths"
+                | "PIDFile"
+                | "ReadWriteDirectories"
+                | "ReadWritePaths"
+                | "Symlinks" => self.claim(Resource::path(first)),
+                "StandardError" | "StandardOutput" => self.claim(Resource::path(rest)),
+                "DeviceAllow" => self.add_device(first),
+                "VolumePath" => self.add_volume_at(&word),
+                _ if name.starts_with("Listen") => {
+                    self.claim(
+                        Resource::path(&word).or(Resource::port(&word, name == "ListenDatagram")),
+                    );
+                }
+                _ => self.claim(
+                    directory_root(name).and_then(|it| Resource::path(&format!("{it}/{first}"))),
+                ),
+            }
+        }
+    }
+
+    fn add_invocation(&mut self, kind: QuadletKind, podman: &Invocation) {
+        let name = podman
+            .values("--name")
+            .last()
+            .filter(|it| !it.contains('$'));
+        self.claim(name.map(str::to_owned).and_then(|name| match kind {
+            QuadletKind::Container => Some(Resource::Container(name)),
+            QuadletKind::Pod => Some(Resource::Pod(name)),
+            QuadletKind::Volume => Some(Resource::Volume(name)),
+            _ => None,
+        }));
+        let hosts = ["--hostname", "--network-alias", "--ip", "--ip6"].map(|it| podman.values(it));
+        let name = name.filter(|_| matches!(kind, QuadletKind::Container | QuadletKind::Pod));
+        let hosts = Vec::from_iter(hosts.into_iter().flatten().chain(name));
+        for (option, value) in podman.options() {
+            let (first, rest) = value.split_once(':').unwrap_or((value, ""));
+            match option {
+                _ if first == "container" => {
+                    self.add(Usage::Names, [Resource::Container(rest.to_owned())])
+                }
+                "--volumes-from" | "--requires" | "--link" => {
+                    self.add(Usage::Names, [Resource::Container(first.to_owned())])
+                }
+                "--pod" if first == "new" => self.claim([Resource::Pod(rest.to_owned())]),
+                "--pod" => self.add(Usage::Names, [Resource::Pod(value.to_owned())]),
+                "--network" => first.split(',').for_each(|it| self.join(it, rest, &hosts)),
+                "--subnet" => self.claim([Resource::Subnet(value.to_owned())]),
+                "--publish" => self.claim(
+                    value
+                        .rsplit_once(':')
+                        .and_then(|it| Resource::port(it.0, it.1.ends_with("/udp"))),
+                ),
+                "--volume" => self.add_mount(Mount::of_volume(value)),
+                "--mount" => self.add_mount(Mount::of_mount(value)),
+                "--rootfs" if rest != "O" => self.add(Usage::MayWrite, Resource::path(first)),
+                "--device" => self.add_device(first),
+                _ => {}
+            }
+        }
+        self.add_backing(podman);
+    }
+
+    /// Joins a network with `options` such as `alias=db`, and with the names for all networks.
+    fn join(&mut self, network: &str, options: &str, hosts: &[&str]) {
+        if NETWORK_MODES.contains(&network) {
+            return;
+        }
+        let options = options.split(',').filter_map(|it| it.split_once('='));
+        let own = options
+            .filter(|it| ["alias", "ip", "ip6"].contains(&it.0))
+            .map(|it| it.1);
+        self.claim(own.chain(hosts.iter().copied()).map(|name| Resource::Host {
+            network: network.to_owned(),
+            name: name.to_lowercase(),
+        }));
+        self.networks.insert(network.to_owned());
+    }
+
+    fn add_mount(&mut self, mount: Option<Mount>) {
+        let Some(mount) = mount else { return };
+        let usage = match (mount.writes_to_machine(), mount.is_writable) {
+            (true, _) => Usage::Claims,
+            (_, true) => Usage::MayWrite,
+            _ => Usage::Names,
+        };
+        match mount.source {
+            MountSource::Volume(name) if !name.contains(':') => {
+                self.claim([Resource::Volume(name)])
+            }
+            MountSource::Path(path) => self.add(usage, Resource::path(&path)),
+            _ => {}
+        }
+    }
+
+    /// Adds the directory, the disk or the network share that has the data of a volume.
+    fn add_backing(&mut self, podman: &Invocation) {
+        let options = podman
+            .values("--opt")
+            .chain(podman.values("-o"))
+            .flat_map(|it| it.split(','));
+        let options = Vec::from_iter(options.map(|it| it.strip_prefix("o=").unwrap_or(it)));
+        let value = |key: &str| options.iter().find_map(|it| it.strip_prefix(key));
+        let Some(device) = value("device=").filter(|it| it.contains(['/', '='])) else {
+            return;
+        };
+        if options.contains(&"ro") {
+            self.add(Usage::Names, Resource::path(device));
+        } else {
+            self.add_volume_at(&format!("{}{device}", value("addr=").unwrap_or_default()));
+        }
+    }
+
+    fn add_volume_at(&mut self, place: &str) {
+        let path = Resource::path(place);
+        let name = match &path {
+            Some(Resource::Path(path)) => path.display().to_string(),
+            _ => place.to_owned(),
+        };
+        self.claim([Resource::Volume(name)]);
+        self.claim(path);
+    }
+
+    fn add_device(&mut self, path: &str) {
+        let name = path.split_once("/dev/").unwrap_or_default().1;
+        let is_disk = DISKS.split(' ').any(|it| name.starts_with(it));
+        self.add(
+            if is_disk {
+                Usage::Claims
+            } else {
+                Usage::MayWrite
+            },
+            Resource::path(path),
+        );
+    }
+}
+
+/// The name of a unit without the prefix of its namespace.
+pub(super) fn written_name<'a>(unit: &'a UnitName, file: &UnitFile) -> &'a str {
+    model::Namespace::of(file).map_or(unit.as_str(), |it| it.plain(unit.as_str()))
+}
+
+/// A file as systemd uses it: without the values that an empty one resets, and with the values of
+/// specifiers and of the variables that it sets itself.
+pub(super) fn expanded(unit: &UnitName, file: &UnitFile) -> UnitFile {
+    let assignments = Vec::from_iter(file.values("Service", "Environment").flat_map(words));
+    // a name or a path is short, and long values could multiply the size of the file
+    let short = assignments.iter().filter(|it| it.len() < 256);
+    let variables = BTreeMap::from_iter(short.filter_map(|it| it.split_once('=')));
+    let (mut options, mut reset) = (Vec::new(), BTreeSet::new());
+    for option in file.read_options().iter().rev() {
+        let key = (&option.section, &option.name);
+        // systemd cannot reset dependencies
+        reset.extend((option.value.is_empty() && option.section != "Unit").then_some(key));
+        if reset.contains(&key) {
+            continue;
+        }
+        let mut parts = option.value.split("${");
+        let mut value = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let known = part
+                .split_once('}')
+                .and_then(|(name, rest)| Some([*variables.get(name)?, rest]));
+            value.extend(known.unwrap_or(["${", part]));
+        }
+        options.push(UnitOption {
+            value: expand_specifiers(&value, unit),
+            ..option.clone()
+        });
+    }
+    options.reverse();
+    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
+}

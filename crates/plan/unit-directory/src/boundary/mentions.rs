@@ -1,0 +1,145 @@
+//! What the words of a unit and of its credentials may refer to, whichever option has them.
+
+use unitfile::{UnitFile, UnitName, UnitOption};
+
+use super::footprint::{Footprint, Usage};
+use super::resource::{Resource, is_below};
+
+/// The beginnings of the options whose words lead nowhere: they describe, order, test or hide.
+const INERT: &str = "After Annotation Assert AvoidUnits Before Condition Description Documentation \
+    Inaccessible Quadlet RequiresMountsFor SyslogIdentifier X-";
+
+/// The beginnings of the options whose values a program gets.
+const FOR_PROGRAM: &str = "AddHost Entrypoint Environment Exec Health PodmanArgs WorkingDirectory";
+
+/// The sections whose paths and ports are those of the machine, and not of a container.
+const ON_MACHINE: [&str; 7] = [
+    "Install", "Path", "Service", "Socket", "Timer", "Unit", "X-Fleet",
+];
+
+/// Where programs keep data.
+const DATA: &str = "/data /dev /home /media /mnt /root /run /srv /tmp /var";
+
+impl Footprint {
+    pub(super) fn add_mentions(&mut self, file: &UnitFile) {
+        for UnitOption {
+            section,
+            name,
+            value,
+        } in file.read_options()
+        {
+            let is_among = |options: &str| options.split(' ').any(|it| name.starts_with(it));
+            if is_among(INERT) || (section == "X-Fleet" && name == "Conflicts") {
+                continue;
+            }
+            let is_for_program = is_among(FOR_PROGRAM) && name != "EnvironmentFile";
+            if is_for_program {
+                self.add_peers(value);
+            }
+            if ON_MACHINE.contains(&section.as_str()) {
+                self.add_units(value);
+                // the program itself is only read
+                let (program, rest) = if name.starts_with("Exec") {
+                    value.split_once(' ').unwrap_or((value, ""))
+                } else {
+                    ("", value.as_str())
+                };
+                self.add_places(program, false);
+                // a container has paths of its own, and its mounts are known
+                if !words(value).any(is_engine) {
+                    self.add_places(rest, is_for_program);
+                }
+            }
+        }
+    }
+
+    /// Adds the addresses in a text, and each word as a name in the unit's networks.
+    pub(super) fn add_peers(&mut self, text: &str) {
+        for word in words(text) {
+            let host = word
+                .trim_start_matches("//")
+                .rsplit('@')
+                .next()
+                .unwrap_or(word);
+            let host = host
+                .split('/')
+                .next()
+                .unwrap_or(host)
+                .trim_end_matches(".dns.podman");
+            self.add(Usage::Names, host.parse().map(Resource::Address));
+            let hosts = self
+                .networks
+                .clone()
+                .into_iter()
+                .map(|network| Resource::Host {
+                    network,
+                    name: host.to_owned(),
+                });
+            self.add(Usage::Names, hosts);
+        }
+    }
+
+    /// Adds the paths in a text, and the ports on loopback.
+    pub(super) fn add_places(&mut self, text: &str, may_write: bool) {
+        let mut previous = "";
+        for word in words(text) {
+            if previous.ends_with("localhost") || previous.ends_with("127.0.0.1") {
+                self.add(
+                    Usage::Names,
+                    word.split('/')
+                        .next()
+                        .and_then(|it| Resource::port(it, false)),
+                );
+            }
+            previous = word;
+            let path = Resource::path(word);
+            let is_data = matches!(&path, Some(Resource::Path(it)) if is_below(it, DATA));
+            self.add(
+                if may_write && is_data {
+                    Usage::MayWrite
+                } else {
+                    Usage::Names
+                },
+                path,
+            );
+        }
+    }
+
+    /// Adds the units in a text, and what it asks `systemctl` or `podman` to act on.
+    fn add_units(&mut self, text: &str) {
+        for command in text.split([';', '&', '|']) {
+            let mut program = "";
+            for word in words(command).filter(|it| !it.starts_with('*') && !it.starts_with("--")) {
+                let short = program
+                    .ends_with("systemctl")
+                    .then(|| format!("{word}.service"));
+                for name in short.into_iter().chain([word.to_owned()]) {
+                    let template = UnitName::parse(&name).ok().and_then(|it| it.template());
+                    let names = template.map(|it| it.to_string()).into_iter().chain([name]);
+                    self.add(
+                        Usage::Names,
+                        names.filter(|it| it.contains('.')).map(Resource::Unit),
+                    );
+                }
+                if is_engine(program) {
+                    let kinds = [Resource::Container, Resource::Pod, Resource::Volume];
+                    self.add(Usage::Names, kinds.map(|kind| kind(word.to_owned())));
+                }
+                // after `run`, or after a container of the namespace, the words are for a container
+                let is_end = is_engine(program) && (word == "run" || word.contains("--"));
+                if is_end || word.ends_with("systemctl") || is_engine(word) {
+                    program = word;
+                }
+            }
+        }
+    }
+}
+
+fn is_engine(word: &str) -> bool {
+    word.ends_with("podman") || word.ends_with("docker")
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_alphanumeric() && !"%*-./@_".contains(c))
+        .filter(|it| !it.is_empty())
+}

@@ -16,16 +16,7 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
     let listed = client.volumes(with_sizes).await;
     let mut listed = listed.context("Unable to list the volumes")?;
     if let Some(namespace) = client.namespace().get() {
-        // a volume outlasts its units
-        let prefix = namespace.prefixed("");
-        let has_prefix = |name: &str| {
-            name.replace("systemd-", "")
-                .split(['/', ':'])
-                .any(|it| it.starts_with(&prefix))
-        };
-        listed.volumes.retain(|it| {
-            has_prefix(&it.name) || it.units.iter().any(|unit| namespace.contains(unit))
-        });
+        listed.volumes.retain(|it| it.is_in(namespace));
     }
     Ok(listed)
 }

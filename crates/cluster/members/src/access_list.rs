@@ -206,6 +206,7 @@ fn identify(
             user.has_certificate(&fingerprint).then(|| Caller::User {
                 name: name.clone(),
                 role: user.role,
+                namespaces: user.namespaces().to_vec(),
             })
         }
     }
@@ -272,6 +273,7 @@ mod tests {
             ca_generation: 0,
             previous_fingerprint: None,
             sign_ins: Vec::new(),
+            limit: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let members = members.iter();
@@ -303,7 +305,14 @@ mod tests {
         };
         let name = "alice".to_owned();
         let role = Role::Operator;
-        assert_eq!(identify(user(b"alice")), Some(Caller::User { name, role }));
+        assert_eq!(
+            identify(user(b"alice")),
+            Some(Caller::User {
+                name,
+                role,
+                namespaces: Vec::new()
+            })
+        );
         assert_eq!(identify(user(b"an earlier one")), None);
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_types::v2::Role;
 use identity::CertificateOwner;
-use model::{MachineId, format_time_span};
+use model::{MachineId, Namespace, format_time_span};
 
 /// Who sends a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -23,6 +23,8 @@ pub enum Caller {
         name: String,
         /// What the user may do.
         role: Role,
+        /// The namespaces to which the user is limited; empty for the whole cluster.
+        namespaces: Vec<Namespace>,
     },
 }
 
@@ -117,7 +119,11 @@ mod tests {
 
     fn user(role: Role) -> Caller {
         let name = "alice".to_owned();
-        Caller::User { name, role }
+        Caller::User {
+            name,
+            role,
+            namespaces: Vec::new(),
+        }
     }
 
     #[test]

@@ -76,7 +76,7 @@ pub use fencing::{FenceLock, LossWatch};
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
     CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
-    NewAuthority, Renewal, SignIn, SignInKind, UserRecord,
+    NewAuthority, Renewal, SignIn, SignInKind, UserLimit, UserRecord,
 };
 pub use leadership::Leadership;
 pub use membership::Membership;

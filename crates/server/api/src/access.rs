@@ -6,7 +6,8 @@ use api_types::v2::Role;
 use axum::http::Method;
 use members::{Caller, Denied};
 
-use crate::routes::CLUSTER;
+use crate::reach::Limit;
+use crate::routes::{CLUSTER, Route};
 
 /// The routes that take the values of credentials.
 const CREDENTIALS: &str = "/fleet/v2/credentials";
@@ -21,13 +22,13 @@ const JOIN: &str = "/fleet/v2/cluster/join";
 
 /// The role that each request needs, by path.
 #[derive(Default)]
-pub(crate) struct AccessRules(HashMap<String, Vec<(Method, Role)>>);
+pub(crate) struct AccessRules(HashMap<String, Vec<(Method, Role, Option<Limit>)>>);
 
 impl AccessRules {
     /// Adds a route. `path` has the form that the router uses, such as `/fleet/v1/units/{name}`.
-    pub(crate) fn add(&mut self, path: &str, method: Method, role: Role) {
+    pub(crate) fn add(&mut self, path: &str, route: &Route) {
         let path = self.0.entry(path.to_owned()).or_default();
-        path.push((method, role));
+        path.push((route.method.clone(), route.role, route.limit));
     }
 
     /// Checks whether a caller may make a request. `route` is the path as the router defines it;
@@ -55,7 +56,7 @@ impl AccessRules {
                 _ => Err(Denied::NoCertificate),
             },
             Caller::User { role, .. } => {
-                let needs = self.required_role(method, route);
+                let (needs, _) = self.rule(method, route);
                 if *role >= needs {
                     Ok(())
                 } else {
@@ -65,11 +66,17 @@ impl AccessRules {
         }
     }
 
-    /// The least role that may make a request. Without a route, the answer is 404 or 405.
-    fn required_role(&self, method: &Method, route: Option<&str>) -> Role {
+    /// The least role that may make a request, and its limit. Without a route, the answer is 404 or 405.
+    pub(crate) fn rule(&self, method: &Method, route: Option<&str>) -> (Role, Option<Limit>) {
         let methods = route.and_then(|route| self.0.get(route));
-        let rule = methods.and_then(|it| it.iter().find(|(known, _)| known == method));
-        rule.map_or(Role::Viewer, |(_, role)| *role)
+        match (
+            methods.and_then(|it| it.iter().find(|it| it.0 == method)),
+            route,
+        ) {
+            (Some((_, role, limit)), _) => (*role, *limit),
+            (None, None | Some("/livez" | "/readyz")) => (Role::Viewer, Some(Limit::Open)),
+            (None, Some(_)) => (Role::Viewer, None),
+        }
     }
 }
 
@@ -93,7 +100,11 @@ mod tests {
 
     fn user(role: Role) -> Caller {
         let name = "alice".to_owned();
-        Caller::User { name, role }
+        Caller::User {
+            name,
+            role,
+            namespaces: Vec::new(),
+        }
     }
 
     /// The callers that may make a request, one letter each.
@@ -101,7 +112,7 @@ mod tests {
         let mut rules = AccessRules::default();
         for (prefix, routes) in routes::all() {
             for route in routes {
-                rules.add(&format!("{prefix}{}", route.path), route.method, route.role);
+                rules.add(&format!("{prefix}{}", route.path), &route);
             }
         }
         let callers = [

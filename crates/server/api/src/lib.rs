@@ -20,6 +20,7 @@ pub mod metrics;
 mod mirror;
 mod page_cache;
 mod page_token;
+mod reach;
 mod releases;
 mod request;
 mod router;

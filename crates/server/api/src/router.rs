@@ -15,7 +15,7 @@ use members::Caller;
 use super::access::AccessRules;
 use super::error::{ApiError, naming_etcd};
 use super::routes::{self, CLUSTER, MONITORING, Route, SETS};
-use super::{Api, admission, health, metrics, web_page};
+use super::{Api, admission, health, metrics, reach, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
@@ -99,7 +99,7 @@ fn add_routes(
         let path = format!("{prefix}{path}");
         let mut methods = refuse_others(&path, &routes);
         for route in routes {
-            access.add(&path, route.method, route.role);
+            access.add(&path, &route);
             methods = methods.merge(route.handler);
         }
         router.route(&path, methods)
@@ -143,6 +143,11 @@ async fn handle(
     if let Err(denied) = checked {
         return ApiError::denied(&denied).into_response();
     }
+    let (mut parts, body) = request.into_parts();
+    if let Err(refusal) = reach::admit(&mut parts, access.rule(&method, route_path).1).await {
+        return refusal.into_response();
+    }
+    let request = Request::from_parts(parts, body);
     let path = request.uri().path();
     // the paths below `CLUSTER` describe and repair a cluster that has no leader
     let is_always_served = MONITORING.contains(&path) || path.starts_with(CLUSTER);

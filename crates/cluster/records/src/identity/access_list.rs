@@ -100,7 +100,7 @@ impl AccessList {
 
     /// Whether the certificate of a user counts, at a time in seconds since the Unix epoch.
     pub fn admits(&self, user: &UserRecord, now: u64) -> bool {
-        user.expires.is_none_or(|expires| now < expires)
+        user.expiry().is_none_or(|expires| now < expires)
             && self.accepts_authority(user.ca_generation)
     }
 

@@ -36,7 +36,8 @@ pub use ca_replacement::NewAuthority;
 pub use credentials::{CredentialRecord, CredentialValue, CredentialWrite};
 pub use members::{JoinCheck, JoinPermit};
 pub use values::{
-    AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, SignIn, SignInKind, UserRecord,
+    AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, SignIn, SignInKind, UserLimit,
+    UserRecord,
 };
 
 use crate::Registry;

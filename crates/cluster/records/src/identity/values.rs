@@ -3,8 +3,8 @@
 use std::fmt;
 
 use api_types::v2::Role;
-use model::UnknownFields;
 use model::ca_replacement::Phase;
+use model::{Namespace, UnknownFields};
 use serde::{Deserialize, Serialize};
 
 /// The cluster's CA.
@@ -144,9 +144,20 @@ pub struct UserRecord {
     /// With what browsers act as this user, oldest first. They end with the record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sign_ins: Vec<SignIn>,
+    /// Set by [`limited_to`](Self::limited_to).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub limit: Option<UserLimit>,
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,
+}
+
+/// The namespaces of a limited user, with the fields that earlier releases must not see.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserLimit {
+    namespaces: Vec<Namespace>,
+    fingerprint: String,
+    expires: Option<u64>,
 }
 
 /// A secret for the permanent address of the web page.
@@ -175,9 +186,39 @@ pub enum SignInKind {
 }
 
 impl UserRecord {
+    /// Limits a new user to these namespaces, if there are any.
+    ///
+    /// Releases before 1.4.0 would ignore the limit. They find a user who has no certificate and has
+    /// expired, and so admit neither fleetctl nor a browser.
+    #[must_use]
+    pub fn limited_to(mut self, namespaces: Vec<Namespace>) -> Self {
+        if !namespaces.is_empty() {
+            self.limit = Some(UserLimit {
+                namespaces,
+                fingerprint: std::mem::take(&mut self.fingerprint),
+                expires: self.expires.replace(0),
+            });
+        }
+        self
+    }
+
+    /// The namespaces to which the user is limited; empty for the whole cluster.
+    pub fn namespaces(&self) -> &[Namespace] {
+        self.limit.as_ref().map_or(&[], |it| &it.namespaces)
+    }
+
+    /// When the certificate expires, even that of a limited user.
+    pub fn expiry(&self) -> Option<u64> {
+        self.limit.as_ref().map_or(self.expires, |it| it.expires)
+    }
+
     /// Whether the user has a certificate with this fingerprint.
     pub fn has_certificate(&self, fingerprint: &str) -> bool {
-        self.fingerprint == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
+        let own = self
+            .limit
+            .as_ref()
+            .map_or(&self.fingerprint, |it| &it.fingerprint);
+        own == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
     }
 }
 

@@ -146,6 +146,7 @@ async fn access_list_follows_members_and_users(server: Server) {
         ca_generation: 0,
         previous_fingerprint: None,
         sign_ins: Vec::new(),
+        limit: None,
         unknown_fields: model::UnknownFields::default(),
     };
     records.put_user("alice", &alice).await.unwrap();

@@ -90,6 +90,9 @@ pub struct UserRequest {
     /// How long the certificate is valid, in seconds; `None` if it never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub valid_seconds: Option<u64>,
+    /// The namespaces to which the user is limited; empty for the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<model::Namespace>,
 }
 
 /// Asks for a link with which a browser signs in to the web page.
@@ -122,6 +125,9 @@ pub struct UserResponse {
     /// When the certificate expires, in milliseconds since the Unix epoch; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
+    /// The namespaces to which the user is limited; empty for the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<model::Namespace>,
 }
 
 /// A user of the cluster.
@@ -138,6 +144,9 @@ pub struct User {
     /// Whether the certificate has expired, or is one of a replaced CA.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub needs_certificate: bool,
+    /// The namespaces to which the user is limited; empty for the whole cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub namespaces: Vec<model::Namespace>,
 }
 
 /// The state of the cluster, as one member sees it. It is available without a leader.

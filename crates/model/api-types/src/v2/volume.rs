@@ -120,6 +120,15 @@ pub struct VolumeReplica {
 }
 
 impl Volume {
+    /// Whether it belongs to a namespace. A volume outlasts its units, and keeps the prefix.
+    pub fn is_in(&self, namespace: &model::Namespace) -> bool {
+        let mut parts = self
+            .name
+            .split(['/', ':'])
+            .map(|it| it.trim_start_matches("systemd-"));
+        parts.any(|it| namespace.contains(it)) || self.units.iter().any(|it| namespace.contains(it))
+    }
+
     /// Where the directory is.
     pub fn directory(&self) -> &str {
         if self.path.is_empty() {

@@ -13,16 +13,18 @@ use crate::Api;
 use crate::error::ApiError;
 use crate::json;
 use crate::page_token::PageToken;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 
 /// `GET /fleet/v1/state?machineID=ID&unitName=NAME`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let page = PageToken::from_query(&query, api.page_size).map_err(ApiError::bad_request)?;
     let (machine, unit) = (query.first("machineID"), query.first("unitName"));
-    let filter = format!("{machine:?} {unit:?}");
+    let filter = format!("{machine:?} {unit:?} {reach:?}");
     let read = async {
         let mut states = api
             .list(&[RecordKind::States], convert::unit_states)
@@ -30,6 +32,7 @@ pub(crate) async fn list(
         states.retain(|state| {
             machine.is_none_or(|machine| state.machine_id == machine)
                 && unit.is_none_or(|unit| state.name == unit)
+                && reach.contains(&state.name)
         });
         Ok(states)
     };

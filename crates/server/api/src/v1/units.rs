@@ -17,6 +17,7 @@ use crate::author::Author;
 use crate::error::ApiError;
 use crate::json::{self, Object};
 use crate::page_token::PageToken;
+use crate::reach::Reach;
 use crate::request::{QueryParameters, read_body};
 use crate::rules::{UnitRequest, WriteMode};
 use crate::worker;
@@ -24,6 +25,7 @@ use crate::worker;
 /// `GET /fleet/v1/units`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let page = PageToken::from_query(&query, api.page_size).map_err(ApiError::bad_request)?;
@@ -37,11 +39,27 @@ pub(crate) async fn list(
         ],
         convert::units,
     );
-    let (units, next_page_token) = api.unit_pages.page(page, String::new(), read).await?;
+    let read = async {
+        let mut units = read.await?;
+        units.retain(|it| reach.contains(&it.name) || is_common_network(it));
+        Ok(units)
+    };
+    let (units, next_page_token) = api
+        .unit_pages
+        .page(page, format!("{reach:?}"), read)
+        .await?;
     Ok(json::response(&v1::UnitPage {
         next_page_token,
         units,
     }))
+}
+
+/// Whether containers of all namespaces can join a unit. fleetctl needs its file for that.
+fn is_common_network(unit: &v1::Unit) -> bool {
+    let mut options = unit.options.iter();
+    model::Namespace::of_name(&unit.name).is_none()
+        && options
+            .any(|it| it.name == model::requirements::QUADLET && it.value.ends_with(".network"))
 }
 
 /// `GET /fleet/v1/units/NAME`
@@ -66,6 +84,7 @@ pub(crate) async fn get(
 /// `PUT /fleet/v1/units/NAME` creates or replaces a unit, or changes its desired state.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Path(name): Path<String>,
     headers: HeaderMap,
     author: Author,
@@ -78,6 +97,7 @@ pub(crate) async fn put(
         .map_err(ApiError::undecodable_body)?;
     let requests_loaded = unit.desired_state == DesiredState::Loaded.as_str();
     let request = UnitRequest::new(&name, unit)?;
+    api.check_reach(&reach, &[&request]).await?;
     let name = request.name.clone();
     let may_be_restart =
         requests_loaded && restart_compat::is_affected(&headers) && api.is_launched(&name).await?;

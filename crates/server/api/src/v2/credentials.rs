@@ -25,6 +25,7 @@ use crate::clock;
 use crate::credentials::{CredentialError, Credentials, NewValues};
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 use crate::request::{QueryParameters, read_body, read_json};
 use crate::strict::Strictness;
 use crate::worker;
@@ -32,11 +33,14 @@ use crate::worker;
 /// `GET /fleet/v2/credentials`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let namespace = query.namespace()?;
     let mut credentials = api.latest_credentials().await?;
-    credentials.retain(|it| crate::selection::is_in(namespace.as_ref(), &it.name));
+    credentials.retain(|it| {
+        reach.contains(&it.name) && crate::selection::is_in(namespace.as_ref(), &it.name)
+    });
     if !credentials.is_empty() {
         let mut users = api.credential_users().await?;
         for credential in &mut credentials {
@@ -49,6 +53,7 @@ pub(crate) async fn list(
 /// `PUT /fleet/v2/credentials/NAME?set=SET` stores the body as the latest value.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Path(name): Path<String>,
     query: QueryParameters,
     author: Author,
@@ -67,6 +72,7 @@ pub(crate) async fn put(
             WarningKind::WeakLogin.says(format!("{name} does not open the store: {it}"))
         }));
     strictness.check(&warnings)?;
+    reach.check_all([set])?;
     let values = [(name, value.to_vec())];
     let changes = api.put_credentials(&values, set, query.is_on("dry-run"), &author);
     let change = changes.await?.into_iter().next();
@@ -79,6 +85,7 @@ pub(crate) async fn put(
 /// `PUT /fleet/v2/credentials` stores several values.
 pub(crate) async fn put_all(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     author: Author,
     body: Body,
 ) -> Result<Response, ApiError> {
@@ -87,6 +94,7 @@ pub(crate) async fn put_all(
         set,
         dry_run,
     } = read_json(body).await?;
+    reach.check_all(credentials.iter().map(|it| &it.name).chain([&set]))?;
     let values = worker::decode(move || decode(credentials)).await??;
     let changes = api.put_credentials(&values, &set, dry_run, &author);
     Ok(json::response(&changes.await?))

@@ -10,12 +10,14 @@ use model::endpoints::UnitCopy;
 
 use super::target_groups::{self, TargetGroup};
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, json};
 
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
@@ -23,6 +25,7 @@ pub(crate) async fn list(
     let mut endpoints = api
         .query(move |it| endpoints(it.cluster(), &selection))
         .await?;
+    endpoints.retain(|it| reach.contains(it.unit.as_str()));
     if let Some(port) = query.first("port") {
         endpoints.retain(|it| it.port_name == port || port.parse() == Ok(it.port));
     }

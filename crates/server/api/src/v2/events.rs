@@ -18,14 +18,17 @@ use super::stream::{self, LineSource, streaming_response};
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     client: Option<Extension<Arc<ClientLimits>>>,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
-    let request = EventsRequest::from_query(&query).map_err(ApiError::bad_request)?;
+    let mut request = EventsRequest::from_query(&query).map_err(ApiError::bad_request)?;
+    request.filter.reach = reach;
     api.check_registry().await?;
     let (revision, events) = stored_events(&api, &request)
         .await
@@ -64,6 +67,7 @@ struct EventsRequest {
 /// Selects events by unit or machine, kind and time.
 #[derive(Debug, Default)]
 struct EventFilter {
+    reach: Reach,
     /// `unit`: names or patterns.
     units: Vec<String>,
     /// `machine`: machine ids or their beginnings.
@@ -130,6 +134,7 @@ impl EventFilter {
 
     fn matches(&self, event: &Event) -> bool {
         self.since.is_none_or(|since| event.time >= since)
+            && self.reach.contains(&event.unit)
             && self.matches_kind(event)
             && self.matches_unit_or_machine(event)
     }

@@ -23,6 +23,7 @@ use super::stream::{LineSource, streaming_response};
 use crate::Api;
 use crate::error::ApiError;
 use crate::journal::{CLIENT_HEADER, Location, MachineJournal, Merge, Source};
+use crate::reach::Reach;
 use crate::releases;
 use crate::request::read_json;
 
@@ -31,12 +32,14 @@ const CHUNK_SIZE: usize = 32 << 10;
 
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Extension(caller): Extension<Caller>,
     client: Option<Extension<Arc<ClientLimits>>>,
     headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let request: JournalRequest = read_json(body).await?;
+    reach.check_all(&request.units)?;
     if request.until.is_some() && (request.lines.is_some() || request.follow) {
         let message = "until cannot be combined with lines or follow";
         return Err(ApiError::bad_request(message));

@@ -18,6 +18,7 @@ use unitfile::UnitName;
 
 use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, clock, json, worker};
@@ -62,6 +63,7 @@ impl View {
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
     uri: Uri,
 ) -> Result<Response, ApiError> {
@@ -72,7 +74,7 @@ pub(crate) async fn get(
         ask_machines::<Load>(&api, machines, &uri, own).await
     };
     if view != View::Summary || selection.machine.is_some() || !selection.has_all_units() {
-        return Ok(json::response(&ask.await?));
+        return Ok(respond(ask.await?, &reach));
     }
     let mut summary = api.load.summary.lock().await;
     let (_, load) = match &mut *summary {
@@ -82,7 +84,19 @@ pub(crate) async fn get(
             outdated.insert((Instant::now(), load))
         }
     };
-    Ok(json::response(load))
+    Ok(respond(load.clone(), &reach))
+}
+
+fn respond(mut load: Load, reach: &Reach) -> Response {
+    for machine in &mut load.machines {
+        machine.units.retain(|it| reach.contains(&it.unit));
+        machine.disks.retain(|it| {
+            it.volume
+                .as_ref()
+                .is_none_or(|name| name.split(['/', ':']).any(|it| reach.contains(it)))
+        });
+    }
+    json::response(&load)
 }
 
 impl Answer for Load {

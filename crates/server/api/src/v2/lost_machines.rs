@@ -15,9 +15,10 @@ use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 
 /// `GET /fleet/v2/lost-machines`
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn list(State(api): State<Arc<Api>>, reach: Reach) -> Result<Response, ApiError> {
     // usually there are none, and no other record need be read
     let cluster = api.read_records(&[RecordKind::LostMachines]).await?;
     if cluster.lost_machines.is_empty() {
@@ -35,11 +36,14 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
     ];
     let cluster = api.read_records(&kinds).await?;
     let now = clock::unix_time();
-    let machines: Vec<v2::LostMachine> = cluster
+    let mut machines: Vec<v2::LostMachine> = cluster
         .lost_machines
         .iter()
         .map(|(id, lost)| describe(&cluster, id, lost, now))
         .collect();
+    for machine in &mut machines {
+        machine.sticky_units.retain(|it| reach.contains(&it.name));
+    }
     Ok(json::response(&machines))
 }
 

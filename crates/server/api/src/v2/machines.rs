@@ -14,6 +14,7 @@ use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 use crate::snapshot::Snapshot;
 
 /// Lists the registered and the cordoned machines, those with claims, and the members that are off.
@@ -71,13 +72,16 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Path(id): Path<String>,
 ) -> Result<Response, ApiError> {
     let id = MachineId::parse(&id).map_err(|_| ApiError::no_such_machine())?;
     let status = api.query(move |snapshot| status(snapshot, &id)).await?;
-    Ok(json::response(
-        &status.ok_or_else(ApiError::no_such_machine)?,
-    ))
+    let mut status = status.ok_or_else(ApiError::no_such_machine)?;
+    status.units.retain(|unit| reach.contains(unit));
+    status.drain_waits.retain(|unit, _| reach.contains(unit));
+    status.drain_blocked.retain(|unit, _| reach.contains(unit));
+    Ok(json::response(&status))
 }
 
 /// Returns `None` for a machine that is neither a member nor cordoned.

@@ -7,15 +7,26 @@ use axum::response::Response;
 use model::names::explain_in;
 
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::{Api, json};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Path(name): Path<String>,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let namespace = query.namespace()?;
+    // a label with a prefix selects its namespace
+    match name.split('.').rfind(|it| it.contains("--")) {
+        Some(label) => reach.check(label)?,
+        None => reach.check(
+            &namespace
+                .as_ref()
+                .map_or(name.clone(), |it| it.prefixed(&name)),
+        )?,
+    }
     let resolution = api.query(move |it| explain_in(it.cluster(), namespace.as_ref(), &name));
     Ok(json::response(&resolution.await?))
 }

@@ -16,6 +16,7 @@ use unitfile::UnitName;
 use super::units::put_result;
 use crate::author::Author;
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::read_json;
 use crate::rules::{OrderPlan, OrderRequest};
 use crate::write_units::{Accepted, MAX_ATTEMPTS, keeps_changing};
@@ -26,10 +27,12 @@ type Results = BTreeMap<UnitName, Result<Accepted, ApiError>>;
 
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     Author(author): Author,
     body: Body,
 ) -> Result<Response, ApiError> {
     let v2::OrderRequest { verb, units } = read_json(body).await?;
+    reach.check_all(&units)?;
     let verb: Verb = verb.parse().map_err(ApiError::bad_request)?;
     let parsed: Result<Vec<UnitName>, _> = units.iter().map(|it| UnitName::parse(it)).collect();
     let names = parsed.map_err(ApiError::bad_request)?;

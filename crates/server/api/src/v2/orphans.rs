@@ -11,9 +11,10 @@ use records::RecordKind;
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 use crate::v1::convert;
 
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+pub(crate) async fn list(State(api): State<Arc<Api>>, reach: Reach) -> Result<Response, ApiError> {
     let kinds = [
         RecordKind::Destroyed,
         RecordKind::Files,
@@ -21,7 +22,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
         RecordKind::States,
         RecordKind::Units,
     ];
-    Ok(json::response(&api.list(&kinds, orphans).await?))
+    let mut found = api.list(&kinds, orphans).await?;
+    found.retain(|it| reach.contains(&it.name));
+    Ok(json::response(&found))
 }
 
 fn orphans(cluster: &Cluster) -> Vec<Orphan> {

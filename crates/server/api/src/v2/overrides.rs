@@ -14,19 +14,22 @@ use unitfile::UnitName;
 use super::machines::address;
 use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, json, worker};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
     let machines = selected_machines(&api, &selection, |_| true).await?;
     let own = find_here(&api, selection).map_err(|error| io::Error::other(error.message));
-    let all: Overrides = ask_machines(&api, machines, &uri, own).await?;
+    let mut all: Overrides = ask_machines(&api, machines, &uri, own).await?;
+    all.overrides.retain(|it| reach.contains(&it.unit));
     Ok(json::response(&all))
 }
 

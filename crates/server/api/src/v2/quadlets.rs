@@ -17,6 +17,7 @@ use tokio::sync::Semaphore;
 use unitfile::{UnitFile, UnitName};
 
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::read_json;
 use crate::{Api, json};
 
@@ -71,9 +72,14 @@ pub(crate) async fn check(State(api): State<Arc<Api>>, body: Body) -> Result<Res
     }))
 }
 
-pub(crate) async fn image(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+pub(crate) async fn image(
+    State(api): State<Arc<Api>>,
+    reach: Reach,
+    body: Body,
+) -> Result<Response, ApiError> {
     let mut request: ImageRequest = read_json(body).await?;
     let (name, quadlet) = parse(&request.unit, &request.text)?;
+    reach.check_file(&name, &quadlet.file)?;
     let Some(image) = quadlet.tagged_image(&name) else {
         return Err(ApiError::bad_request(format!(
             "{name} has no image with a tag"

@@ -16,10 +16,12 @@ use crate::Api;
 use crate::error::ApiError;
 use crate::json;
 use crate::mirror::{MirrorClosed, MirrorHandle};
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let services: Arc<[String]> = query
@@ -30,13 +32,14 @@ pub(crate) async fn list(
     let cluster = api
         .read_records(&[RecordKind::Rollouts, RecordKind::Targets])
         .await?;
-    let current = select(&cluster, &services);
+    let current = select(&cluster, &services, &reach);
     if !query.is_on("follow") {
         let rollouts: Vec<Rollout> = current.into_iter().map(|(_, rollout)| rollout).collect();
         return Ok(json::response(&rollouts));
     }
     let mut watch = RolloutWatch {
         mirror: api.mirror.get(),
+        reach,
         services,
         sent: BTreeMap::new(),
         unsent: String::new(),
@@ -47,12 +50,12 @@ pub(crate) async fn list(
 }
 
 /// The rollouts of these services, or of all if there are none, with the revisions of their records.
-fn select(cluster: &Cluster, services: &[String]) -> Vec<(i64, Rollout)> {
+fn select(cluster: &Cluster, services: &[String], reach: &Reach) -> Vec<(i64, Rollout)> {
     let is_selected = |service: &str| services.is_empty() || services.iter().any(|s| s == service);
     cluster
         .rollouts
         .iter()
-        .filter(|(service, _)| is_selected(service.as_str()))
+        .filter(|(service, _)| is_selected(service.as_str()) && reach.contains(service.as_str()))
         .map(|(service, rollout)| {
             let machine_of = |unit: &str| cluster.targets.get(unit);
             let selected = Rollout::new(service.as_str(), rollout, machine_of);
@@ -63,6 +66,7 @@ fn select(cluster: &Cluster, services: &[String]) -> Vec<(i64, Rollout)> {
 
 struct RolloutWatch {
     mirror: MirrorHandle,
+    reach: Reach,
     services: Arc<[String]>,
     /// What was sent last of each service, with the revision of its record.
     sent: BTreeMap<String, (i64, Rollout)>,
@@ -85,10 +89,10 @@ impl RolloutWatch {
     /// Waits until a rollout differs from what was sent last. Cancel safe.
     async fn next_changes(&mut self) -> Result<String, MirrorClosed> {
         loop {
-            let services = self.services.clone();
+            let (services, reach) = (self.services.clone(), self.reach.clone());
             let current = self
                 .mirror
-                .query(move |snapshot| select(snapshot.cluster(), &services))
+                .query(move |snapshot| select(snapshot.cluster(), &services, &reach))
                 .await?;
             let lines = self.take_changed(current);
             if !lines.is_empty() {

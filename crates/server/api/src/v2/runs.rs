@@ -9,12 +9,14 @@ use axum::response::Response;
 use model::run::MAX_RUNS;
 
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, jobs, json};
 
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let limit = query.first("limit").map_or(Ok(MAX_RUNS), parse_limit)?;
@@ -27,6 +29,7 @@ pub(crate) async fn list(
             run,
         }));
     }
+    runs.retain(|it| reach.contains(&it.unit));
     runs.sort_by_key(|it| Reverse(it.run.started));
     Ok(json::response(&runs))
 }

@@ -23,6 +23,7 @@ use records::{DEPLOYMENT_KINDS, RecordKind};
 use unitfile::UnitName;
 
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::{QueryParameters, read_json};
 use crate::selection::is_in;
 use crate::{Api, json, worker};
@@ -30,11 +31,12 @@ use crate::{Api, json, worker};
 /// `GET /fleet/v2/sets`. With `brief=1`, no unit is read or counted.
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let namespace = query.namespace()?;
     let respond = |mut sets: Vec<Set>| {
-        sets.retain(|set| is_in(namespace.as_ref(), &set.name));
+        sets.retain(|set| reach.contains(&set.name) && is_in(namespace.as_ref(), &set.name));
         Ok(json::response(&sets))
     };
     if query.is_on("brief") {

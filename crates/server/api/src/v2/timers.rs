@@ -12,19 +12,22 @@ use unitfile::{UnitName, UnitType};
 
 use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, json};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
     let is_timer = |unit: &UnitName| unit.unit_type() == UnitType::Timer;
     let machines = selected_machines(&api, &selection, is_timer).await?;
-    let all: Timers = ask_machines(&api, machines, &uri, list_here(&api, &selection)).await?;
+    let mut all: Timers = ask_machines(&api, machines, &uri, list_here(&api, &selection)).await?;
+    all.timers.retain(|it| reach.contains(&it.unit));
     Ok(json::response(&all))
 }
 

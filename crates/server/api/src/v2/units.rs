@@ -14,6 +14,7 @@ use model::limits::SET_NAME;
 use model::volume::shortfalls_of;
 use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState};
 use records::RecordKind;
+use unit_directory::Boundary;
 use unitfile::UnitName;
 
 use super::unit_status::next_hash;
@@ -21,6 +22,7 @@ use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::json::{self, Object, from_fields};
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::request::{read_body, read_json};
 use crate::rules::{RequestError, UnitRequest, WriteMode};
@@ -46,6 +48,7 @@ fn unwrap_units<E>(units: Vec<Object<v1::Unit>>) -> Result<Vec<v1::Unit>, E> {
 /// `GET /fleet/v2/units` lists all units without their files.
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let namespace = query.namespace()?;
@@ -57,7 +60,7 @@ pub(crate) async fn list(
         RecordKind::Units,
     ];
     let mut units = api.list(&kinds, summaries).await?;
-    units.retain(|it| is_in(namespace.as_ref(), &it.name));
+    units.retain(|it| reach.contains(&it.name) && is_in(namespace.as_ref(), &it.name));
     Ok(json::response(&units))
 }
 
@@ -94,6 +97,7 @@ pub(super) fn summaries(cluster: &Cluster) -> Vec<UnitSummary> {
 /// the others.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     strictness: Strictness,
     author: Author,
     body: Body,
@@ -113,6 +117,8 @@ pub(crate) async fn put(
         .into_iter()
         .map(|unit| UnitRequest::new_v2(unit, set.clone()))
         .collect();
+    api.check_reach(&reach, &Vec::from_iter(requests.iter().flatten()))
+        .await?;
     let valid_requests = requests.iter().flatten().cloned().collect();
     let mode = WriteMode {
         author: author.0,
@@ -160,6 +166,44 @@ fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<Warning> {
     shortfalls
         .map(|it| WarningKind::VolumeSize.says(it))
         .collect()
+}
+
+impl Api {
+    /// Refuses the requests of a limited user that name or harm a unit outside. Other users' fleetctl sees
+    /// all units, and checks the harm itself.
+    pub(crate) async fn check_reach(
+        &self,
+        reach: &Reach,
+        requests: &[&UnitRequest],
+    ) -> Result<(), ApiError> {
+        let mut files = Vec::new();
+        for request in requests.iter().filter(|_| reach.is_limited()) {
+            reach.check_all(
+                request
+                    .set
+                    .as_deref()
+                    .into_iter()
+                    .chain([request.name.as_str()]),
+            )?;
+            if let Some(file) = request
+                .to_change(None)
+                .ok()
+                .and_then(|it| it.file().cloned())
+            {
+                reach.check_file(&request.name, &file)?;
+                files.push((request.name.clone(), file));
+            }
+        }
+        if files.is_empty() {
+            return Ok(());
+        }
+        let cluster = self.deployment_records().await?;
+        let check = move || {
+            Boundary::check_units(files.iter().map(|it| (&it.0, &it.1)).collect(), &cluster)
+        };
+        let refusals = Vec::from_iter(worker::decode(check).await?.refusals);
+        reach.require(refusals.is_empty(), refusals.join("; "))
+    }
 }
 
 /// Parses the name of a set. Empty: the units keep their sets.

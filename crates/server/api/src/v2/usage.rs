@@ -14,12 +14,14 @@ use unitfile::UnitName;
 
 use crate::ask_machines::{Answer, Errors, ask_machines};
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::selection::Selection;
 use crate::{Api, json, worker};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
     uri: Uri,
 ) -> Result<Response, ApiError> {
@@ -31,7 +33,8 @@ pub(crate) async fn get(
         api.query(move |it| machines_of(it.cluster(), &units))
             .await?
     };
-    let usage: Usage = ask_machines(&api, machines, &uri, measure(&api, selection)).await?;
+    let mut usage: Usage = ask_machines(&api, machines, &uri, measure(&api, selection)).await?;
+    usage.units.retain(|it| reach.contains(&it.unit));
     Ok(json::response(&usage))
 }
 

@@ -23,6 +23,7 @@ use super::stream::{self, LineSource, streaming_response};
 use crate::ask_machines::{Answer, Errors, ask_machines};
 use crate::author::Author;
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::request::{QueryParameters, read_json};
 use crate::selection::Selection;
 use crate::{Api, clock, json};
@@ -30,11 +31,13 @@ use crate::{Api, clock, json};
 /// `GET /fleet/v2/volumes`
 pub(crate) async fn list(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
     uri: Uri,
 ) -> Result<Response, ApiError> {
     let selection = Selection::parse(&query)?;
     let mut volumes = api.all_volumes().await?;
+    volumes.retain(|it| reach.contains_volume(it));
     volumes.retain(|volume| {
         let mut units = volume.units.iter().filter_map(|it| it.parse().ok());
         selection
@@ -104,12 +107,14 @@ impl Answer for Volumes {
 /// `GET /fleet/v2/volumes/candidates`
 pub(crate) async fn candidates(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let unit = query
         .first("unit")
         .map(str::to_owned)
         .ok_or_else(|| ApiError::bad_request("unit is missing"))?;
+    reach.check(&unit)?;
     let found = api
         .query(move |it| choice::candidates(it.cluster(), &unit))
         .await??;

@@ -19,6 +19,7 @@ use crate::Api;
 use crate::error::ApiError;
 use crate::json;
 use crate::mirror::{MirrorClosed, MirrorHandle};
+use crate::reach::Reach;
 use crate::request::read_json;
 use crate::snapshot::Snapshot;
 
@@ -28,9 +29,15 @@ const DEBOUNCE_PER_UNIT: Duration = Duration::from_micros(50);
 const MAX_DEBOUNCE: Duration = Duration::from_millis(500);
 
 /// Lists the status of all units.
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
-    let statuses = |snapshot: &mut Snapshot| {
-        let units: Vec<UnitName> = snapshot.cluster().units.keys().cloned().collect();
+pub(crate) async fn list(State(api): State<Arc<Api>>, reach: Reach) -> Result<Response, ApiError> {
+    let statuses = move |snapshot: &mut Snapshot| {
+        let units: Vec<UnitName> = snapshot
+            .cluster()
+            .units
+            .keys()
+            .filter(|it| reach.contains(it.as_str()))
+            .cloned()
+            .collect();
         let statuses = units
             .iter()
             .map(|unit| unit_status(snapshot, unit.as_str()));
@@ -39,8 +46,13 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
     Ok(json::response(&api.query(statuses).await?))
 }
 
-pub(crate) async fn post(State(api): State<Arc<Api>>, body: Body) -> Result<Response, ApiError> {
+pub(crate) async fn post(
+    State(api): State<Arc<Api>>,
+    reach: Reach,
+    body: Body,
+) -> Result<Response, ApiError> {
     let WatchUnits { units } = read_json(body).await?;
+    reach.check_all(&units)?;
     WATCHED_UNITS
         .check(units.len())
         .map_err(ApiError::bad_request)?;

@@ -57,6 +57,7 @@ impl Secret {
             Caller::User {
                 name: name.clone(),
                 role: user.role,
+                namespaces: user.namespaces().to_vec(),
             },
         ))
     }

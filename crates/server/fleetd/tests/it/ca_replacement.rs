@@ -143,6 +143,7 @@ async fn an_expired_certificate_loses_its_connections_and_learns_why() {
     let member = TestMember::init().await;
     let key_pair = KeyPair::generate().unwrap();
     let request = |seconds| UserRequest {
+        namespaces: Vec::new(),
         role: Role::Viewer,
         certificate_request: key_pair.certificate_request.clone(),
         valid_seconds: Some(seconds),

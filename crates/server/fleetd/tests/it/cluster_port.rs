@@ -182,6 +182,33 @@ async fn roles_limit_users() {
     assert_eq!(call(&member, Some(&admin), ETCD_STATUS).await, Code::Ok);
 }
 
+#[tokio::test]
+async fn a_limited_user_reaches_only_the_namespace() {
+    let member = TestMember::init().await;
+    let user = member
+        .add_limited_user("ci", Role::Operator, &["staging"])
+        .await;
+    for (line, status) in [
+        (UNITS, 200),
+        ("DELETE /fleet/v1/units/staging--web.service", 404),
+        ("DELETE /fleet/v1/units/web.service", 403),
+        ("DELETE /v1-alpha/units/staging-2--web.service", 403),
+        ("DELETE /fleet/v2/sets/shop", 403),
+        ("PUT /fleet/v2/credentials/key", 403),
+        ("PUT /fleet/v2/credentials/staging--key?set=shop", 403),
+        ("PUT /fleet/v2/machines/m1/cordon", 403),
+        ("GET /metrics", 403),
+    ] {
+        let response = member.send(Some(&user), line).await;
+        assert_eq!(response.status, status, "{line}: {response:?}");
+    }
+    // by these fields, 1.3.0 admits a certificate or a browser
+    let list: serde_json::Value =
+        decode(&member.local("GET /fleet/v2/cluster/access-list", &()).await);
+    assert_eq!(list["users"]["ci"]["fingerprint"], "");
+    assert_eq!(list["users"]["ci"]["expires"], 0);
+}
+
 /// A user's certificate must not work as that of a member.
 #[tokio::test]
 async fn only_machines_call_the_services_between_members() {
@@ -240,6 +267,7 @@ async fn new_certificate_of_a_user_replaces_the_old_one() {
     assert_eq!(
         decode::<Vec<User>>(&response),
         [User {
+            namespaces: Vec::new(),
             name,
             role,
             expires: None,

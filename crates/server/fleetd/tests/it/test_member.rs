@@ -114,11 +114,22 @@ impl TestMember {
 
     /// Adds a user.
     pub(crate) async fn add_user(&self, name: &str, role: Role) -> Credentials {
+        self.add_limited_user(name, role, &[]).await
+    }
+
+    /// Adds a user who is limited to namespaces.
+    pub(crate) async fn add_limited_user(
+        &self,
+        name: &str,
+        role: Role,
+        namespaces: &[&str],
+    ) -> Credentials {
         let key_pair = KeyPair::generate().unwrap();
         let request = UserRequest {
             role,
             certificate_request: key_pair.certificate_request,
             valid_seconds: None,
+            namespaces: namespaces.iter().map(|it| it.parse().unwrap()).collect(),
         };
         let line = format!("PUT /fleet/v2/cluster/users/{name}");
         let response: UserResponse = decode(&self.local(&line, &request).await);

@@ -2,8 +2,9 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use api_types::v2::{Role, User, UserRequest};
+use api_types::warning::WarningKind;
 use clap::{Args, Subcommand, ValueEnum};
 use client::Client;
 use identity::{KeyPair, UserFile, check_user_name};
@@ -58,6 +59,9 @@ pub(crate) struct UserAdd {
     /// What the user may do
     #[arg(long, value_enum)]
     role: RoleName,
+    /// Limit a viewer or operator to these namespaces [default: the whole cluster]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    namespaces: Vec<model::Namespace>,
     /// Time after which the certificate expires, e.g. 90d [default: never]
     #[arg(long, value_name = "TIME", value_parser = values::time_span_seconds)]
     expires: Option<u64>,
@@ -92,10 +96,12 @@ The file contains the user's private key. fleetctl uses it with --cluster FILE, 
 if it is the only file in ~/.config/fleetctl/. Removing the user revokes the file. A user
 whose certificate has expired, or is one of a replaced CA, can be added again.
 
-Units run as root, so an operator can take over the cluster: roles prevent mistakes, not attacks.
+Units run as root, so an operator can take over the cluster: roles and --namespaces prevent
+mistakes, not attacks.
 
-Example:
+Examples:
   fleetctl cluster user add alice --role operator
+  fleetctl cluster user add ci --role operator --namespaces staging
   fleetctl --cluster alice.json list-units";
 
 const SIGN_IN_HELP: &str = "\
@@ -144,16 +150,34 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         let server = client.capabilities().await?;
         server.require_of_server(CA_REPLACEMENT, "--expires")?;
     }
+    if let Some(namespace) = client
+        .namespace()
+        .get()
+        .filter(|_| options.namespaces.is_empty())
+    {
+        terminal::warnings::warn(&WarningKind::OutsideNamespace.says(format!(
+            "{name} gets the whole cluster; to limit the user, add --namespaces {namespace}"
+        )));
+    }
     let key_pair = KeyPair::generate()?;
     let request = UserRequest {
         role: options.role.into(),
         certificate_request: key_pair.certificate_request,
         valid_seconds: options.expires,
+        namespaces: options.namespaces.clone(),
     };
     let created = client
         .put_user(name, &request)
         .await
         .with_context(|| format!("Unable to add user {name}"))?;
+    // the key of a user without the limit is never saved
+    if options.namespaces != created.namespaces {
+        let removed = client.remove_user(name).await;
+        removed.with_context(|| format!("Unable to remove user {name} again"))?;
+        bail!(
+            "Unable to add user {name}: this fleetd does not know --namespaces; upgrade it first"
+        );
+    }
     let file = UserFile {
         user: name.clone(),
         members: created.members,
@@ -177,7 +201,15 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
 pub(super) fn add_command(user: &User) -> String {
     let (name, role) = (&user.name, role_name(user.role));
     let expires = user.expires.map_or("", |_| " --expires TIME");
-    format!("fleetctl cluster user add {name} --role {role}{expires}")
+    let limit = namespaces(user)
+        .map(|it| format!(" --namespaces {it}"))
+        .unwrap_or_default();
+    format!("fleetctl cluster user add {name} --role {role}{limit}{expires}")
+}
+
+fn namespaces(user: &User) -> Option<String> {
+    let names = Vec::from_iter(user.namespaces.iter().map(ToString::to_string));
+    (!names.is_empty()).then(|| names.join(","))
 }
 
 async fn remove(client: &Client, name: &str) -> anyhow::Result<()> {
@@ -220,6 +252,17 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
     {
         // scripts read the two columns of earlier releases
         rows.iter_mut().for_each(|row| drop(row.pop()));
+    }
+    if users.iter().any(|user| !user.namespaces.is_empty()) {
+        let cells = users
+            .iter()
+            .map(|user| namespaces(user).unwrap_or_else(|| "*".to_owned()));
+        for (row, cell) in rows
+            .iter_mut()
+            .zip(["NAMESPACES".to_owned()].into_iter().chain(cells))
+        {
+            row.push(cell);
+        }
     }
     output::print(&table::render(&rows));
     Ok(())

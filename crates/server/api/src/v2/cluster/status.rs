@@ -19,11 +19,13 @@ use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
 use crate::json;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::v2::target_groups::{self, TargetGroup};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
     let cluster = api.cluster()?;
@@ -60,6 +62,15 @@ pub(crate) async fn get(
     let (copies, volumes) = missing.unwrap_or_default();
     status.missing_copies = copies.unwrap_or_default();
     status.volumes_at_risk = volumes.unwrap_or_default();
+    status
+        .volumes_at_risk
+        .retain(|it| reach.contains_volume(it));
+    status.missing_copies.retain(|it| {
+        it.units
+            .iter()
+            .chain(&it.earlier_versions)
+            .all(|it| reach.contains(it))
+    });
     if let Some(reports) = reports {
         status.add_reports(reports);
     }

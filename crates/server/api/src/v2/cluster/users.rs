@@ -38,7 +38,8 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiErr
     let users = list.users.iter().map(|(name, user)| User {
         name: name.clone(),
         role: user.role,
-        expires: user.expires.map(millis),
+        namespaces: user.namespaces().to_vec(),
+        expires: user.expiry().map(millis),
         needs_certificate: !list.admits(user, now),
     });
     Ok(json::response(&users.collect::<Vec<_>>()))
@@ -53,6 +54,12 @@ pub(crate) async fn put(
     let cluster = api.cluster()?;
     check_user_name(&name).map_err(ApiError::bad_request)?;
     let request: UserRequest = read_json(body).await?;
+    let namespaces = request.namespaces;
+    if request.role == Role::Admin && !namespaces.is_empty() {
+        return Err(ApiError::bad_request(
+            "an admin cannot be limited to namespaces; use the role operator",
+        ));
+    }
     let valid = request.valid_seconds;
     if valid.is_some_and(|seconds| !(1..=MAX_VALID_SECONDS).contains(&seconds)) {
         return Err(ApiError::bad_request(
@@ -65,10 +72,13 @@ pub(crate) async fn put(
     let (user, response) = issue(cluster, authority, request, &name, role, expires).await?;
     cluster
         .records
-        .put_user(&name, &user)
+        .put_user(&name, &user.limited_to(namespaces.clone()))
         .await
         .map_err(|error| ApiError::registry("adding a user", &error))?;
-    Ok(json::response(&response))
+    Ok(json::response(&UserResponse {
+        namespaces,
+        ..response
+    }))
 }
 
 /// Signs a user's certificate. Returns the record that makes it count, and what the user needs.
@@ -92,6 +102,7 @@ pub(super) async fn issue(
         ca_generation,
         previous_fingerprint: None,
         sign_ins: Vec::new(),
+        limit: None,
         unknown_fields: model::UnknownFields::default(),
     };
     let response = UserResponse {
@@ -99,6 +110,7 @@ pub(super) async fn issue(
         certificate,
         members: cluster.access_list.addresses(),
         expires: expires.map(millis),
+        namespaces: Vec::new(),
     };
     Ok((record, response))
 }

@@ -22,6 +22,7 @@ use unitfile::UnitFile;
 
 use crate::author::Author;
 use crate::error::ApiError;
+use crate::reach::Reach;
 use crate::releases;
 use crate::request::{read_json, read_up_to};
 use crate::rules::{ChangedUnit, UnitChange, check_addresses};
@@ -143,6 +144,15 @@ impl Submission {
             Source::Earlier(_) => None,
         };
         let set = namespace.map_or_else(|| set.to_owned(), |it| it.qualify(set));
+        let reach = Reach::of(&caller);
+        reach.check(&set)?;
+        if let Source::Directory(request) = &source {
+            reach.require(namespace.is_some(), "select it with --namespace")?;
+            reach.require(
+                !request.allow_shared,
+                "--allow-shared needs a user for the whole cluster",
+            )?;
+        }
         let set = parse_set(&set)?.ok_or_else(|| ApiError::bad_request("the set has no name"))?;
         Ok(Submission {
             set,
@@ -224,6 +234,11 @@ impl Submission {
                 worker::decode(move || Plan::undo(request, keeps, &records, &credentials)).await??
             }
         };
+        // another user may have put anything into the set
+        let content = &plan.deployment.content;
+        let units = content.units.iter().map(|it| it.name.as_str());
+        Reach::of(&self.caller)
+            .check_all(units.chain(content.credentials.iter().map(|it| it.name.as_str())))?;
         check_new_addresses(api, &plan, &cluster)?;
         worker::decode(move || Planned {
             described: plan.describe(&cluster),

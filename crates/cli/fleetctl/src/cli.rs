@@ -65,6 +65,13 @@ impl Cli {
             // --cluster overrides FLEETCTL_ENDPOINT
             cli.global.endpoint = None;
         }
+        if let Some(variable) =
+            environment::namespace_variable().filter(|_| !is_on_command_line("namespace"))
+        {
+            let is_empty = cli.global.namespace.is_none();
+            let choice = cli.global.namespace.get_or_insert_default();
+            (choice.variable, choice.is_empty) = (Some(variable), is_empty);
+        }
         Ok(cli)
     }
 

@@ -43,6 +43,7 @@ async fn try_connect(global: &GlobalOptions) -> anyhow::Result<Connection> {
     let servers = Servers::select(global)?;
     let known_members = servers.known_members.clone();
     let client = new_client(global, servers, ssh.clone())?;
+    crate::namespace::warn_if_empty(&client);
     if let Some(known_members) = known_members {
         known_members::update_later(&client, known_members);
     }

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::{Context, ensure};
+use api_types::warning::WarningKind;
 use client::{Client, unit_file};
 use model::{Cluster, FileRecord, RecordChange, UnitRecord};
 use terminal::warnings::warn;
@@ -29,6 +30,39 @@ impl clap::builder::ValueParserFactory for GivenName {
     fn value_parser() -> Self::Parser {
         use clap::builder::{NonEmptyStringValueParser, TypedValueParser as _};
         NonEmptyStringValueParser::new().map(GivenName).into()
+    }
+}
+
+/// Warns of `--namespace "$STAGE"` without that variable, which would act on production.
+pub(crate) fn warn_if_empty(client: &Client) {
+    if client.namespace().is_empty {
+        let source = client.namespace().variable.unwrap_or("--namespace");
+        warn(&WarningKind::EmptyNamespace.says(format!(
+            "{source} is empty, so no namespace is selected; write \"default\" if that is intended"
+        )));
+    }
+}
+
+/// Warns of the units or patterns that exist only outside of a namespace from the environment. A script
+/// may have a variable of that name for a purpose of its own.
+pub(crate) async fn warn_if_only_outside(client: &Client, names: impl Iterator<Item = &str>) {
+    let Some((namespace, variable)) = client.namespace().get().zip(client.namespace().variable)
+    else {
+        return;
+    };
+    // the command itself reports a server that fails
+    let units = client.unit_summaries().await.unwrap_or_default();
+    let exists = |name: &str| {
+        units
+            .iter()
+            .any(|it| it.name == name || model::glob::matches(name, &it.name))
+    };
+    for plain in names
+        .filter(|it| !exists(it))
+        .map(|it| namespace.plain(it))
+        .filter(|it| exists(it))
+    {
+        warn(&WarningKind::OutsideNamespace.says(format!("{plain} exists only outside of the namespace {namespace}, which {variable} selects; add --namespace default or --namespace {namespace}")));
     }
 }
 

@@ -2,7 +2,7 @@
 
 mod comments;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail};
@@ -12,7 +12,7 @@ use client::Client;
 use model::deployment::VariableNames;
 use terminal::warnings;
 use unit_directory::{
-    FileKind, Placeholder, SourceFile, Variables, environment_warnings, placeholders,
+    FileKind, Placeholder, SourceFile, Unset, Variables, environment_warnings, placeholders,
 };
 use unitfile::{UnitFile, UnitName};
 
@@ -61,9 +61,27 @@ pub struct UsedVariables {
     emptied: Vec<Placeholder>,
     /// The other placeholders that got an empty value, which is often intended.
     emptied_parts: Vec<Placeholder>,
+    /// The secrets that lack their values, by file and line.
+    unset: BTreeMap<(PathBuf, usize), Unset>,
 }
 
 impl UsedVariables {
+    /// Warns of the secrets that are empty, or still `$NAME`.
+    pub fn warn_of_unset(&self, directory: &Path, allow_empty: bool) {
+        for ((path, line), unset) in &self.unset {
+            let place = format!("{}:{line}", directory.join(path).display());
+            unset.warning(place, allow_empty).iter().for_each(warn);
+        }
+    }
+
+    fn note_unset(&mut self, file: &SourceFile, found: Vec<(usize, Unset)>) {
+        self.unset.extend(
+            found
+                .into_iter()
+                .map(|(line, it)| ((file.path.clone(), line), it)),
+        );
+    }
+
     /// Whether a placeholder has no value, an empty one, or one that ends at a comment.
     pub fn has_gaps(&self) -> bool {
         !(self.literal.is_empty()
@@ -268,6 +286,7 @@ impl Substitution {
                     self.used.emptied_parts.extend(found.empty);
                 }
                 self.missing.extend(found.missing);
+                self.used.note_unset(file, found.unset);
                 self.altered.extend(found.altered);
             }
             Some(Err(error)) => self.too_large.push((file.path.clone(), error.to_string())),
@@ -324,6 +343,13 @@ impl Substitution {
             bail!("{}: error: {error}", directory.join(path).display());
         }
         self.warn_of_alterations(directory, files);
+        for file in files
+            .iter()
+            .filter(|it| matches!(it.kind, FileKind::Credential(_)))
+        {
+            self.used
+                .note_unset(file, Unset::in_credential(&file.content));
+        }
         self.missing.sort_by_key(|it| (it.path.clone(), it.line));
         let place = |it: &Placeholder| place(directory, it);
         for name in self

@@ -7,12 +7,18 @@ use model::namespace::InvalidNamespace;
 
 /// A namespace, or the whole cluster. Turns the names that people give into those of the cluster.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct NamespaceChoice(Option<Namespace>);
+pub struct NamespaceChoice {
+    namespace: Option<Namespace>,
+    /// The environment variable that has chosen, if no option has.
+    pub variable: Option<&'static str>,
+    /// Whether the value was empty, as that of a shell variable which is not set.
+    pub is_empty: bool,
+}
 
 impl NamespaceChoice {
     /// The namespace, if one is chosen.
     pub fn get(&self) -> Option<&Namespace> {
-        self.0.as_ref()
+        self.namespace.as_ref()
     }
 
     /// The cluster's name for a unit, a set or a credential, or for a pattern of them.
@@ -44,6 +50,10 @@ impl FromStr for NamespaceChoice {
     type Err = InvalidNamespace;
 
     fn from_str(text: &str) -> Result<Self, InvalidNamespace> {
-        Namespace::parse_optional(text).map(NamespaceChoice)
+        Ok(NamespaceChoice {
+            namespace: Namespace::parse_optional(text)?,
+            variable: None,
+            is_empty: text.is_empty(),
+        })
     }
 }

@@ -43,6 +43,21 @@ pub fn is_credential_name(name: &str) -> bool {
         && name.chars().all(is_allowed)
 }
 
+/// Whether the name of a variable suggests that its value is secret.
+pub fn is_secret(name: &str) -> bool {
+    let name = name.to_uppercase();
+    let parts = [
+        "PASS",
+        "SECRET",
+        "TOKEN",
+        "KEY",
+        "PWD",
+        "SALT",
+        "CREDENTIAL",
+    ];
+    name != "PWD" && !name.ends_with("_FILE") && parts.iter().any(|part| name.contains(part))
+}
+
 /// Returns the credentials of the cluster that a unit file names, by name.
 pub fn used_credentials(file: &UnitFile) -> Vec<UsedCredential> {
     let mut versions = BTreeMap::new();

@@ -2,8 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::credentials::is_secret;
+
 use crate::unit::{Unit, safe_name};
-use crate::variables::{is_secret, kept_in};
+use crate::variables::kept_in;
 use crate::yaml::{Node, Value};
 use crate::{Converter, Entry, Output};
 

@@ -1,8 +1,9 @@
 //! The `secrets` and `configs` of a service.
 
+use model::credentials::is_secret;
+
 use crate::networks::external_name;
 use crate::unit::{Unit, safe_name};
-use crate::variables::is_secret;
 use crate::yaml::Node;
 use crate::{Converter, Entry, Output};
 

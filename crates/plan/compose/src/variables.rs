@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 
+use model::credentials::is_secret;
+
 use crate::yaml::{Node, Value};
 use crate::{Entry, Problem, Project};
 
@@ -24,21 +26,6 @@ pub(crate) const CLOSE: char = '\u{e001}';
 pub(crate) fn kept_in(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split(OPEN).skip(1);
     parts.filter_map(|it| Some(it.split_once(CLOSE)?.0))
-}
-
-/// Whether the name of a variable suggests that its value is secret.
-pub(crate) fn is_secret(name: &str) -> bool {
-    let name = name.to_uppercase();
-    let parts = [
-        "PASS",
-        "SECRET",
-        "TOKEN",
-        "KEY",
-        "PWD",
-        "SALT",
-        "CREDENTIAL",
-    ];
-    name != "PWD" && !name.ends_with("_FILE") && parts.iter().any(|part| name.contains(part))
 }
 
 /// The caller's environment, and below it the file `.env`.

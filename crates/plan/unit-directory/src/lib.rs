@@ -77,5 +77,5 @@ pub use source_file::{CREDENTIALS, FileKind, SourceFile, is_optional_credential}
 pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;
 pub use variables::{
-    AssignmentError, Placeholder, Substituted, Variables, environment_warnings, placeholders,
+    AssignmentError, Placeholder, Substituted, Unset, Variables, environment_warnings, placeholders,
 };

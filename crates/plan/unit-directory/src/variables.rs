@@ -3,17 +3,20 @@
 //! systemd uses `$` and `%`, so both stay untouched. A value is never searched for further names.
 
 mod syntax;
+mod unset;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
 
+use model::credentials::is_secret;
 use model::limits::{LimitExceeded, UNIT_FILE};
 
 use crate::{FileKind, SourceFile};
 use syntax::Position;
 
 pub use syntax::environment_warnings;
+pub use unset::Unset;
 
 /// How many times the limit of a unit file the values may add to a file. Comments do not count for that
 /// limit, and later checks name the exact one.
@@ -52,6 +55,8 @@ pub struct Substituted {
     pub filled: Vec<Placeholder>,
     /// The placeholders that got an empty value.
     pub empty: Vec<Placeholder>,
+    /// The lines whose placeholders stand for secrets, and got none.
+    pub unset: Vec<(usize, Unset)>,
     /// The placeholders without a value.
     pub missing: Vec<Placeholder>,
     /// The values that systemd would not pass on as they are, each with the reason. A credential is taken
@@ -159,6 +164,11 @@ impl Variables {
             position.advance(value);
             result.extend([before, value.as_str()]);
             copied = range.end;
+            if matches!(file.kind, FileKind::Credential(_)) || is_secret(&placeholder.name) {
+                found
+                    .unset
+                    .extend(Unset::of(value).map(|it| (placeholder.line, it)));
+            }
             if value.trim().is_empty() {
                 found.empty.push(placeholder);
             } else {

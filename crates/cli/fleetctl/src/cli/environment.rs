@@ -21,3 +21,10 @@ pub(crate) fn with_environment(arg: Arg) -> Arg {
         None => arg,
     }
 }
+
+/// The variable that chooses the namespace, or else one that is set and empty.
+pub(super) fn namespace_variable() -> Option<&'static str> {
+    let names = ["FLEETCTL_NAMESPACE", "FLEET_NAMESPACE"].into_iter();
+    let set = names.filter_map(|name| Some((name, std::env::var_os(name)?)));
+    Some(set.min_by_key(|(_, value)| value.is_empty())?.0)
+}

@@ -170,6 +170,7 @@ async fn checked_files(
         .await
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
+    variables.warn_of_unset(path, options.allow_empty);
     let mut quadlets = Quadlets::translate(client, path, &mut files).await;
     let named = DirectoryFiles::pin(client, path, &mut files).await;
     let mut check = check(client, path, &files, &named).await;

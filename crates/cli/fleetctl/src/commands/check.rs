@@ -188,7 +188,10 @@ fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFil
     let mut named: BTreeMap<&Path, Vec<&Path>> = BTreeMap::new();
     for path in BTreeSet::from_iter(options.paths.iter().map(PathBuf::as_path)) {
         if path.is_dir() {
-            directories.insert(path, read_source_files(path, variables)?.0);
+            let (files, used) = read_source_files(path, variables)?;
+            // a check often runs without the secrets
+            used.warn_of_unset(path, true);
+            directories.insert(path, files);
         } else {
             let parent = path.parent().unwrap_or(Path::new(""));
             named.entry(parent).or_default().push(path);

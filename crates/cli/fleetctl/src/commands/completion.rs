@@ -24,7 +24,7 @@ Example:
 const UNITS_IN_BASH: &str = r#"
 _fleetctl_units() {
     _fleetctl "$@"
-    local -x FLEETCTL_NAMESPACE=${FLEETCTL_NAMESPACE:-${FLEET_NAMESPACE-}}
+    local -x FLEETCTL_NAMESPACE=${FLEETCTL_NAMESPACE:-${FLEET_NAMESPACE:-default}}
     [[ ${COMP_LINE-} =~ --namespace[\ =]+([a-z0-9-]+)\  ]] && FLEETCTL_NAMESPACE=${BASH_REMATCH[1]}
     local plain="s/^$FLEETCTL_NAMESPACE--//" sets
     if [[ $3 == --namespace ]]; then

@@ -105,6 +105,12 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
             None => local_file::stdin_name(),
         }
     );
+    for (line, unset) in unit_directory::Unset::in_credential(&value) {
+        unset
+            .warning(format!("{name}:{line}"), options.allow_empty)
+            .iter()
+            .for_each(terminal::warnings::warn);
+    }
     let change = client
         .set_credential(name, &value, false)
         .await

@@ -8,6 +8,7 @@ use client::Client;
 use unitfile::UnitName;
 
 use super::{SERVICE, UnitArgument, parse_arguments};
+use crate::namespace::warn_if_only_outside;
 
 /// The suffixes that fleet 1.0 does not know.
 const NEW_SUFFIXES: [&str; 4] = [".scope", ".slice", ".swap", ".target"];
@@ -63,7 +64,9 @@ fn template(name: &str) -> Option<String> {
 
 /// Parses the argument of a command for one unit.
 pub(crate) async fn find_argument(client: &Client, text: &str) -> UnitArgument {
-    prefer_existing(client, UnitArgument::new(client.namespace(), text)).await
+    let argument = UnitArgument::new(client.namespace(), text);
+    warn_if_only_outside(client, std::iter::once(argument.name.as_str())).await;
+    prefer_existing(client, argument).await
 }
 
 /// Parses unit arguments and drops repeated units.
@@ -76,6 +79,7 @@ pub(crate) async fn resolve_former_names(
     client: &Client,
     arguments: Vec<UnitArgument>,
 ) -> Vec<UnitArgument> {
+    warn_if_only_outside(client, arguments.iter().map(|it| it.name.as_str())).await;
     let mut resolved = Vec::with_capacity(arguments.len());
     for argument in arguments {
         resolved.push(prefer_existing(client, argument).await);

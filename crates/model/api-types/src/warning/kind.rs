@@ -50,6 +50,10 @@ kinds! {
     Deprecated = "deprecated",
     /// a machine of an earlier release keeps the command from giving all its guarantees
     EarlierRelease = "earlier-release",
+    /// `--namespace` or its variable is empty, so the command acts outside of all namespaces
+    EmptyNamespace = "empty-namespace",
+    /// a secret is empty, or still has the form `$NAME`
+    EmptySecret = "empty-secret",
     /// a variable that had a value is empty
     EmptyVariable = "empty-variable",
     /// a deployed service has failed some of its health checks
@@ -78,7 +82,7 @@ kinds! {
     OtherDirectory = "other-directory",
     /// an instance that systemd has started keeps its version
     OutdatedInstance = "outdated-instance",
-    /// a unit refers to something outside of its namespace
+    /// a unit or a command refers to something outside of its namespace
     OutsideNamespace = "outside-namespace",
     /// a machine's own drop-in overrides a unit file
     Override = "override",

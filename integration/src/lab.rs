@@ -14,7 +14,7 @@ use crate::guard::{self, Guard};
 use crate::machine::{Booting, Machine};
 use crate::network::LabNetwork;
 use crate::record::{self, Record};
-use crate::release::{Release, WITH_PODMAN};
+use crate::release::{Release, WITH_COMPOSE, WITH_PODMAN};
 use crate::{Etcd, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
@@ -110,6 +110,16 @@ impl Lab {
         self.record.release = Some(WITH_PODMAN.to_owned());
         self.record.write()?;
         Ok(self)
+    }
+
+    /// Makes the machines run Debian 13 with Docker and Docker Compose.
+    ///
+    /// # Errors
+    /// The release cannot be created, or the record cannot be written.
+    pub fn with_compose(mut self) -> Result<Lab> {
+        Release::create(WITH_COMPOSE)?;
+        self.record.release = Some(WITH_COMPOSE.to_owned());
+        self.with_docker()
     }
 
     /// Opens a lab that another process has created. Dropping the result does not remove the lab.

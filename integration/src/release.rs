@@ -21,6 +21,10 @@ pub(crate) const WITH_PODMAN: &str = "trixie-podman";
 const PODMAN_PACKAGES: &str = "podman,crun,netavark,aardvark-dns,catatonit,nftables,busybox-static,docker-registry,\
      rsync,restic,btrfs-progs,openssh-sftp-server";
 
+/// The release with Docker and its Compose, and its further packages.
+pub(crate) const WITH_COMPOSE: &str = "trixie-docker";
+const COMPOSE_PACKAGES: &str = "docker.io,docker-cli,docker-compose,busybox-static";
+
 /// The release of virtual machines, and its further packages.
 pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
 const KERNEL_PACKAGES: &str =
@@ -67,6 +71,7 @@ impl Release {
         }
         let (suite, packages) = match codename {
             WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
+            WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
             _ => (codename, PACKAGES.to_owned()),
         };

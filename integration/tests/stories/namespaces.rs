@@ -150,7 +150,39 @@ fn load(lab: &Lab, address: &str, is_over: &AtomicBool) -> Result<()> {
 }
 
 mod long {
+    use super::*;
+
     crate::support::tests! {
         the_shop_and_its_staging_never_get_each_others_requests,
+    }
+
+    #[test]
+    fn a_limited_user_works_only_in_the_namespace() -> Result<()> {
+        run_story("limited-user", 1, Backing::EmbeddedStore, |cluster| {
+            cluster.write_unit("app/web.service", WEB)?;
+            cluster.write_unit("app/credentials/stage", "{{stage}}")?;
+            cluster.write_unit("user.sh", include_str!("namespaces/limited_user.sh"))?;
+            cluster.fleetctl("apply --var stage=production app")?;
+            cluster
+                .fleetctl("apply --namespace staging --var stage=staging app && sh -ex user.sh >&2")
+                .map(drop)
+        })
+    }
+
+    #[test]
+    fn a_port_that_is_taken_after_a_crash_is_replaced() -> Result<()> {
+        run_story("taken-port", 1, Backing::EmbeddedStore, |cluster| {
+            let unit = "[Service]\nExecStart=/bin/busybox httpd -f -p ${PORT_HTTP}\nRestart=always\nRestartSec=3\n\
+                ExecStopPost=-systemd-run -u other -p Type=forking /bin/busybox httpd -p ${PORT_HTTP}\n\
+                [X-Fleet]\nPort=http:auto\n";
+            let machine = cluster.machine(&cluster.start("web.service", unit)?)?;
+            let list = || cluster.fleetctl("list-endpoints --no-legend --fields=endpoint web");
+            let first = wait_for_text(&[":"], list)?;
+            machine.read(["systemctl", "kill", "--kill-who=main", "web.service"])?;
+            wait_for("another port", TIMEOUT, || match list() {
+                Ok(next) if next.contains(':') && next != first => Ok(()),
+                other => Err(format!("{other:?}")),
+            })
+        })
     }
 }

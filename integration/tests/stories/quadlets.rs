@@ -1,6 +1,7 @@
 //! Quadlets on machines of Debian 13, with images from a registry in the lab.
 
 mod compose;
+mod compose_twin;
 mod long;
 
 use anyhow::{Context, Result, ensure};

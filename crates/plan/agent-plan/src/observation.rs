@@ -103,6 +103,8 @@ pub enum UnitEvent {
     },
     /// systemd has accepted or refused the restart of the unhealthy unit. Its status tells the rest.
     RestartQueued,
+    /// Another program has one of its automatic ports, while systemd waits to restart it.
+    PortTaken,
     /// The reason of its first crash since its start.
     CrashExplained(String),
 }

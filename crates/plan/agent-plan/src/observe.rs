@@ -88,6 +88,14 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     match event {
         UnitEvent::Read(reading) => read(unit, reading, now),
         UnitEvent::Restarts(count) => unit.launch.restarts = count,
+        // A start by fleetd replaces the port. systemd tries once in between: a process that the unit
+        // leaves behind at each crash must not cause starts without a pause.
+        UnitEvent::PortTaken => {
+            if unit.should_run() && unit.is_restarting() && unit.launch.restarts > 0 {
+                unit.start_again(now.monotonic);
+                state.notes.push((name.clone(), Note::NotLaunched));
+            }
+        }
         UnitEvent::Prepared(file) => {
             result = file.map(|file| {
                 if let Some(Operation::Prepare(hash)) = unit.attempt.operation {

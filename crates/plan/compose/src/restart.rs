@@ -127,13 +127,13 @@ impl Converter<'_> {
         let message = match restart {
             Restart::No if is_job => return,
             _ if is_job => format!(
-                "a failure of {name} fails the deployment, even if a later attempt would succeed"
+                "a failure of {name} can fail the deployment, even if a later attempt would succeed"
             ),
             Restart::No | Restart::OnFailure if may_be_job => format!(
                 "if {name} exits when its work is done, add Type=oneshot and RemainAfterExit=yes in [Service]; otherwise its exit fails the deployment"
             ),
             Restart::OnFailure | Restart::Always if starts_early => format!(
-                "if {name} crashes until its dependencies are ready, the deployment fails; wait for them with \"condition: service_healthy\""
+                "if {name} keeps crashing until its dependencies are ready, the deployment fails; wait for them with \"condition: service_healthy\""
             ),
             _ => return,
         };

@@ -69,6 +69,16 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
     text += &health(status, full);
+    if status
+        .states
+        .iter()
+        .any(|it| it.active_state() == model::ActiveState::Failed && it.restarts > 0)
+    {
+        text += &format!(
+            "systemd has given up restarting it (Restart=, StartLimitBurst=); \"fleetctl start {}\" tries again.\n",
+            status.name
+        );
+    }
     text += &failed_checks(status, full);
     text += &postponed_steps(status, full);
     text += &problems_of_global_unit(status, full);

@@ -46,6 +46,7 @@ impl<S: Systemd> Driver<S> {
         if !names.is_empty() {
             let names = Vec::from_iter(names);
             let status = self.read_status(&names).await;
+            let taken = self.with_taken_ports(&status).await;
             let mut timed = status.clone();
             timed.retain(|name, status| {
                 changed.names.contains(name) && self.machine.needs_state_time(name, status)
@@ -53,6 +54,9 @@ impl<S: Systemd> Driver<S> {
             self.observe_status(status, &timed).await;
             self.read_start_results(&names).await;
             self.read_restarts(names).await;
+            for name in taken {
+                self.observe(Observation::Unit(name, UnitEvent::PortTaken));
+            }
             self.next_status_check = Instant::now() + STATUS_INTERVAL;
         }
         self.read_dependencies().await;
@@ -106,6 +110,20 @@ impl<S: Systemd> Driver<S> {
             };
             self.observe(Observation::Unit(name, UnitEvent::Read(reading)));
         }
+    }
+
+    /// Returns the units that wait for their restart while another program has one of their ports.
+    async fn with_taken_ports(&self, status: &Statuses) -> Vec<UnitName> {
+        let waiting = |all: &Statuses| {
+            let waiting = all
+                .iter()
+                .filter(|it| it.1.active_state() == model::ActiveState::Restarting);
+            Vec::from_iter(waiting.map(|it| it.0.clone()))
+        };
+        let mut names = waiting(status);
+        names.retain(|name| self.agent.files.has_port_in_use(name));
+        // a unit that has restarted meanwhile has the port itself
+        waiting(&self.read_status(&names).await)
     }
 
     async fn read_start_results(&mut self, names: &[UnitName]) {

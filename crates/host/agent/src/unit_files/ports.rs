@@ -31,6 +31,11 @@ impl UnitFiles {
         self.ports.lock().get(name).cloned().unwrap_or_default()
     }
 
+    /// Whether any program listens on a port of a unit.
+    pub(crate) fn has_port_in_use(&self, name: &UnitName) -> bool {
+        self.ports(name).into_values().any(is_in_use)
+    }
+
     /// Reads the choices of an earlier agent.
     pub(super) fn load_ports<'a>(&self, units: impl IntoIterator<Item = &'a UnitName>) {
         let read = |name: &UnitName| {

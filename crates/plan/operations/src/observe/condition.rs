@@ -2,11 +2,15 @@
 
 use model::activity::CLEAN_EXIT;
 use model::address::UnitAddress;
+use model::quadlet::QuadletName;
 use model::rollout::{RolloutFailure, TargetId, TargetUpdate};
 use model::{
     Activity, Cluster, DesiredState, Ending, Kind, MachineId, Order, Refusal, UnitState, Verb,
 };
 use unitfile::{Hash, UnitName};
+
+/// How often systemd may restart a new container before its deployment fails.
+const EARLY_RESTARTS: u32 = 3;
 
 /// What the records say about a target.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +75,11 @@ impl Condition {
         } else if order.is_some() && state.crash == CLEAN_EXIT {
             // a worker that ends after each batch; only a new version is suspected for that
             Condition::Done
+        } else if order.is_none() && target.from == target.to && may_recover(cluster, state) {
+            match state.activity() {
+                Activity::Restarting => Condition::InProgress,
+                _ => Condition::on_machine(cluster, id, machine, state, target),
+            }
         } else if !state.crash.is_empty() {
             failed(&state.crash)
         } else if is_loaded {
@@ -143,6 +152,18 @@ impl Condition {
             }
         }
     }
+}
+
+/// Whether a container has crashed only a few times, and is restarted without a limit. Programs that are
+/// written for Docker rely on that while their database starts.
+fn may_recover(cluster: &Cluster, state: &UnitState) -> bool {
+    !state.crash.is_empty()
+        && state.active_state().is_up()
+        && state.restarts <= EARLY_RESTARTS
+        && cluster.files.get(&state.hash).is_some_and(|it| {
+            QuadletName::of(&it.file).is_some()
+                && it.file.values("Unit", "StartLimitIntervalSec").last() == Some("0")
+        })
 }
 
 /// Returns an address of a target that no machine can have. The unit keeps its machine for a new

@@ -1,0 +1,10 @@
+#? for d in / /tmp /run /seeded /sized /dev/shm; do echo x >>$d/count && cat $d/count; done
+#? ls /seeded; stat -c %a /seeded /sized; df -k /sized /dev/shm | awk '{print $2}'
+services:
+  app:
+    image: localhost/box
+    restart: always
+    labels: [version=$VERSION]
+    read_only: true
+    shm_size: 8m
+    tmpfs: [/seeded, "/sized:size=1m"]

@@ -70,7 +70,10 @@ impl UsedVariables {
     pub fn warn_of_unset(&self, directory: &Path, allow_empty: bool) {
         for ((path, line), unset) in &self.unset {
             let place = format!("{}:{line}", directory.join(path).display());
-            unset.warning(place, allow_empty).iter().for_each(warnings::warn);
+            unset
+                .warning(place, allow_empty)
+                .iter()
+                .for_each(warnings::warn);
         }
     }
 

@@ -157,11 +157,15 @@ impl Converter<'_> {
     }
 
     fn convert_stop_period(&mut self, period: &Node, unit: &mut Unit) {
-        let Some(seconds) = seconds(period.text()) else {
+        let Some(seconds) = model::parse_time_span(period.text()) else {
             return self.report(period, "expected a duration such as 1m30s");
         };
         unit.add_argument(&format!("--stop-timeout={seconds}"));
-        unit.add_to("Service", "TimeoutStopSec", &(seconds + 10).to_string());
+        unit.add_to(
+            "Service",
+            "TimeoutStopSec",
+            &seconds.saturating_add(10).to_string(),
+        );
     }
 
     fn convert_deploy(&mut self, name: &str, mut deploy: Node, unit: &mut Unit) {
@@ -241,24 +245,4 @@ impl Converter<'_> {
             self.report_rest(rest, &format!("{name}.deploy{path}"));
         }
     }
-}
-
-/// Reads a duration such as `1m30s` or `1.5s`, and rounds it up.
-fn seconds(mut text: &str) -> Option<u64> {
-    let units = [
-        ("us", 1e-6),
-        ("ms", 1e-3),
-        ("s", 1.0),
-        ("m", 60.0),
-        ("h", 3600.0),
-    ];
-    let mut sum = 0.0;
-    while !text.is_empty() {
-        let (number, rest) =
-            text.split_at(text.find(|it: char| !it.is_ascii_digit() && it != '.')?);
-        let (unit, factor) = units.iter().find(|it| rest.starts_with(it.0))?;
-        sum += number.parse::<f64>().ok()? * factor;
-        text = &rest[unit.len()..];
-    }
-    Some(u64::from(sum.ceil() as u32))
 }

@@ -2,7 +2,7 @@
 
 use model::glob;
 
-use crate::{Quadlet, QuadletKind};
+use crate::{Invocation, Quadlet, QuadletKind};
 use model::quadlet::normalize;
 
 const IGNORE_FILES: [&str; 2] = [".containerignore", ".dockerignore"];
@@ -38,13 +38,8 @@ impl BuildContext {
             Some(file) => vec![normalize(file), inside(file)],
             None => vec![inside("Containerfile"), inside("Dockerfile")],
         };
-        let arguments = quadlet
-            .words("PodmanArgs")
-            .join(" ")
-            .replace("--ignorefile ", "--ignorefile=");
-        let named = arguments
-            .split(' ')
-            .filter_map(|it| it.strip_prefix("--ignorefile="));
+        let arguments = Invocation::parse(&quadlet.words("PodmanArgs"));
+        let named = arguments.values("--ignorefile");
         let named = named.chain(quadlet.value("IgnoreFile")).map(normalize);
         let of_recipes = recipes
             .iter()

@@ -93,7 +93,7 @@ impl Invocation {
     }
 
     /// Reads options up to the image.
-    fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
+    pub(crate) fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
         let (mut arguments, mut options) = (arguments.into_iter().peekable(), Vec::new());
         // a variable may stand for further options
         while let Some(word) = arguments.next_if(|it| it.starts_with(['-', '$', '\\'])) {

@@ -31,10 +31,8 @@ impl Quadlet {
 
     /// Whether a relative path is among the files that travel with the unit, or has some of them.
     pub(crate) fn has_file(&self, path: &str) -> bool {
-        let is_below = |inner: &str, outer: &str| {
-            let rest = inner.strip_prefix(outer);
-            outer == "." || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
-        };
+        let is_below =
+            |inner: &str, outer: &str| outer == "." || Path::new(inner).starts_with(outer);
         let files = named_paths(&self.file);
         files
             .iter()

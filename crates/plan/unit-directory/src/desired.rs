@@ -3,39 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::limits::{DIRECTORY, LimitExceeded};
-use model::{DesiredState, Kind, Requirements, UnitSpec, requirements};
+use model::{DesiredState, Kind, requirements};
 use unitfile::{ParseError, UnitFile, UnitName};
 
 use crate::activation::{load_activated_units, load_dependencies, load_outcome_jobs, manual_jobs};
 use crate::instances::instance;
-use crate::{DirectoryError, UnitDirectory};
-
-/// A unit as the cluster is to have it.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DesiredUnit {
-    /// The name of the unit.
-    pub name: UnitName,
-    /// The unit file, with its drop-ins.
-    pub file: UnitFile,
-    /// The desired state. A loaded unit may also be launched.
-    pub state: DesiredState,
-    /// The timer, socket or path unit that starts it.
-    pub started_by: Option<UnitName>,
-}
-
-impl DesiredUnit {
-    pub(crate) fn kind(&self) -> Kind {
-        Kind::of(&self.name, &self.file)
-    }
-
-    pub(crate) fn spec(&self) -> UnitSpec {
-        UnitSpec::new(&self.name, &self.file)
-    }
-
-    pub(crate) fn requirements(&self) -> Requirements {
-        Requirements::from_unit_file(&self.name, &self.file)
-    }
-}
+use crate::{DesiredUnit, DirectoryError, UnitDirectory};
 
 /// A unit that the cluster would refuse.
 #[derive(Debug, thiserror::Error)]

@@ -5,14 +5,8 @@ use std::path::Path;
 
 use unitfile::UnitName;
 
+use crate::source_file::dependent_unit;
 use crate::{FileKind, SourceFile};
-
-/// The endings of directories with such links, and the options that they stand for.
-const DEPENDENCIES: [(&str, &str); 3] = [
-    (".wants", "Wants"),
-    (".requires", "Requires"),
-    (".upholds", "Upholds"),
-];
 
 /// Replaces the links that mean something to the cluster with files of the same meaning.
 ///
@@ -35,14 +29,6 @@ pub fn resolve_enabling_links(files: &mut Vec<SourceFile>) {
     let mut is_resolved = is_resolved.into_iter();
     files.retain(|_| is_resolved.next() != Some(true));
     files.extend(added.into_values());
-}
-
-/// Returns the unit that a directory of links belongs to, and the option that they stand for.
-pub(crate) fn dependent_unit(directory: &str) -> Option<(UnitName, &'static str)> {
-    DEPENDENCIES.iter().find_map(|(ending, option)| {
-        let unit = UnitName::parse(directory.strip_suffix(ending)?).ok()?;
-        Some((unit, *option))
-    })
 }
 
 fn meaning(link: &Path, units: &BTreeMap<&UnitName, &SourceFile>) -> Option<Vec<SourceFile>> {

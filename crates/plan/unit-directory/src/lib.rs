@@ -9,7 +9,7 @@
 //! | `quadlets` | turns Quadlets into the unit files of their services |
 //! | `namespace` | adds the prefix of a namespace to the names in unit files |
 //! | `error` | what can be wrong with a file |
-//! | `desired` | the units that a directory describes, and their desired states |
+//! | `desired`, `desired_unit` | the units that a directory describes, and their desired states |
 //! | `activation` | units that are started by systemd |
 //! | `instances` | the numbered instances of a template |
 //! | `request_files` | the files in a request of the API |
@@ -38,6 +38,7 @@ mod data;
 mod dependents;
 mod describe;
 mod desired;
+mod desired_unit;
 mod diff;
 mod enabling_links;
 mod error;
@@ -61,7 +62,8 @@ mod variables;
 pub use boundary::{Boundary, Findings};
 pub use credentials::{KnownCredentials, missing_credential, returning_credentials};
 pub use describe::{describe, progress};
-pub use desired::{DesiredUnit, DesiredUnitError, desired_units};
+pub use desired::{DesiredUnitError, desired_units};
+pub use desired_unit::DesiredUnit;
 pub use diff::{diff, hunks};
 pub use enabling_links::resolve_enabling_links;
 pub use error::DirectoryError;

@@ -6,10 +6,16 @@ use model::credentials::is_credential_name;
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use crate::DirectoryError;
-use crate::enabling_links::dependent_unit;
 
 /// The directory whose files are credentials.
 pub const CREDENTIALS: &str = "credentials";
+
+/// The endings of directories with enabling links, and the options that they stand for.
+const DEPENDENCIES: [(&str, &str); 3] = [
+    (".wants", "Wants"),
+    (".requires", "Requires"),
+    (".upholds", "Upholds"),
+];
 
 /// A file below the directory.
 #[derive(Debug, Clone)]
@@ -125,6 +131,14 @@ fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
 fn has_unit_type(name: &str) -> bool {
     let suffix = name.rsplit('.').next().unwrap_or_default();
     UnitType::from_suffix(suffix).is_some()
+}
+
+/// Returns the unit that a directory of links belongs to, and the option that they stand for.
+pub(crate) fn dependent_unit(directory: &str) -> Option<(UnitName, &'static str)> {
+    DEPENDENCIES.iter().find_map(|(ending, option)| {
+        let unit = UnitName::parse(directory.strip_suffix(ending)?).ok()?;
+        Some((unit, *option))
+    })
 }
 
 #[cfg(test)]

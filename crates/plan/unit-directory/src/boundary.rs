@@ -25,7 +25,7 @@ use unitfile::{UnitFile, UnitName};
 
 use footprint::{Usage, expanded};
 use resource::Resource;
-use tenant::{Tenant, Use, share_networks};
+use tenant::{Tenant, Use, add_names_of_copies, share_networks};
 
 /// What an operator must know before units are stored.
 #[derive(Debug, Default)]
@@ -139,6 +139,7 @@ impl<'a> Boundary<'a> {
             return (own, others);
         }
         share_networks(&mut own);
+        add_names_of_copies(&mut own, &others);
         for unit in own.iter_mut().chain(&mut others) {
             self.add_mentions(unit);
         }
@@ -236,6 +237,11 @@ impl<'a> Boundary<'a> {
         if is_network || other.unit.namespace.as_ref().is_some_and(is_explicit) {
             return None;
         }
+        let verb = if own.usage == Usage::MayName {
+            "may use"
+        } else {
+            "uses"
+        };
         let copy = namespace.prefixed(other.unit.written_name());
         let has_copy = self.units.keys().any(|it| it.as_str() == copy);
         let (what, remedy, is_certain) = match other.resource {
@@ -243,8 +249,10 @@ impl<'a> Boundary<'a> {
             Resource::Host { .. } if copy == name.as_str() => return None,
             Resource::Host { network, .. } if has_copy => (
                 format!("{} of {}", other.resource, other.unit.name),
-                format!("to reach {copy}, put that only into a .network of the directory"),
-                network != NAMES_NETWORK,
+                format!(
+                    "connect it to {copy} with a .network of the directory in place of {network}"
+                ),
+                network != NAMES_NETWORK && own.usage == Usage::Names,
             ),
             Resource::Unit(_) => (
                 other.resource.to_string(),
@@ -260,7 +268,7 @@ impl<'a> Boundary<'a> {
         Some(Verdict::new(
             is_certain,
             format!(
-                "{name} uses {what}, which is not in the namespace {namespace}: {remedy}, {}",
+                "{name} {verb} {what}, which is not in the namespace {namespace}: {remedy}, {}",
                 self.way_out()
             ),
         ))

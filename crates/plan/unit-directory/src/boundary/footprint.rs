@@ -16,6 +16,8 @@ const DISKS: &str = "disk/ dm- loop mapper/ md mmcblk nbd nvme rbd sd vd xvd zvo
 /// How a unit uses a resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Usage {
+    /// Its image may have the name built in.
+    MayName,
     /// It reads it, or refers to it.
     Names,
     /// Its program gets it, and may write to it.

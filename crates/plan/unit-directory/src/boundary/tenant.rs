@@ -1,8 +1,9 @@
 //! A unit with the resources that it uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use model::{Namespace, Requirements};
+use quadlet::NAMES_NETWORK;
 use unitfile::{UnitFile, UnitName};
 
 use super::footprint::{Footprint, Usage, written_name};
@@ -67,5 +68,26 @@ pub(super) fn share_networks(units: &mut [Tenant<'_>]) {
     for Tenant { footprint, .. } in units {
         let joined = footprint.resources.keys().filter_map(|it| networks.get(it));
         footprint.networks.extend(joined.flatten().cloned());
+    }
+}
+
+/// Adds the names by which units would look for each other, and which their copies have in a network
+/// that they join.
+pub(super) fn add_names_of_copies(units: &mut [Tenant<'_>], others: &[Tenant<'_>]) {
+    let written = BTreeSet::from_iter(units.iter().map(|it| written_name(it.name, it.file)));
+    let copies = others
+        .iter()
+        .filter(|it| written.contains(it.written_name()));
+    for resource in copies.flat_map(|it| it.footprint.claims()) {
+        // podman derives these names, so no image has them
+        if let Resource::Host { network, name } = resource
+            && !name.starts_with("systemd-")
+            && network != NAMES_NETWORK
+        {
+            let joined = units
+                .iter_mut()
+                .filter(|it| it.footprint.networks.contains(network));
+            joined.for_each(|it| it.footprint.add(Usage::MayName, [resource.clone()]));
+        }
     }
 }

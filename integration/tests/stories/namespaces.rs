@@ -175,7 +175,8 @@ mod long {
             let unit = "[Service]\nExecStart=/bin/busybox httpd -f -p ${PORT_HTTP}\nRestart=always\nRestartSec=3\n\
                 ExecStopPost=-systemd-run -u other -p Type=forking /bin/busybox httpd -p ${PORT_HTTP}\n\
                 [X-Fleet]\nPort=http:auto\n";
-            let machine = cluster.machine(&cluster.start("web.service", unit)?)?;
+            cluster.start("web.service", unit)?;
+            let machine = cluster.machine("m1")?;
             let list = || cluster.fleetctl("list-endpoints --no-legend --fields=endpoint web");
             let first = wait_for_text(&[":"], list)?;
             machine.read(["systemctl", "kill", "--kill-who=main", "web.service"])?;

@@ -39,11 +39,11 @@ pub(crate) async fn list(
         ],
         convert::units,
     );
-    let read = async {
+    let read = Box::pin(async {
         let mut units = read.await?;
         units.retain(|it| reach.contains(&it.name) || is_common_network(it));
         Ok(units)
-    };
+    });
     let (units, next_page_token) = api
         .unit_pages
         .page(page, format!("{reach:?}"), read)

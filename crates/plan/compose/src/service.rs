@@ -1,5 +1,8 @@
 //! Converts a service to a `.container`: its image and command, and the order of the other parts.
 
+use std::path::Path;
+
+use crate::mounts::Mount;
 use crate::unit::Unit;
 use crate::yaml::{Node, Value};
 use crate::{Converter, Entry, Output, options};
@@ -30,6 +33,7 @@ impl Converter<'_> {
 
     fn convert_service(&mut self, name: &str, mut service: Node) {
         let mut unit = Unit::new("Container");
+        self.note_podman_defaults(&service);
         self.convert_image(name, &mut service, &mut unit);
         self.convert_environment(name, &mut service, &mut unit);
         for node in service.descendants().into_iter().filter(|it| it.has_secret) {
@@ -54,6 +58,30 @@ impl Converter<'_> {
         let path = format!("{}{template}.container", self.own_name(name));
         self.write_unit(service.line, path, &unit);
         self.report_rest(service, name);
+    }
+
+    /// Notes where podman differs from Docker and has no option for that. `ReadOnlyTmpfs=false` would
+    /// also close `/dev` and `/dev/shm`.
+    fn note_podman_defaults(&mut self, service: &Node) {
+        if let Some(key) = service.get("read_only").filter(|it| it.is_true()) {
+            self.note(
+                key,
+                "podman keeps /run, /tmp and /var/tmp writable, in memory",
+            );
+        }
+        let mut mounts = service
+            .get("volumes")
+            .into_iter()
+            .flat_map(Node::children)
+            .map(Mount::of);
+        if let Some(key) = service.get("working_dir")
+            && !mounts.any(|it| Path::new(key.text()).starts_with(it.target))
+        {
+            self.note(
+                key,
+                "podman does not create working_dir; if the image lacks it, list it in \"volumes\"",
+            );
+        }
     }
 
     /// A driver that sends the output elsewhere stays in the service, and is reported.

@@ -83,7 +83,7 @@ impl Side {
                 "{engine} exec {container} sh -c \"exec 2>&1; $1; true\""
             ))?;
             ensure!(!output.is_empty(), "the script prints nothing");
-            seen.push(format!("after the {step}:\n{output}"));
+            seen.push(format!("after the {step}:\n{output}\n"));
         }
         run(self.remove)?;
         Ok(seen)

@@ -7,3 +7,5 @@ services:
     entrypoint: [serve, "first word"]
     command: a "b c" '' ';' $$HOME 100% "x\"y" ${WORD} ${PASSWORD} ü
     working_dir: /not/in/image
+    # as the note of convert advises
+    volumes: [/not/in/image]

@@ -1,4 +1,5 @@
-#? for d in / /tmp /run /seeded /sized /dev/shm; do echo x >>$d/count && cat $d/count; done
+# Known difference, which convert notes: podman keeps /run and /tmp writable.
+#? for d in / /seeded /sized /dev/shm; do echo x >>$d/count && cat $d/count; done
 #? ls /seeded; stat -c %a /seeded /sized; df -k /sized /dev/shm | awk '{print $2}'
 services:
   app:

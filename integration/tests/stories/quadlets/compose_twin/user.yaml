@@ -1,5 +1,6 @@
+# Known difference: podman gives a volume at a path that the image lacks to the user, Docker to root.
 #? id -u; id -g; id -G | xargs -n1 | sort -u; echo $HOME; umask; get localhost
-#? stat -c "%u:%g %a" /seeded /fresh; touch /seeded/a /fresh/a
+#? stat -c "%u:%g %a" /seeded; touch /seeded/a
 services:
   app:
     image: localhost/box
@@ -7,5 +8,5 @@ services:
     labels: [version=$VERSION]
     user: app
     group_add: ["99"]
-    volumes: [seeded:/seeded, fresh:/fresh]
-volumes: {seeded: , fresh: }
+    volumes: [seeded:/seeded]
+volumes: {seeded: }

@@ -1,6 +1,6 @@
 # Known difference, which convert notes: podman keeps /run and /tmp writable.
 #? for d in / /seeded /sized /dev/shm; do echo x >>$d/count && cat $d/count; done
-#? ls /seeded; stat -c %a /seeded /sized; df -k /sized /dev/shm | awk '{print $2}'
+#? ls /seeded; stat -c %a /seeded; df -k /sized /dev/shm | awk '{print $2}'
 services:
   app:
     image: localhost/box

@@ -14,7 +14,7 @@ pub(crate) const DATA_FILE: &str = "data";
 pub(crate) const NETWORK: &str = "192.0.2.0/24";
 
 /// The global unit that the instances of the [store](is_store) require.
-pub(crate) const STORE_AGENT: &str = "global1.service";
+pub(crate) const STORE_AGENT: &str = "global0.service";
 /// How long their start takes, so that other requests find them on their way.
 pub(crate) const STORE_START: Duration = Duration::from_secs(10);
 
@@ -168,6 +168,7 @@ pub(crate) fn is_fenced(name: &str) -> bool {
 pub(crate) fn may_stop_anytime(name: &str) -> bool {
     is_fenced(name)
         || is_store(name)
+        || name == STORE_AGENT
         || has_socket(name)
         || matches!(role(name), Role::Dependent | Role::Job)
 }

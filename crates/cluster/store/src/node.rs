@@ -12,7 +12,6 @@ pub(crate) use clients::{Clients, MAX_PAUSE};
 pub(crate) use leadership::Leadership;
 pub(crate) use leases::REPEAT_AFTER;
 
-use std::hash::Hasher;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};

@@ -12,7 +12,6 @@ use unitfile::UnitName;
 
 use crate::Agent;
 use crate::blocking::run_blocking;
-use crate::content_source::ContentSource;
 use crate::failure::with_causes;
 use crate::unit_files::{FileError, Reservation};
 

@@ -10,19 +10,8 @@ use crate::backup::date;
 use crate::files::has_entries;
 use crate::machine::Lock;
 use crate::place::{Place, Volume};
-use crate::requests::{Progress, Subject, prepared};
+use crate::requests::{Progress, Subject, Wish, prepared};
 use crate::task::{Task, Upkeep};
-
-/// The data with which a unit continues.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
-    /// None.
-    Empty,
-    /// The machine's newest state.
-    Newest,
-    /// What an operator has put at the volume's path, or else the newest state.
-    Directory,
-}
 
 impl Volumes {
     pub(crate) async fn adopt(

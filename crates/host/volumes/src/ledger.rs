@@ -1,8 +1,8 @@
 //! The machine's notes about its volumes. They outrank restored records.
 
 use std::collections::BTreeMap;
-use std::fs::{self};
-use std::io::{self};
+use std::fs;
+use std::io;
 use std::path::PathBuf;
 
 use model::volume::VolumeName;

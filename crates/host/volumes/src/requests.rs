@@ -12,7 +12,6 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::{Custody, Source};
 
-use crate::adopt::Wish;
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
 use crate::place::{Layout, Volume};
@@ -51,6 +50,17 @@ impl Subject {
             })
             .collect()
     }
+}
+
+/// The data with which a unit continues.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wish {
+    /// None.
+    Empty,
+    /// The machine's newest state.
+    Newest,
+    /// What an operator has put at the volume's path, or else the newest state.
+    Directory,
 }
 
 /// Passes replies to a client, which may have left.

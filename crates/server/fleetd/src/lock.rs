@@ -1,7 +1,7 @@
 //! A lock that allows one fleetd on each machine. The kernel releases it when its process ends.
 
 use std::fs::{File, OpenOptions, Permissions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::Path;
 

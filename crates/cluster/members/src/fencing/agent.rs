@@ -10,7 +10,7 @@ use std::time::Duration;
 use model::MachineId;
 use os::command;
 use os::program::{Ended, NO_LIMIT, Run};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::AsyncWriteExt;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 

@@ -2,8 +2,8 @@
 //! answer of another member.
 
 use std::convert::Infallible;
-use std::fs::{self};
-use std::io::{self};
+use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use prost::Message as _;

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self};
+use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 

@@ -91,7 +91,6 @@ impl UnitFiles {
     /// Removes what binds a unit to the machine's lease.
     pub(super) fn remove_fence(&self, name: &UnitName) -> Result<(), FileError> {
         // an earlier version of fleetd had its drop-ins beside the token
-
         self.remove_drop_in(name, DropIn::Runtime(DROP_IN_NAME))?;
         self.remove_token(name)?;
         remove_empty_directory(&self.drop_in_path(name, TOKEN).with_file_name(""))?;

@@ -1,7 +1,6 @@
 //! Replaces, mounts and deletes the directory of a volume.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::time::Duration;
 

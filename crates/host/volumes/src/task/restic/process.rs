@@ -6,7 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{self, BufRead};
+use std::io;
 use std::process::ChildStdout;
 use std::sync::mpsc::RecvTimeoutError;
 use std::time::{Duration, Instant};

@@ -6,10 +6,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use api_types::v2::Unsupported;
 use axum::http::StatusCode;
 use model::protocol::{LARGE_ROLLOUTS, START_AGAIN};
 use model::rollout::MAX_LISTED_TARGETS;
-use model::{DesiredState, Event, Machine, MachineId, Rollout};
+use model::{DesiredState, Event, MachineId, Rollout};
 use records::{RecordKind, StoredRollout, UnitEvents, UnitSnapshot, UnitWrite, WriteOutcome};
 use unitfile::{Hash, UnitName};
 
@@ -98,8 +99,8 @@ impl Api {
             let checked = change.and_then(|change| {
                 if is_new {
                     check_machine(&requests[i], &change, &members)?;
-                } else if let Some(machine) = &earlier_release {
-                    check_start(&requests[i].name, &snapshot.cluster, machine)?;
+                } else if let Some(cause) = &earlier_release {
+                    check_start(&requests[i].name, &snapshot.cluster, cause)?;
                 }
                 let name = &requests[i].name;
                 check_job(name, &change, withdrawn_jobs.get(name))?;
@@ -273,16 +274,11 @@ impl Api {
         if !request.as_ref().is_ok_and(RolloutRequest::is_large) {
             return Ok(request);
         }
-        let cluster = self.read_records(&[RecordKind::Machines]).await?;
-        Ok(match cluster.machine_without(LARGE_ROLLOUTS) {
-            Some(machine) => Err(RequestError::TooLarge(format!(
-                "a rollout can have at most {MAX_LISTED_TARGETS} units and machines before all machines \
-                 are upgraded: machine {} runs fleetd {}",
-                machine.id.short(),
-                machine.version
-            ))),
-            None => request,
-        })
+        let feature = format!("a rollout of more than {MAX_LISTED_TARGETS} units and machines");
+        let required = self.capabilities().await?.require(LARGE_ROLLOUTS, &feature);
+        Ok(required
+            .map_err(|it| RequestError::TooLarge(it.0))
+            .and(request))
     }
 
     /// Writes the records of units, with events about those that are written.
@@ -335,14 +331,13 @@ impl Api {
         Ok(statuses)
     }
 
-    /// Returns a machine that cannot start launched units again, if the requests ask for that. The leader
-    /// may be such a machine, too.
-    async fn earlier_release(&self, mode: &WriteMode) -> Result<Option<Machine>, ApiError> {
+    /// Returns why the cluster cannot start launched units again, if the requests ask for that.
+    async fn earlier_release(&self, mode: &WriteMode) -> Result<Option<Unsupported>, ApiError> {
         if !mode.start {
             return Ok(None);
         }
-        let cluster = self.read_records(&[RecordKind::Machines]).await?;
-        Ok(cluster.machine_without(START_AGAIN).cloned())
+        let cluster = self.capabilities().await?;
+        Ok(cluster.require(START_AGAIN, "a second start").err())
     }
 
     /// Returns the members of the cluster if one of the requests names a machine.

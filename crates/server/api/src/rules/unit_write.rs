@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use api_types::v2::Unsupported;
 use deployment_plan::WithdrawnJob;
 use model::credentials::used_credentials;
 use model::limits;
 use model::{
-    Activity, Cluster, DesiredState, Event, Machine, MachineId, Unit, UnitRecord, UnknownFields,
-    Version,
+    Activity, Cluster, DesiredState, Event, MachineId, Unit, UnitRecord, UnknownFields, Version,
 };
 use records::{Precondition, UnitSnapshot, UnitWrite};
 use unitfile::UnitName;
@@ -52,14 +52,11 @@ pub(crate) fn check_credentials(
 pub(crate) fn check_start(
     name: &UnitName,
     cluster: &Cluster,
-    machine: &Machine,
+    cause: &Unsupported,
 ) -> Result<(), RequestError> {
     match cluster.units.get(name) {
         Some(unit) if is_down(cluster, unit) => Err(RequestError::conflict(format!(
-            "it is launched already, and cannot be started again before all machines are upgraded: machine \
-             {} runs fleetd {}; use \"fleetctl restart {name}\"",
-            machine.id.short(),
-            machine.version
+            "it is launched already, and {cause}, or use \"fleetctl restart {name}\""
         ))),
         _ => Ok(()),
     }

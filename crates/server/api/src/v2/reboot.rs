@@ -145,12 +145,7 @@ fn join(active: &Reboot, request: &RebootRequest) -> Result<Response, ApiError> 
 /// Returns the machines in their order. The leader is last, so that the leadership moves only once.
 fn order(cluster: &Cluster, ids: &[String]) -> Result<Vec<MachineId>, ApiError> {
     let conflict = |message| Err(ApiError::new(StatusCode::CONFLICT, message));
-    if let Some(machine) = cluster.machine_without(REBOOTS) {
-        let (id, version) = (machine.id.short(), &machine.version);
-        return conflict(format!(
-            "machine {id} runs fleetd {version}; upgrade it first"
-        ));
-    }
+    crate::releases::require(cluster, REBOOTS, "reboot")?;
     let mut machines = Vec::new();
     for id in ids {
         let id = MachineId::parse(id).map_err(ApiError::bad_request)?;

@@ -38,6 +38,7 @@ use unitfile::UnitName;
 
 use self::places::{Places, named_in};
 use crate::files::{DirectoryFiles, is_added_drop_in};
+use crate::problem::format_problem;
 pub use templates::template_mistakes;
 
 /// The units that a directory describes.
@@ -184,13 +185,5 @@ fn add_problems(
         if !is_known || problem.error {
             problems.insert(problem);
         }
-    }
-}
-
-pub(crate) fn format_problem(problem: &FileProblem, kind: &str) -> String {
-    let (path, message) = (&problem.path, &problem.message);
-    match problem.line {
-        0 => format!("{path}: {kind}: {message}\n"),
-        line => format!("{path}:{line}: {kind}: {message}\n"),
     }
 }

@@ -14,6 +14,7 @@ pub mod check;
 pub mod credentials;
 pub mod files;
 pub mod local_file;
+mod problem;
 pub mod quadlets;
 pub mod source_files;
 pub mod variables;

@@ -99,7 +99,7 @@ impl Quadlets {
     pub fn print_advice(&self, directory: &Path) {
         for mut advice in self.advice().iter().cloned() {
             advice.path = directory.join(&advice.path).display().to_string();
-            output::eprint(&crate::check::format_problem(&advice, "note"));
+            output::eprint(&crate::problem::format_problem(&advice, "note"));
         }
     }
 

@@ -19,7 +19,7 @@ pub(crate) enum OutputFormat {
 /// Options of all tables.
 #[derive(Debug, Args)]
 pub(crate) struct TableOptions {
-    /// Do not shorten machine IDs and hashes
+    /// Do not shorten machine IDs, hashes and times
     #[arg(short = 'l', long, alias = "l")]
     pub(crate) full: bool,
     /// Do not print the header

@@ -357,6 +357,9 @@ impl MemberState {
                 r#"{"revision":7,"members":{},"users":{}}"#.to_owned()
             }
             ("/fleet/v1/machines", Some(Subject::User(name))) => machines(&name),
+            ("/fleet/v2/machines" | "/fleet/v2/lost-machines" | "/fleet/v2/duplicates", _) => {
+                return Ok(error(404, ""));
+            }
             (path, client) => panic!("unexpected request of {client:?} for {path}"),
         };
         Ok(self::response(200, response))

@@ -86,7 +86,7 @@ async fn serve(certificates: &TestCertificates) -> String {
             let read = stream.read(&mut [0; 4096]).await;
             if read.is_ok_and(|bytes| bytes > 0) {
                 stream
-                    .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n{}")
+                    .write_all(b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n[]")
                     .await
                     .unwrap();
                 stream.flush().await.unwrap();

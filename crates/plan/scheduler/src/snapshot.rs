@@ -13,6 +13,7 @@ mod selectors;
 mod spec;
 mod units;
 mod update;
+mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -46,7 +47,7 @@ pub(crate) struct Snapshot {
     pub(crate) patterns: Patterns,
     pub(crate) selectors: Selectors,
     pub(crate) departures: Departures,
-    pub(crate) volumes: crate::volumes::VolumeIndex,
+    pub(crate) volumes: volumes::VolumeIndex,
     /// Units that run on every feasible machine.
     pub(crate) global_units: BTreeSet<UnitKey>,
     /// Units that failed on their target as often as `RescheduleAfter=` allows.

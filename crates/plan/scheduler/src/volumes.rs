@@ -2,52 +2,14 @@
 //!
 //! A managed volume decides which machines are feasible. Any other volume only attracts its unit.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use model::requirements::VOLUME_MODE;
-use model::volume::{VolumeMode, VolumeName, VolumeRecord, VolumeRecords, VolumeRefusal, Volumes};
-use model::{MachineId, Refusal, Requirements, protocol};
+use model::volume::{VolumeMode, VolumeName, VolumeRecord, VolumeRefusal, Volumes};
+use model::{MachineId, Refusal, protocol};
 
 use crate::feasible::View;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
-
-/// The volumes of a snapshot.
-#[derive(Default)]
-pub(crate) struct VolumeIndex {
-    pub(crate) records: VolumeRecords,
-    /// The units that name each volume, apart from global ones.
-    users: BTreeMap<VolumeName, BTreeSet<UnitKey>>,
-    /// The units with `VolumeMode=follow` or `replicate`.
-    pub(crate) managed_units: BTreeSet<UnitKey>,
-    /// The units that are up although the records have their volumes elsewhere. Their machines correct the
-    /// records, or stop them.
-    pub(crate) running_apart: BTreeSet<UnitKey>,
-}
-
-impl VolumeIndex {
-    pub(crate) fn add(&mut self, unit: UnitKey, requirements: &Requirements) {
-        for name in requirements
-            .volume_names()
-            .iter()
-            .filter(|_| !requirements.global)
-        {
-            self.users.entry(name.clone()).or_default().insert(unit);
-        }
-        self.managed_units
-            .extend(requirements.managed_volumes().map(|_| unit));
-    }
-
-    pub(crate) fn remove(&mut self, unit: UnitKey, requirements: &Requirements) {
-        for name in requirements.volume_names() {
-            let users = self.users.entry(name.clone()).or_default();
-            users.remove(&unit);
-            if users.is_empty() {
-                self.users.remove(name);
-            }
-        }
-        self.managed_units.remove(&unit);
-    }
-}
 
 impl Snapshot {
     fn volumes_of(&self, unit: UnitKey) -> Option<&Volumes> {

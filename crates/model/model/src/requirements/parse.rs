@@ -9,13 +9,14 @@ use unitfile::{UnitFile, UnitName};
 
 use super::options::{
     AVOID, AVOID_UNITS, CONFLICTS, CONSTRAINT, FENCE, GLOBAL, LEGACY_BOOT_ID, LEGACY_CONFLICTS,
-    LEGACY_MACHINE_ID, LEGACY_MACHINE_OF, LEGACY_METADATA, MACHINE_ID, MACHINE_METADATA,
-    MACHINE_OF, PORT, PREFER, QUADLET, REPLACES, SECTION, SPREAD, STICKY, typed,
+    LEGACY_MACHINE_ID, LEGACY_METADATA, MACHINE_ID, MACHINE_METADATA, PORT, PREFER, QUADLET,
+    REPLACES, SECTION, SPREAD, STICKY, typed,
 };
 use super::section::Section;
+use super::ties::{peers, stops_with};
 use super::values::split_key_value;
 use super::{
-    Expression, ExpressionError, HealthCheck, MachineSelector, Peer, Port, Requirements,
+    Expression, ExpressionError, HealthCheck, MachineSelector, Port, Requirements,
     TemplateReference, references,
 };
 use crate::address::UnitAddress;
@@ -27,9 +28,6 @@ use crate::{Namespace, Resources};
 
 /// How many regular expressions a unit may have. Each takes up to half a megabyte of memory.
 pub(super) const MAX_EXPRESSIONS: usize = 32;
-
-/// The prefix of a pattern in `MachineOf=` that requires all matching units.
-const ALL_PREFIX: &str = "all:";
 
 /// The sections in which systemd accepts resource limits.
 const LIMIT_SECTIONS: [&str; 6] = ["Service", "Socket", "Mount", "Swap", "Slice", "Scope"];
@@ -90,7 +88,7 @@ impl Requirements {
             is_job: is_job(section.file),
             has_conditions: has_conditions(section.file),
             templates: templates(section),
-            stops_with: super::ties::stops_with(section),
+            stops_with: stops_with(section),
         }
     }
 }
@@ -118,21 +116,6 @@ fn machine_id(section: &Section<'_>) -> Option<String> {
     [MACHINE_ID, LEGACY_MACHINE_ID, LEGACY_BOOT_ID]
         .iter()
         .find_map(|option| section.items(&[option]).into_iter().next())
-}
-
-pub(super) fn peers(section: &Section<'_>) -> Vec<Peer> {
-    let items = section.items(&[LEGACY_MACHINE_OF, MACHINE_OF]);
-    let peer = |item: String| match item.strip_prefix(ALL_PREFIX) {
-        Some(name) => Peer {
-            name: name.to_owned(),
-            all: true,
-        },
-        None => Peer {
-            name: item,
-            all: false,
-        },
-    };
-    items.into_iter().map(peer).collect()
 }
 
 /// `Conflicts=` also separates its patterns by white space.

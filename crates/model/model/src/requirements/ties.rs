@@ -3,8 +3,11 @@
 use unitfile::{UnitFile, UnitName};
 
 use super::Peer;
-use super::parse::peers;
+use super::options::{LEGACY_MACHINE_OF, MACHINE_OF};
 use super::section::Section;
+
+/// The prefix of a pattern in `MachineOf=` that requires all matching units.
+const ALL_PREFIX: &str = "all:";
 
 /// The options of `[Unit]` with which a unit stops or starts together with another one.
 const DEPENDENCIES: [&str; 4] = ["Requires", "Requisite", "BindsTo", "PartOf"];
@@ -19,6 +22,21 @@ pub fn ties(unit: &UnitName, file: &UnitFile) -> Vec<Peer> {
     let dependencies = stop_dependencies(unit, file).into_iter();
     let dependencies = dependencies.map(|name| Peer { name, all: false });
     dependencies.chain(peers(&section)).collect()
+}
+
+pub(super) fn peers(section: &Section<'_>) -> Vec<Peer> {
+    let items = section.items(&[LEGACY_MACHINE_OF, MACHINE_OF]);
+    let peer = |item: String| match item.strip_prefix(ALL_PREFIX) {
+        Some(name) => Peer {
+            name: name.to_owned(),
+            all: true,
+        },
+        None => Peer {
+            name: item,
+            all: false,
+        },
+    };
+    items.into_iter().map(peer).collect()
 }
 
 /// Returns the names of the units whose stop stops a unit with this file. They need not exist.

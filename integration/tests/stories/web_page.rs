@@ -49,11 +49,11 @@ fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
     };
     release("exec sleep infinity")?;
     browser.sees(".map .good", "web@2")?;
-    browser.activate("Rollouts")?;
+    browser.activate("Operations")?;
     release(
         "echo waiting; until [ -e /root/order ]; do sleep 0.2; done; echo no table orders; sleep 1; exit 3",
     )?;
-    browser.sees("main", "rolled out web@.service")?;
+    browser.sees("main", "update web@1.service done")?;
     browser.activate("web@1.service")?;
     browser.sees("#journal", "sh: waiting")?;
     let machine = cluster.wait_active("web@1.service")?;
@@ -73,8 +73,8 @@ fn an_open_page_explains_a_bad_release_and_lost_machines() -> Result<()> {
     browser.shows("ins", "exec sleep infinity")?;
     browser.activate("Undo")?;
     browser.sees("#versions summary", "by alice")?;
-    browser.activate("Rollouts")?;
-    browser.sees("main", "rolled out web@.service")?;
+    browser.activate("Operations")?;
+    browser.sees("main", "succeeded update web@.service")?;
     browser.activate("Overview")?;
     browser.sees("h1", "No problems")?;
     ensure!(
@@ -190,7 +190,7 @@ fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
         ("/machines/m2", "dl", HOSTILE_AS_TEXT),
         ("/machines/m2/what-if", ".command", "what-if --lose m2"),
         ("/machines/m9", "main", "The cluster has no machine m9"),
-        ("/rollouts", "main", "No rollouts"),
+        ("/operations", "h1", "Operations"),
         ("/units?q=X2D&state=running", "td", unit),
         (
             "/units?q=%22%3E%3Cimg+id=injected%3E",

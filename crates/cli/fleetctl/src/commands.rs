@@ -29,6 +29,7 @@ mod list_units;
 mod load_start;
 mod man;
 mod move_unit;
+mod operations;
 mod options;
 mod promote;
 mod rebalance;
@@ -97,6 +98,7 @@ pub(crate) enum Command {
     Why(why::Options),
     Top(top::Options),
     Events(events::Options),
+    Operations(operations::Options),
     Runs(runs::Options),
     // fleet 1.0 accepts these one-letter aliases
     #[command(alias = "c")]
@@ -221,6 +223,7 @@ pub(crate) async fn run(
         Command::Why(options) => why::run(&client().await?, options).await,
         Command::Top(options) => top::run(&client().await?, options).await,
         Command::Events(options) => events::run(&client().await?, options).await,
+        Command::Operations(options) => operations::run(&client().await?, options).await,
         Command::Cat(options) => cat::run(&client().await?, options).await,
         Command::ListUnits(options) => list_units::run(&client().await?, options).await,
         Command::ListUnitFiles(options) => list_unit_files::run(&client().await?, options).await,

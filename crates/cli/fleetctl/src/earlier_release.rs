@@ -9,9 +9,11 @@
 //! | `orders` | orders | 1.2.0 |
 //! | `operations` | `scale`, `rebalance`, and deadlines of drains | 1.3.0 |
 //! | `undo` | undo of a unit | 1.3.0 |
+//! | `relocation` | operations for moves and drains | 1.4.0 |
 //! | `sets` | backups in deployments, and some fields of their requests | 1.4.0 |
 
 pub(crate) mod operations;
 pub(crate) mod orders;
+pub(crate) mod relocation;
 pub(crate) mod sets;
 pub(crate) mod undo;

@@ -15,7 +15,6 @@ mod listing;
 
 mod machine_setup;
 mod machines;
-mod moves;
 mod namespace;
 mod orders;
 mod orphans;

@@ -57,6 +57,7 @@ pub(crate) async fn request_with(
     let request = VolumeRequest {
         action,
         machine_id: machine.to_owned(),
+        author: String::new(),
     };
     let mut replies = client.request_volumes(&request).await?;
     loop {
@@ -66,7 +67,7 @@ pub(crate) async fn request_with(
             Some(VolumeReply::Error(problem)) => bail!(problem),
             Some(reply) => receive(reply)?,
             None => bail!(
-                "the connection was lost; \"fleetctl events\" shows whether the cluster has finished"
+                "the connection was lost; \"fleetctl operations\" shows whether the cluster has finished"
             ),
         }
     }

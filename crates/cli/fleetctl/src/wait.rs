@@ -5,7 +5,7 @@
 //! | `rollout` | units that the server updates in a rollout, and judges itself |
 //! | `deployment` | the units of a deployment, which the server judges as well |
 //! | `services` | a deployment on a terminal: one line for each service |
-//! | `operation` | the steps of `scale` and `rebalance`, which the leader records |
+//! | `operation` | any operation, as the leader records it |
 //! | `turn` | holds a command back while a deployment has yet to change its units |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
@@ -39,8 +39,7 @@ use failure::Failure;
 pub(crate) use failure::request_refused;
 pub(crate) use operation::until_operation_ends;
 pub(crate) use outcome::Goal;
-pub(crate) use progress::Progress;
-use progress::StatusLine;
+use progress::{Progress, StatusLine};
 use rollout::FollowedRollouts;
 pub(crate) use turn::{after_deployments, after_deployments_of_credential, until_created};
 
@@ -58,7 +57,7 @@ pub(crate) fn wait_limit(attempts: i64) -> Option<Duration> {
 }
 
 /// Reads statuses that add detail to messages. Those that cannot be read are left out.
-async fn statuses(
+pub(crate) async fn statuses(
     client: &Client,
     units: impl Iterator<Item = &str>,
 ) -> BTreeMap<String, UnitStatus> {

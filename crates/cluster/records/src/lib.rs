@@ -40,7 +40,6 @@ mod fencing;
 mod identity;
 mod join;
 mod leadership;
-mod maintenance;
 mod membership;
 mod metadata;
 mod mirror;

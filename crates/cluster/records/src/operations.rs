@@ -1,59 +1,213 @@
-//! Writing operations: the API requests them, the leader carries them out.
+//! Operations: the API requests them, the leader advances them, and machines report their steps.
 
-use etcd_access::Error;
-use etcd_client::Txn;
-use model::operation::{Operation, OperationWrite, RecordWrite};
+use etcd_access::{Error, Range, RangeWatch};
+use etcd_client::{KeyValue, TxnOp};
+use model::maintenance::Reboot;
+use model::operation::{Edit, Operation, OperationWrite, RecordWrite, Write};
+use model::{Cluster, Cordon, DesiredState, MoveRequest, UnitRecord};
 
-use crate::records::MoveRequest;
-use crate::{EventBatch, Leadership, Registry, compare};
+use crate::records::{Destroyed, File, Record, Unit};
+use crate::{EventBatch, Leadership, RecordKind, Registry, compare};
+
+const WRITING: &str = "writing an operation";
 
 impl Registry {
-    /// Writes an operation. With `expected`, it returns false if the record has another revision.
+    /// Records a new operation with the next number. Returns none if the cluster takes no such
+    /// operation yet.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or the record is too large.
-    pub async fn put_operation(
+    pub async fn begin_operation(&self, mut new: Operation) -> Result<Option<Operation>, Error> {
+        loop {
+            let cluster = self
+                .snapshot(&[RecordKind::Machines, RecordKind::Operations])
+                .await?;
+            if cluster.next_operation_number().is_none() && !new.kind.is_named_by_subject() {
+                return Ok(None);
+            }
+            if self.add_operation(&mut new, &cluster).await? {
+                return Ok(Some(new));
+            }
+        }
+    }
+
+    /// Records the operation that follows those of `cluster`. Returns false if another one was first.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time, or the record is too large.
+    pub async fn add_operation(
         &self,
-        subject: &str,
-        operation: &Operation,
-        expected: Option<i64>,
+        new: &mut Operation,
+        cluster: &Cluster,
     ) -> Result<bool, Error> {
-        self.put_if_written_at(
-            "writing an operation",
-            &subject.to_owned(),
-            operation,
-            expected,
-        )
-        .await
+        new.number = cluster.next_operation_number().unwrap_or(0);
+        let revision = cluster
+            .operations
+            .get(&new.key())
+            .map_or(0, |it| it.revision);
+        if self
+            .put_if_written_at(WRITING, &new.key(), new, Some(revision))
+            .await?
+        {
+            return Ok(true);
+        }
+        // the leader may have advanced what an attempt without an answer has written
+        Ok(self.change_operation(new, |_| {}).await?.is_some())
+    }
+
+    /// Changes an operation. Returns the result, or none if the record is gone.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn change_operation(
+        &self,
+        known: &Operation,
+        change: impl Fn(&mut Operation),
+    ) -> Result<Option<Operation>, Error> {
+        loop {
+            let key = self.keyspace.key::<Operation>(&known.key());
+            let response = self.etcd.get("reading an operation", key).await?;
+            let Some(stored) = self.later_state(known, response.kvs().first()) else {
+                return Ok(None);
+            };
+            let (mut changed, revision) = (stored.clone(), Some(stored.revision));
+            change(&mut changed);
+            if changed == stored
+                || self
+                    .put_if_written_at(WRITING, &known.key(), &changed, revision)
+                    .await?
+            {
+                return Ok(Some(changed));
+            }
+        }
+    }
+
+    /// Waits until an operation meets a condition, and returns it; none if the record is gone.
+    pub async fn operation_when(
+        &self,
+        known: &Operation,
+        condition: impl Fn(&Operation) -> bool,
+    ) -> Option<Operation> {
+        let key = Range::key(self.keyspace.key::<Operation>(&known.key()));
+        let mut watch = RangeWatch::small(self.etcd.clone(), key);
+        loop {
+            let update = watch.next().await;
+            if update.changes.is_empty() && !update.is_complete {
+                continue;
+            }
+            let present = update.changes.last().filter(|it| !it.deleted);
+            let operation = self.later_state(known, present.map(|it| &it.record))?;
+            if condition(&operation) {
+                return Some(operation);
+            }
+        }
+    }
+
+    /// Restored records may give the key of an operation to another one.
+    fn later_state(&self, known: &Operation, record: Option<&KeyValue>) -> Option<Operation> {
+        let operation = self
+            .keyspace
+            .decode::<Operation>(record?)?
+            .into_operation(&known.key());
+        ((&operation.id, &operation.subject) == (&known.id, &known.subject)).then_some(operation)
+    }
+
+    /// Writes the request for a reboot. Returns false if the record has changed since
+    /// `reboot.revision`.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    pub async fn put_reboot(&self, reboot: &Reboot) -> Result<bool, Error> {
+        self.put_if_written_at("writing a reboot", &(), reboot, Some(reboot.revision))
+            .await
+    }
+
+    fn put_or_delete<R: Record>(&self, id: &R::Id, value: Option<&R>) -> TxnOp {
+        match value {
+            Some(value) => self.keyspace.put(id, value),
+            None => self.keyspace.delete::<R>(id),
+        }
     }
 }
 
 impl Leadership {
-    /// Advances an operation. Returns the revision, or `None` if nothing was written: a client has
-    /// changed the operation, or another machine leads.
+    /// Makes a write that was planned for `cluster`. Returns the revision, or `None` if nothing was
+    /// written: a client has changed a record, or another machine leads.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
-    pub async fn advance_operation(&self, write: &OperationWrite) -> Result<Option<i64>, Error> {
-        let (registry, keyspace) = (&self.registry, &self.registry.keyspace);
-        let subject = &write.subject;
-        let is_unchanged = compare::written_at(keyspace.key::<Operation>(subject), write.revision);
-        let mut writes = match &write.record {
-            RecordWrite::Keep => Vec::new(),
-            RecordWrite::Put(operation) => vec![keyspace.put(subject, operation)],
-            RecordWrite::Delete => vec![keyspace.delete::<Operation>(subject)],
-        };
-        if let Some((unit, machine)) = write.move_request.clone() {
-            writes.push(keyspace.put(&unit, &MoveRequest::from(machine)));
+    pub async fn advance(&self, write: &Write, cluster: &Cluster) -> Result<Option<i64>, Error> {
+        match write {
+            Write::Edit(edit) => self.edit(edit, cluster).await,
+            Write::Deployment(step) => self.advance_deployment(step).await,
+            Write::Rollout(step, withdrawal) => {
+                // first, because a later leader only repeats the step if it is not written
+                if let Some(withdrawal) = withdrawal {
+                    self.withdraw_credentials(withdrawal).await?;
+                }
+                self.advance_rollout(step, cluster).await
+            }
+            Write::Discard(id) => self
+                .delete_abandoned_deployment(id, cluster.revision)
+                .await
+                .map(|()| None),
         }
-        writes.extend(write.removals.iter().flat_map(|it| keyspace.destroy(it)));
-        let events = EventBatch::new(registry, &self.machine, write.events.clone());
+    }
+
+    async fn edit(&self, edit: &Edit, cluster: &Cluster) -> Result<Option<i64>, Error> {
+        let (registry, keyspace) = (&self.registry, &self.registry.keyspace);
+        let (mut when, mut writes) = (vec![self.is_leader()], Vec::new());
+        if let Some(OperationWrite {
+            key,
+            revision,
+            record,
+        }) = &edit.operation
+        {
+            when.push(compare::written_at(
+                keyspace.key::<Operation>(key),
+                *revision,
+            ));
+            match record {
+                RecordWrite::Keep => {}
+                RecordWrite::Put(operation) => writes.push(keyspace.put(key, &**operation)),
+                RecordWrite::Delete => writes.push(keyspace.delete::<Operation>(key)),
+            }
+        }
+        if let Some(reboot) = &edit.reboot {
+            when.push(compare::written_at(
+                keyspace.key::<Reboot>(&()),
+                reboot.revision,
+            ));
+            writes.push(keyspace.put(&(), reboot));
+        }
+        for (machine, record) in &edit.displaced {
+            writes.push(registry.put_or_delete(machine, record.as_ref()));
+        }
+        for (machine, cordon) in &edit.cordons {
+            let key = || keyspace.key::<Cordon>(machine);
+            when.push(compare::written_until(key(), cluster.revision));
+            when.extend(cluster.cordons.get(machine).map(|_| compare::exists(key())));
+            writes.push(registry.put_or_delete(machine, cordon.as_ref()));
+        }
+        for (unit, machine) in &edit.moves {
+            let request = machine.clone().map(MoveRequest::from);
+            writes.push(registry.put_or_delete(unit, request.as_ref()));
+        }
+        for (unit, file) in &edit.units {
+            writes.extend(match file {
+                Some(file) => [
+                    keyspace.put(&file.hash(), &File::from(file)),
+                    keyspace.put(
+                        unit,
+                        &Unit::from(&UnitRecord::new(file.hash(), DesiredState::Launched)),
+                    ),
+                    keyspace.delete::<Destroyed>(unit),
+                ],
+                None => keyspace.destroy(unit),
+            });
+        }
+        let events = EventBatch::new(registry, &self.machine, edit.events.clone());
         writes.extend(events.map(|batch| batch.put(registry)));
-        let txn = Txn::new()
-            .when([self.is_leader(), is_unchanged])
-            .and_then(writes);
-        let response = registry.etcd.txn("advancing an operation", txn).await?;
-        let revision = response.header().map_or(0, |header| header.revision());
-        Ok(response.succeeded().then_some(revision))
+        self.write_if(when, writes).await
     }
 }

@@ -10,7 +10,8 @@ use crate::backup::date;
 use crate::files::has_entries;
 use crate::machine::Lock;
 use crate::place::{Place, Volume};
-use crate::requests::{Progress, Subject, Wish, prepared};
+use crate::progress::Progress;
+use crate::requests::{Subject, Wish, prepared};
 use crate::task::{Task, Upkeep};
 
 impl Volumes {

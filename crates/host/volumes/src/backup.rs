@@ -27,7 +27,8 @@ use unitfile::UnitName;
 use volume_plan::backups::{self, Backup};
 
 use crate::machine::Lock;
-use crate::requests::{Progress, Subject};
+use crate::progress::Progress;
+use crate::requests::Subject;
 use crate::task::{Listing, Location, Report, Repository, ResticTask, Store, Writer};
 use crate::{DUMP_PATH, Volumes};
 

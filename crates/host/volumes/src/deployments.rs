@@ -12,9 +12,10 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::Volumes;
-use crate::requests::Progress;
+use crate::operation::persist;
+use crate::progress::Progress;
 
-/// The pause before the next attempt to restore a backup, or to record an outcome.
+/// The pause before the next attempt to restore a backup.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Volumes {
@@ -61,10 +62,7 @@ impl Volumes {
                     ),
                 },
             );
-            while let Err(error) = self.registry.record_step(&due, &step).await {
-                tracing::warn!(%error, "cannot record a step of a deployment");
-                sleep(RETRY_DELAY).await;
-            }
+            persist(|| self.registry.record_step(&due, &step)).await;
             if step.has_passed() || !step.is_restore() {
                 return;
             }

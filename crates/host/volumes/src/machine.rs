@@ -73,6 +73,8 @@ pub struct Shared {
 /// Something that one task at a time may do.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Lock {
+    /// The operations of an earlier process are being ended, so no new one may begin.
+    Interrupted,
     /// Change the custody of a volume.
     Custody(VolumeName),
     /// Back up, restore, adopt or remove a volume.
@@ -134,6 +136,12 @@ impl Volumes {
         fs::create_dir_all(Path::new(crate::RUNTIME_DIRECTORY).join("volumes"))?;
         let mut watch = self.registry.watch_volumes(&self.machine).await;
         self.records.send_replace(watch.records().clone());
+        let interrupted = self.lock([Lock::Interrupted]).await;
+        let end_interrupted = async {
+            crate::operation::OwnOperation::fail_interrupted(&self.registry, &self.machine).await;
+            drop(interrupted);
+            std::future::pending().await
+        };
         self.is_loaded.send_replace(true);
         let follow_records = async {
             loop {
@@ -143,6 +151,7 @@ impl Volumes {
         };
         let never: Infallible = tokio::select! {
             never = follow_records => never,
+            never = Box::pin(end_interrupted) => never,
             never = self.run_keepers() => never,
             never = self.keep_inventory() => never,
             never = self.keep_up() => never,

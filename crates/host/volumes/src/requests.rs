@@ -14,7 +14,9 @@ use volume_plan::{Custody, Source};
 
 use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
+use crate::operation::OwnOperation;
 use crate::place::{Layout, Volume};
+use crate::progress::Progress;
 use crate::task::{Report, Task, Upkeep};
 use crate::{Volumes, unix_time};
 
@@ -63,31 +65,13 @@ pub(crate) enum Wish {
     Directory,
 }
 
-/// Passes replies to a client, which may have left.
-#[derive(Default)]
-pub(crate) struct Progress(Option<mpsc::Sender<VolumeReply>>);
-
-impl Progress {
-    pub(crate) async fn say(&self, text: String) {
-        self.send(VolumeReply::Progress(text)).await;
-    }
-
-    /// Returns whether the client is still there.
-    pub(crate) async fn send(&self, reply: VolumeReply) -> bool {
-        match &self.0 {
-            Some(client) => client.send(reply).await.is_ok(),
-            None => false,
-        }
-    }
-}
-
 impl Volumes {
     /// Carries out a request on this machine, even if its client leaves.
-    pub fn carry_out(&self, action: VolumeAction) -> mpsc::Receiver<VolumeReply> {
+    pub fn carry_out(&self, action: VolumeAction, author: String) -> mpsc::Receiver<VolumeReply> {
         let ((sender, replies), volumes) = (mpsc::channel(4), self.clone());
         tokio::spawn(async move {
             let progress = Progress(Some(sender));
-            let result = Box::pin(volumes.act(action, &progress)).await;
+            let result = Box::pin(volumes.serve(action, &author, &progress)).await;
             volumes.disks_changed.notify_one();
             progress
                 .send(result.map_or_else(
@@ -99,12 +83,39 @@ impl Volumes {
         replies
     }
 
-    async fn act(&self, action: VolumeAction, progress: &Progress) -> Result<String> {
+    async fn serve(
+        &self,
+        action: VolumeAction,
+        author: &str,
+        progress: &Progress,
+    ) -> Result<String> {
         ensure!(
             *self.is_loaded.borrow(),
             "machine {} has not read its notes about volumes",
             self.machine.short()
         );
+        drop(self.lock([Lock::Interrupted]).await);
+        match OwnOperation::begin(&self.registry, &self.machine, &action, author).await? {
+            Some(operation) => {
+                let work = Box::pin(self.act(action, Some(&operation), progress));
+                operation.carry_out(work, progress).await
+            }
+            None => Box::pin(self.act(action, None, progress)).await,
+        }
+    }
+
+    async fn act(
+        &self,
+        action: VolumeAction,
+        operation: Option<&OwnOperation<'_>>,
+        progress: &Progress,
+    ) -> Result<String> {
+        let may_stop = Box::pin(async {
+            match operation {
+                Some(operation) => operation.until_unit_may_stop(progress).await,
+                None => Ok(()),
+            }
+        });
         match action {
             VolumeAction::Backup { unit } => {
                 Ok(self.back_up(&self.subject(&unit).await?, progress).await?.1)
@@ -129,14 +140,8 @@ impl Volumes {
             }
             VolumeAction::Restore { unit, backup, from } => {
                 let from = if from.is_empty() { &unit } else { &from };
-                self.restore(
-                    &unit.parse()?,
-                    &from.parse()?,
-                    &backup,
-                    async { Ok(()) },
-                    progress,
-                )
-                .await
+                self.restore(&unit.parse()?, &from.parse()?, &backup, may_stop, progress)
+                    .await
             }
             VolumeAction::Adopt {
                 unit,
@@ -148,6 +153,7 @@ impl Volumes {
                     (false, true) => Wish::Newest,
                     (false, false) => Wish::Directory,
                 };
+                may_stop.await?;
                 self.adopt(&self.subject(&unit).await?, wish, progress)
                     .await
             }

@@ -64,7 +64,9 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use model::endpoints::Endpoint;
 pub use model::names::{NamedUnit, Resolution};
-pub use operation::{Operation, OperationStep, Rebalancing, ScaleRequest, Scaled};
+pub use operation::{
+    Operation, OperationStep, OperationWait, Rebalancing, ScaleRequest, Scaled, WaitKind,
+};
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
 pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};

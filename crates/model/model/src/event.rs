@@ -3,6 +3,7 @@
 //! The leader records an event for each change to the schedule, and an agent for each change to the
 //! state of a unit. Events are for people: no code acts on them.
 
+mod cordon;
 mod kind;
 mod recorder;
 mod summary;

@@ -1,13 +1,12 @@
 //! Machines that go down and come back: rolling reboots, and the return of their units.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use unitfile::{UnitFile, UnitName};
+use unitfile::UnitName;
 
 use crate::encoding::{is_default, millis, seconds};
-use crate::event::Event;
 use crate::{Cordon, MachineId, UnknownFields};
 
 /// The job that runs the command of a reboot on a machine, and then reboots it.
@@ -136,21 +135,4 @@ impl Reboot {
             None => {}
         }
     }
-}
-
-/// What the leader writes in one transaction. `None` in a map deletes a record.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct MaintenanceStep {
-    /// The progress of the reboot, with the revision on which it is based.
-    pub reboot: Option<Reboot>,
-    /// The units of machines that went down.
-    pub displaced: BTreeMap<MachineId, Option<Displaced>>,
-    /// Cordons and drains.
-    pub cordons: BTreeMap<MachineId, Option<Cordon>>,
-    /// Requests to move units.
-    pub moves: BTreeMap<UnitName, MachineId>,
-    /// Units to launch with these files, or to destroy.
-    pub units: BTreeMap<UnitName, Option<UnitFile>>,
-    /// What has happened.
-    pub events: Vec<Event>,
 }

@@ -1,4 +1,11 @@
-//! Operations that the leader carries out unit by unit: `fleetctl scale` and `fleetctl rebalance`.
+//! Operations: all work that takes time.
+//!
+//! A request becomes an [`Operation`]. The leader advances it, machines carry out its steps, and clients
+//! print it. Deployments, rollouts and reboots keep their progress in the records that earlier releases
+//! read; their operations have the same `id`, and get the steps at the end.
+
+mod step;
+mod write;
 
 use std::fmt;
 use std::str::FromStr;
@@ -10,8 +17,11 @@ use unitfile::UnitName;
 use crate::deployment::UnknownName;
 use crate::deployment::names::names;
 use crate::encoding::{is_default, millis, seconds};
-use crate::event::Event;
+use crate::protocol::NUMBERED_OPERATIONS;
 use crate::{Cluster, MachineId, UnknownFields};
+
+pub use step::{Action, Progress, Step};
+pub use write::{Edit, OperationWrite, RecordWrite, Write};
 
 /// The subject of a rebalance. A change of the number of instances has its template as the subject.
 pub const REBALANCE: &str = "rebalance";
@@ -19,17 +29,27 @@ pub const REBALANCE: &str = "rebalance";
 /// How many steps of an operation keep their reason. The size of a record is limited.
 const MAX_REASONS: usize = 100;
 
-/// The record `operation/<subject>`: the latest operation on a subject, with its progress and outcome.
+/// The record `operation/<number>`. While a machine runs 1.3.0, only `scale` and `rebalance` are
+/// operations, and the latest one on each subject is `operation/<subject>`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operation {
+    /// Counts the operations of the cluster, from 1. It is 0 if the key has the subject.
+    #[serde(skip)]
+    pub number: u64,
+    /// What was requested.
+    pub kind: Kind,
+    /// The set, service, unit or machine ID that the request names.
+    pub subject: String,
+    /// When it was requested, in seconds since the Unix epoch.
+    pub time: u64,
     /// Tells the operation from all others.
     pub id: String,
     /// The user who has requested it.
     pub author: String,
     /// Whether it runs, or its outcome.
     pub state: State,
-    /// When it was requested, began its latest move, or ended; since the Unix epoch.
+    /// When it was requested, began its latest step, or ended; since the Unix epoch.
     #[serde(with = "millis")]
     pub since: Duration,
     /// How long a unit may wait for a machine, if that is longer than in a deployment.
@@ -38,6 +58,9 @@ pub struct Operation {
     /// The latest deployment of the template's set at the time of the request; 0 if there was none.
     #[serde(skip_serializing_if = "is_default")]
     pub deployment: u64,
+    /// The user who has asked the leader to cancel it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cancelled_by: Option<String>,
     /// Why it was cancelled.
     #[serde(skip_serializing_if = "is_default")]
     pub cancellation: String,
@@ -51,21 +74,36 @@ pub struct Operation {
     pub unknown_fields: UnknownFields,
 }
 
-/// What an operation does with one unit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Step {
-    /// The unit.
-    pub unit: UnitName,
-    /// What happens to it.
-    pub action: Action,
-    /// How far that is.
-    pub progress: Progress,
-    /// The machine to which it moves.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub machine: Option<MachineId>,
-    /// What the machine, the scheduler or the API has said about an outcome other than `Done`.
-    #[serde(default, skip_serializing_if = "is_default")]
-    pub reason: String,
+/// What was requested. It chooses the steps.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Kind {
+    /// `apply`, or the `undo` of a set.
+    Deploy,
+    /// A new version for running units, outside of a deployment.
+    Update,
+    /// `restart`, one unit after the other.
+    Restart,
+    /// `reload`, one unit after the other.
+    Reload,
+    /// `scale`.
+    #[default]
+    Scale,
+    /// `rebalance --apply`.
+    Rebalance,
+    /// `move`.
+    Move,
+    /// `drain`.
+    Drain,
+    /// `reboot`.
+    Reboot,
+    /// `volume backup`.
+    Backup,
+    /// `volume verify`.
+    Verify,
+    /// `volume restore`.
+    Restore,
+    /// `volume adopt`.
+    Adopt,
 }
 
 /// Whether an operation runs, or its outcome.
@@ -82,38 +120,20 @@ pub enum State {
     Cancelled,
 }
 
-/// What happens to a unit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Action {
-    /// It is created and launched.
-    Add,
-    /// It exists, and is launched.
-    Start,
-    /// It moves to another machine.
-    Move,
-    /// It is destroyed.
-    Remove,
-}
-
-/// How far a step is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
-    /// It has not had its turn. After the end of the operation, it never will.
-    Waiting,
-    /// It has begun.
-    InProgress,
-    /// It has succeeded.
-    Done,
-    /// The new machine does not meet a condition of the unit. That is no failure.
-    Skipped,
-    /// The API has refused the unit, or the scheduler the move.
-    Refused,
-    /// No machine can run the unit. It starts as soon as one can.
-    Pending,
-    /// The unit has failed on its machine.
-    Failed,
-    /// Another client has stopped or destroyed the unit.
-    Superseded,
+names! { Kind:
+    Deploy "deploy",
+    Update "update",
+    Restart "restart",
+    Reload "reload",
+    Scale "scale",
+    Rebalance "rebalance",
+    Move "move",
+    Drain "drain",
+    Reboot "reboot",
+    Backup "backup",
+    Verify "verify",
+    Restore "restore",
+    Adopt "adopt",
 }
 
 names! { State:
@@ -123,46 +143,78 @@ names! { State:
     Cancelled "cancelled",
 }
 
-names! { Action:
-    Add "add",
-    Start "start",
-    Move "move",
-    Remove "remove",
-}
-
-names! { Progress:
-    Waiting "waiting",
-    InProgress "in-progress",
-    Done "done",
-    Skipped "skipped",
-    Refused "refused",
-    Pending "pending",
-    Failed "failed",
-    Superseded "superseded",
-}
-
-impl Progress {
-    /// Whether the later steps are given up.
-    pub fn is_failure(self) -> bool {
-        use Progress::{Failed, Pending, Refused, Superseded};
-        matches!(self, Refused | Pending | Failed | Superseded)
-    }
-}
-
-impl Step {
-    /// A step that has not had its turn.
-    pub fn new(unit: UnitName, action: Action) -> Self {
-        Step {
-            unit,
-            action,
-            progress: Progress::Waiting,
-            machine: None,
-            reason: String::new(),
-        }
+impl Kind {
+    /// Whether the subject names the latest operation of this kind, in the API and in records of 1.3.0.
+    pub fn is_named_by_subject(self) -> bool {
+        matches!(self, Kind::Scale | Kind::Rebalance)
     }
 }
 
 impl Operation {
+    /// A new operation without a number. It has succeeded if nothing is left to do.
+    pub fn new(kind: Kind, subject: &str, author: &str, steps: Vec<Step>, now: Duration) -> Self {
+        let is_done = steps.iter().all(|it| it.progress == Progress::Done);
+        Operation {
+            kind,
+            subject: subject.to_owned(),
+            time: now.as_secs(),
+            id: format!("{:032x}", now.as_nanos()),
+            author: author.to_owned(),
+            state: if is_done {
+                State::Succeeded
+            } else {
+                State::Running
+            },
+            since: now,
+            steps,
+            ..Operation::default()
+        }
+    }
+
+    /// The last part of the record's key.
+    pub fn key(&self) -> String {
+        match self.number {
+            0 => self.subject.clone(),
+            number => number.to_string(),
+        }
+    }
+
+    /// Completes a record with what its key says.
+    #[must_use]
+    pub fn with_key(mut self, key: &str) -> Self {
+        match key.parse() {
+            Ok(number) => self.number = number,
+            Err(_) if key == REBALANCE => (self.kind, self.subject) = (Kind::Rebalance, key.into()),
+            Err(_) => (self.kind, self.subject) = (Kind::Scale, key.into()),
+        }
+        self
+    }
+
+    /// The first step that is not done, if the operation waits for this machine to carry it out.
+    pub fn step_of(&mut self, machine: &MachineId) -> Option<&mut Step> {
+        let is_running = self.is_running();
+        let step = self
+            .steps
+            .iter_mut()
+            .find(|it| it.progress != Progress::Done)?;
+        let is_own = step.action.is_task() && step.machine.as_ref() == Some(machine);
+        (is_running && is_own && step.progress.is_open()).then_some(step)
+    }
+
+    /// The step that replaces the data of a unit, once it has begun. It cannot be taken back.
+    pub fn begun_replacement(&self) -> Option<&Step> {
+        let mut steps = self.steps.iter().take_while(|it| it.action.is_task());
+        steps.find(|it| it.action == Action::Replace && it.progress != Progress::Waiting)
+    }
+
+    /// Says who has asked to cancel the operation.
+    pub fn cancel_request(&self) -> Option<String> {
+        Some(match self.cancelled_by.as_deref()? {
+            "" => "a client has asked for it".to_owned(),
+            user => format!("{user} has asked for it"),
+        })
+    }
+
     /// Whether the leader carries it out.
     pub fn is_running(&self) -> bool {
         self.state == State::Running
@@ -181,39 +233,33 @@ impl Operation {
 }
 
 impl Cluster {
+    /// The number of the next operation; none while an earlier release may become the leader.
+    pub fn next_operation_number(&self) -> Option<u64> {
+        let latest = self.operations.values().map(|it| it.number).max();
+        let is_supported = self.machine_without(NUMBERED_OPERATIONS).is_none();
+        is_supported.then(|| latest.unwrap_or(0).saturating_add(1))
+    }
+
+    /// Finds an operation by its number, or the latest `scale` or `rebalance` by its subject.
+    pub fn operation(&self, name: &str) -> Option<&Operation> {
+        let all = self.operations.values();
+        let named = all.filter(|it| it.kind.is_named_by_subject() && it.subject == name);
+        let latest = named.max_by_key(|it| (it.is_running(), it.revision, it.number));
+        latest.or_else(|| self.operations.get(name))
+    }
+
+    /// Whether a machine may stop a unit at any moment to replace its data, or has just done so.
+    pub fn is_data_being_replaced(&self, unit: &UnitName) -> bool {
+        let running = self.operations.values().filter(|it| it.is_running());
+        running
+            .filter_map(Operation::begun_replacement)
+            .any(|it| it.unit == *unit)
+    }
+
     /// The number of the latest deployment of a unit's set; 0 if there is none.
     pub fn latest_deployment_of(&self, unit: &str) -> u64 {
         let set = self.units.get(unit).and_then(|unit| unit.set.as_ref());
         let latest = set.and_then(|set| self.sets.get(set)?.latest());
         latest.map_or(0, |deployment| deployment.number)
     }
-}
-
-/// What the leader writes for an operation in one transaction.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct OperationWrite {
-    /// The subject of the operation.
-    pub subject: String,
-    /// The revision of the record on which the write is based.
-    pub revision: i64,
-    /// What becomes of the record.
-    pub record: RecordWrite,
-    /// A request to move a unit.
-    pub move_request: Option<(UnitName, MachineId)>,
-    /// Units to destroy.
-    pub removals: Vec<UnitName>,
-    /// What has happened.
-    pub events: Vec<Event>,
-}
-
-/// What becomes of the record of an operation.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub enum RecordWrite {
-    /// It stays as it is.
-    #[default]
-    Keep,
-    /// It gets this value.
-    Put(Operation),
-    /// It is deleted.
-    Delete,
 }

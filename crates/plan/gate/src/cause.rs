@@ -23,6 +23,8 @@ pub enum Cause<'a> {
     Move,
     /// The drain of the unit's machine, including that of a reboot.
     Drain,
+    /// A restore or an adoption gives the unit other data.
+    Restore,
     /// The reboot of the unit's machine.
     Reboot {
         /// How long the reboot has waited for the machine.
@@ -42,6 +44,7 @@ impl Cause<'_> {
             Cause::Rename => "rename",
             Cause::Move => "move",
             Cause::Drain => "drain",
+            Cause::Restore => "restore",
             Cause::Reboot { .. } => "reboot",
         }
     }
@@ -57,7 +60,9 @@ impl Cause<'_> {
         let is_reboot_forced = reboots.any(|it| it.force && it.machine() == Some(machine));
         match self {
             Cause::Rollout(rollout) => changes_all_at_once(rollout),
-            Cause::Update | Cause::Restart | Cause::Eviction | Cause::Rename => false,
+            Cause::Update | Cause::Restart | Cause::Eviction | Cause::Rename | Cause::Restore => {
+                false
+            }
             Cause::Move => {
                 let mut requests = units.iter().filter_map(|it| cluster.move_requests.get(*it));
                 requests.any(|request| request.force)

@@ -177,6 +177,7 @@ impl<'a> Instances<'a> {
             .iter()
             .filter(|it| it.verb == Verb::Restart);
         self.is_stopped_by_plan(unit, machine)
+            || self.cluster.is_data_being_replaced(unit)
             || (is_on_trial && !is_urgent)
             || (state.hash != assignment.hash && !state.is_stuck())
             || restarts.any(|order| state.order.serial < order.serial)

@@ -39,11 +39,17 @@ impl<K: Ord> Timers<K> {
 
     /// Runs a timer, and returns whether it has reached a limit.
     pub fn has_reached(&mut self, key: K, limit: Duration) -> bool {
-        match self.run(key).checked_add(limit) {
-            Some(end) if end <= self.now => return true,
-            end => self.next_limit = self.next_limit.into_iter().chain(end).min(),
+        self.run(key)
+            .checked_add(limit)
+            .is_some_and(|end| self.has_come(end))
+    }
+
+    /// Whether a time has come. If not, it counts as a limit of this plan.
+    pub fn has_come(&mut self, time: Duration) -> bool {
+        if time > self.now {
+            self.next_limit = Some(self.next_limit.map_or(time, |it| it.min(time)));
         }
-        false
+        time <= self.now
     }
 
     /// When the next timer of this plan reaches its limit.

@@ -28,11 +28,13 @@
 //! | `canary` | what changes before a pause, and how it continues |
 //! | `handover` | which instance of a renamed template is replaced next |
 //! | `withdraw` | what a failure withdraws, and how it returns |
+//! | `cancel` | what a cancellation rolls back |
 //! | `prune` | when units and credentials are removed |
 //! | `converge` | which records and rollouts bring units to a version |
 //! | `credentials` | which values a failed rollout withdraws outside of deployments |
 
 mod canary;
+mod cancel;
 mod converge;
 mod credentials;
 mod data;

@@ -14,7 +14,7 @@ mod displaced;
 mod reboot;
 mod reboot_job;
 
-use model::maintenance::MaintenanceStep;
+use model::operation::Edit;
 use model::{ChangeSet, Cluster};
 
 use displaced::Returns;
@@ -36,14 +36,14 @@ impl MaintenancePlanner {
         changes: &ChangeSet,
         context: &PlanContext,
         can_lose_machine: &dyn Fn() -> bool,
-    ) -> Option<MaintenanceStep> {
+    ) -> Option<Edit> {
         let step = self.returns.plan(cluster, changes, context.now);
         step.or_else(|| reboot::plan(cluster, context, can_lose_machine))
     }
 
     /// Ends the maintenance that restored records describe: a restore must reboot no machine and move no
     /// unit. Afterwards there may be a further step.
-    pub fn abandon(&mut self, cluster: &Cluster, context: &PlanContext) -> Option<MaintenanceStep> {
+    pub fn abandon(&mut self, cluster: &Cluster, context: &PlanContext) -> Option<Edit> {
         self.returns = Returns::default();
         displaced::forget(cluster).or_else(|| reboot::abandon(cluster, context))
     }

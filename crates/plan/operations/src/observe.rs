@@ -39,6 +39,7 @@ type Attempt = (TargetId, Hash, Option<u64>);
 enum Wait {
     Machine,
     EndOfJob,
+    Gate,
     Holder,
 }
 
@@ -228,6 +229,16 @@ impl<'c> Observer<'c> {
             .turns
             .admit(gate, machine, &[unit], cause)
             .is_ok()
+    }
+
+    /// Whether a stop that the scheduler holds back has waited for as long as it may.
+    pub(crate) fn has_waited_at_gate(&mut self, unit: &UnitName, wait: &gate::Wait) -> bool {
+        self.has_waited(unit, Wait::Gate, wait.limit())
+    }
+
+    /// Whether a time has come. If not, the leader plans again at that time.
+    pub(crate) fn has_come(&mut self, time: Duration) -> bool {
+        self.memory.waits.has_come(time)
     }
 
     /// Whether the volumes of a unit have been without a holder for longer than a failover takes.

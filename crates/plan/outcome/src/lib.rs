@@ -9,7 +9,6 @@
 //! | `phase`, `global`, `order` | how far a unit is, judged from one status |
 //! | `tracked_unit` | one unit from the request to the outcome |
 //! | `moves` | what has become of a unit that `move` or `drain` sends away |
-//! | `restore` | whether a unit runs on restored data |
 //! | `rollout` | what each change of a rollout means for the units of a request |
 //! | `reason` | successes and reasons as types, and their words |
 //!
@@ -24,7 +23,6 @@ mod moves;
 mod order;
 mod phase;
 mod reason;
-mod restore;
 mod rollout;
 mod tracked_unit;
 
@@ -32,6 +30,5 @@ pub use goal::Goal;
 pub use moves::{MoveOutcome, drain_outcome, goal_after_move, move_outcome};
 pub use phase::on_previous_machine;
 pub use reason::{Machine, Naming, Reason, Success, machine_count};
-pub use restore::RestoredUnit;
 pub use rollout::{FollowedRollout, RolloutEvent};
 pub use tracked_unit::{FailureCause, TrackedUnit};

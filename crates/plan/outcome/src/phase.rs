@@ -207,7 +207,7 @@ fn global_start_phase(status: &UnitStatus) -> Phase {
 mod tests {
     use api_types::v2::Extensible;
 
-    use super::{Goal, MachineUnitState, UnitStatus};
+    use super::{Goal, MachineUnitState, UnitStatus, load_phase};
     use crate::Success;
 
     /// A phase with its reason in words.
@@ -303,9 +303,9 @@ mod tests {
             "inactive",
             "not-found/inactive/dead/fetching its files",
         );
-        assert!(matches!(load_phase(&status), Phase::Failed(_)));
+        assert!(matches!(load_phase(&status), super::Phase::Failed(_)));
         status.states[0].starting = true;
-        assert!(matches!(load_phase(&status), Phase::InProgress(_)));
+        assert!(matches!(load_phase(&status), super::Phase::InProgress(_)));
     }
 
     #[test]

@@ -7,8 +7,7 @@ use api_types::v2;
 use model::credentials::{UsedCredential, used_credentials, without_credential_versions};
 use model::deployment::{Action, Content, DeployedUnit, Deployment, Progress};
 use model::files::{files_version, without_files_version};
-use model::rollout::{RolloutPhase, TargetState};
-use model::{Activity, Cluster, DesiredState, Kind, Requirements, Rollout, requirements, text};
+use model::{Activity, Cluster, DesiredState, Kind, Requirements, requirements, text};
 use unitfile::{Hash, UnitFile, UnitName};
 
 /// A recorded deployment with all its units. `None` if the records have lost its content.
@@ -20,24 +19,9 @@ pub fn describe(cluster: &Cluster, set: &str, deployment: &Deployment) -> Option
         started_by: &BTreeMap::new(),
         with_unchanged: true,
     };
-    Some(description.deployment(set, deployment, |unit| progress(cluster, deployment, unit)))
-}
-
-/// How far a unit of a recorded deployment is. Within a service, its rollout tells.
-pub fn progress(cluster: &Cluster, deployment: &Deployment, unit: &DeployedUnit) -> Progress {
-    let of_service = deployment.progress_of(unit);
-    if of_service != Progress::InProgress {
-        return of_service;
-    }
-    let rollout = cluster.rollouts.get(&Rollout::service(&unit.name));
-    let rollout = rollout.filter(|it| it.id == deployment.id && it.phase == RolloutPhase::Running);
-    let targets = rollout.into_iter().flat_map(|it| it.targets_of(&unit.name));
-    let mut states = targets.map(|(_, target)| target.state);
-    match states.next().filter(|first| states.all(|it| it == *first)) {
-        Some(TargetState::Waiting) => Progress::Waiting,
-        Some(TargetState::Updated) => Progress::Done,
-        _ => of_service,
-    }
+    Some(description.deployment(set, deployment, |unit| {
+        cluster.unit_progress(deployment, unit)
+    }))
 }
 
 /// How far a unit is before anything has happened.

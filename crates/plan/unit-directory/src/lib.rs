@@ -61,7 +61,7 @@ mod variables;
 
 pub use boundary::{Boundary, Findings};
 pub use credentials::{KnownCredentials, missing_credential, returning_credentials};
-pub use describe::{describe, progress};
+pub use describe::describe;
 pub use desired::{DesiredUnitError, desired_units};
 pub use desired_unit::DesiredUnit;
 pub use diff::{diff, hunks};

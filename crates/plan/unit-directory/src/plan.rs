@@ -13,7 +13,7 @@ use unitfile::UnitName;
 use crate::activation::manual_jobs;
 use crate::boundary::Boundary;
 use crate::dependents::{lost_dependencies, removed_networks};
-use crate::describe::{Description, planned_progress, progress};
+use crate::describe::{Description, planned_progress};
 use crate::misspelt::{misspelt_order, unknown_names};
 use crate::other_directory::other_directory;
 use crate::separated::separated_units;
@@ -182,7 +182,7 @@ impl Plan {
             with_unchanged: false,
         };
         let progress = |unit: &_| match plan.effect {
-            Effect::Join(_) => progress(cluster, header, unit),
+            Effect::Join(_) => cluster.unit_progress(header, unit),
             Effect::Record | Effect::Unchanged(_) => planned_progress(unit),
         };
         let shortfalls = data::shortfalls(plan, cluster);

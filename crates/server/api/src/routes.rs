@@ -103,8 +103,8 @@ fn v2() -> Vec<Route> {
         GET "/units/{name}/why" Viewer Named => why::get;
         /// what `systemctl status` prints on the machine `machine=ID`; `color=1` with colors
         GET "/units/{name}/status" Viewer Named => unit_report::get;
-        /// moves a unit: `{"machineID":"..."}`
-        PUT "/units/{name}/machine" Operator => v2::units::put_machine;
+        /// moves a unit: `{"machineID":"..."}`; with `operation=1`, its [operation](#operations)
+        PUT "/units/{name}/machine" Operator Named => v2::units::put_machine;
         /// sets the number of instances of a template: `{"count":5}`; its [operation](#operations)
         POST "/units/{name}/scale" Operator Named => v2::scale::post;
         /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](../internals/protocols.md#commands-in-units)
@@ -166,7 +166,7 @@ fn v2() -> Vec<Route> {
         /// the directories of all volumes on all machines; `sizes=1` measures them
         GET "/volumes" Viewer Filtered => v2::volumes::list;
         /// backs up, restores, adopts or removes volumes; a stream
-        POST "/volumes" Operator => v2::volumes::post;
+        POST "/volumes" Operator Filtered => v2::volumes::post;
         /// the states with which the volumes of `unit=` could continue, the newest first
         GET "/volumes/candidates" Viewer Filtered => v2::volumes::candidates;
         /// carries data of volumes and backups between two machines; only for members
@@ -195,12 +195,12 @@ fn v2() -> Vec<Route> {
         /// the latest rollout of each service; `service=NAME` selects some
         GET "/rollouts" Viewer Filtered => rollouts::list;
 
-        /// the latest operation on each subject
-        GET "/operations" Viewer => v2::operations::list;
-        /// one operation; `follow=1` streams it after each change, until it has ended
-        GET "/operations/{name}" Viewer => v2::operations::get;
-        /// cancels an operation; a step that has begun continues
-        DELETE "/operations/{name}" Operator => v2::operations::cancel;
+        /// with `all=1`, the running and recent operations; otherwise the latest `scale` of each template, and `rebalance`
+        GET "/operations" Viewer Filtered => v2::operations::list;
+        /// one operation, by its number; `follow=1` streams it after each change, until it has ended
+        GET "/operations/{name}" Viewer Filtered => v2::operations::get;
+        /// [cancels](../guides/maintenance.md#follow-or-cancel-an-operation) an operation
+        DELETE "/operations/{name}" Operator Filtered => v2::operations::cancel;
 
         /// the latest `protocol` of this daemon, the `clusterProtocol` that all machines support, and the machine to upgrade first
         GET "/capabilities" Viewer Open => crate::releases::get;
@@ -208,7 +208,7 @@ fn v2() -> Vec<Route> {
         GET "/machines" Viewer Open => v2::machines::list;
         /// the machine's capacity, its units, and those that a drain leaves there
         GET "/machines/{id}" Viewer Filtered => v2::machines::get;
-        /// cordons or drains a machine
+        /// cordons or drains a machine; with `operation=1`, the [operation](#operations) of the drain
         PUT "/machines/{id}/cordon" Operator => cordons::put;
         /// ends the cordon or drain
         DELETE "/machines/{id}/cordon" Operator => cordons::delete;

@@ -2,6 +2,7 @@
 
 use model::Change;
 use model::deployment::DeploymentStep;
+use model::operation::Write;
 use model::rollout::{RolloutStep, VersionChange};
 
 pub(crate) fn log_change(change: &Change) {
@@ -60,13 +61,21 @@ pub(crate) fn log_change(change: &Change) {
     }
 }
 
-pub(crate) fn log_deployment_step(step: &DeploymentStep) {
+pub(crate) fn log_write(write: &Write) {
+    match write {
+        Write::Deployment(step) => log_deployment_step(step),
+        Write::Rollout(step, _) => log_rollout_step(step),
+        Write::Edit(_) | Write::Discard(_) => {}
+    }
+}
+
+fn log_deployment_step(step: &DeploymentStep) {
     for event in &step.events {
         tracing::info!(set = %step.set, reason = event.reason, "{}", event.kind);
     }
 }
 
-pub(crate) fn log_rollout_step(step: &RolloutStep) {
+fn log_rollout_step(step: &RolloutStep) {
     for (unit, change) in &step.versions {
         match change {
             VersionChange::Replace { to, .. } => {

@@ -4,13 +4,9 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::time::{Duration, Instant};
 
-use model::maintenance::MaintenanceStep;
-use model::rollout::RolloutStep;
+use model::operation::Write;
 use model::{ChangeSet, ChangedItem, ClaimExpiry, Cluster, MachineId};
-use operations::{
-    DeploymentPlanner, MaintenancePlanner, OperationPlan, OperationPlanner, RolloutPlanner,
-    withdrawn_credentials,
-};
+use operations::Stage;
 use records::{Leadership, LeaseMonitor, Membership, Mirror, Registry};
 use scheduler::{Plan, PlanContext, PlanEvents, Planner};
 use tokio::sync::watch;
@@ -51,10 +47,8 @@ pub(crate) async fn lead(
         lease_monitor: LeaseMonitor::new(registry.clone()),
         next_plan: None,
         planner: Planner::default(),
-        maintenance_planner: MaintenancePlanner::default(),
-        deployment_planner: DeploymentPlanner::default(),
-        rollout_planner: RolloutPlanner::default(),
-        operation_planner: OperationPlanner::default(),
+        operations: operations::Planner::default(),
+        next_step: None,
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -80,10 +74,9 @@ struct Leader<'a> {
     /// The earliest time of the next plan, by `clock`.
     next_plan: Option<Duration>,
     planner: Planner,
-    maintenance_planner: MaintenancePlanner,
-    deployment_planner: DeploymentPlanner,
-    rollout_planner: RolloutPlanner,
-    operation_planner: OperationPlanner,
+    operations: operations::Planner,
+    /// When the operations of this round need another look, even if no record changes.
+    next_step: Option<Duration>,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -99,14 +92,12 @@ impl Leader<'_> {
                 return Err(EndReason::Deposed);
             }
             if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
-                let abandoned = OperationPlanner::abandon(self.mirror.cluster(), self.clock.now());
-                Box::pin(self.write_operations(&abandoned)).await?;
-                if !self.abandon_maintenance().await? {
+                if !self.advance(Stage::Abandon).await? {
                     Box::pin(self.begin_epoch(epoch)).await?;
                 }
                 continue;
             }
-            if self.advance_maintenance().await? {
+            if self.advance(Stage::Machines).await? {
                 continue;
             }
             self.check_unresponsive().await;
@@ -125,15 +116,13 @@ impl Leader<'_> {
                 .update(self.mirror.event_records_written());
             self.delete_expired_claims().await;
             let revision = self.mirror.cluster().revision;
-            let next_deployment_step = Box::pin(self.advance_deployments()).await?;
-            let next_rollout_step = self.advance_rollouts().await?;
-            let next_operation_step = Box::pin(self.advance_operations()).await?;
-            // `changes` does not list the records of sets, which only deployments depend on
+            self.next_step = None;
+            for stage in [Stage::Sets, Stage::Services, Stage::Steps] {
+                self.advance(stage).await?;
+            }
+            // `changes` does not list the records that only operations depend on
             if self.changes.is_empty() && self.mirror.cluster().revision == revision {
-                let next_step = next_deployment_step.into_iter().chain(next_rollout_step);
-                let next_step = next_step.chain(next_operation_step);
-                self.wait(&plan, next_step.min(), &mut reconcile_timer)
-                    .await;
+                self.wait(&plan, &mut reconcile_timer).await;
             }
         }
     }
@@ -237,137 +226,35 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Writes the next step of a reboot, or of the return of units. Returns whether there was one.
-    async fn advance_maintenance(&mut self) -> Result<bool, EndReason> {
+    /// Plans a stage of the operations, and writes it. Returns whether a record has changed.
+    ///
+    /// A write has no effect if a client has changed one of its records meanwhile. That change leads
+    /// to another plan.
+    async fn advance(&mut self, stage: Stage) -> Result<bool, EndReason> {
         let (cluster, context) = (self.mirror.cluster(), self.plan_context());
         let can_lose_machine = &*self.options.can_lose_machine;
-        let planner = &mut self.maintenance_planner;
-        let step = planner.plan(cluster, &self.changes, &context, can_lose_machine);
-        self.write_maintenance(step).await
-    }
-
-    async fn abandon_maintenance(&mut self) -> Result<bool, EndReason> {
-        let (cluster, context) = (self.mirror.cluster(), self.plan_context());
-        let step = self.maintenance_planner.abandon(cluster, &context);
-        self.write_maintenance(step).await
-    }
-
-    async fn write_maintenance(
-        &mut self,
-        step: Option<MaintenanceStep>,
-    ) -> Result<bool, EndReason> {
-        let Some(step) = step else {
-            return Ok(false);
-        };
-        match self.leadership.advance_maintenance(&step).await {
-            Ok(Some(revision)) => self.follow_until(revision).await.map(|()| true),
-            Ok(None) => Ok(false),
-            Err(error) if error.is_unreachable() => Err(error.into()),
-            // such as a record that is too large: the schedule does not depend on it
-            Err(error) => {
-                tracing::error!(%error, "cannot advance maintenance");
-                Ok(false)
-            }
-        }
-    }
-
-    /// Writes the next steps of all deployments. Returns when to look at them again even if no record
-    /// changes.
-    async fn advance_deployments(&mut self) -> Result<Option<Duration>, EndReason> {
-        let context = self.plan_context();
-        let cluster = self.mirror.cluster();
-        let plan = self.deployment_planner.plan(cluster, &context);
-        for id in &plan.abandoned {
-            let deletion = self
-                .leadership
-                .delete_abandoned_deployment(id, cluster.revision);
-            if let Err(error) = deletion.await {
-                tracing::warn!(%id, %error, "cannot delete an abandoned deployment");
-            }
-        }
-        for step in &plan.steps {
-            match self.leadership.advance_deployment(step).await {
+        let plan = self
+            .operations
+            .plan(stage, cluster, &self.changes, &context, can_lose_machine);
+        self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
+        let mut written = 0;
+        for write in &plan.writes {
+            match Box::pin(self.leadership.advance(write, cluster)).await {
                 Ok(Some(revision)) => {
-                    change_log::log_deployment_step(step);
-                    self.follow_until(revision).await?;
-                }
-                Ok(None) => {}
-                Err(error) if error.is_unreachable() => return Err(error.into()),
-                Err(error) => {
-                    tracing::error!(set = %step.set, %error, "cannot advance a deployment");
-                }
-            }
-        }
-        Ok(plan.replan_at)
-    }
-
-    /// Writes the next steps of all rollouts. Returns when to look at them again even if no record
-    /// changes.
-    ///
-    /// A step fails if a client has changed one of its records meanwhile. The change leads to
-    /// another step.
-    async fn advance_rollouts(&mut self) -> Result<Option<Duration>, EndReason> {
-        let context = self.plan_context();
-        let plan = self.rollout_planner.plan(self.mirror.cluster(), &context);
-        for step in &plan.steps {
-            match Box::pin(self.advance_rollout(step)).await {
-                Ok(Some(revision)) => {
-                    change_log::log_rollout_step(step);
-                    self.status
-                        .send_modify(|status| status.rollout_advanced(step));
-                    self.follow_until(revision).await?;
+                    change_log::log_write(write);
+                    if let Write::Rollout(step, _) = write {
+                        self.status.send_modify(|it| it.rollout_advanced(step));
+                    }
+                    written = revision;
                 }
                 Ok(None) => {}
                 Err(error) if error.is_unreachable() => return Err(error.into()),
                 // such as a record that is too large: the rest of the cluster does not depend on it
-                Err(error) => {
-                    tracing::error!(service = %step.service, %error, "cannot advance a rollout");
-                }
+                Err(error) => tracing::error!(?stage, %error, "cannot advance an operation"),
             }
         }
-        Ok(plan.replan_at)
-    }
-
-    async fn advance_rollout(&self, step: &RolloutStep) -> Result<Option<i64>, records::Error> {
-        // first, because a later leader only repeats the step if it is not written
-        if let Some(withdrawal) = withdrawn_credentials(self.mirror.cluster(), step) {
-            self.leadership.withdraw_credentials(&withdrawal).await?;
-        }
-        self.leadership
-            .advance_rollout(step, self.mirror.cluster())
-            .await
-    }
-
-    /// Writes the next steps of `scale` and `rebalance`, and hastens overdue drains. Returns when to look at
-    /// them again even if no record changes.
-    async fn advance_operations(&mut self) -> Result<Option<Duration>, EndReason> {
-        let context = self.plan_context();
-        let plan = self.operation_planner.plan(self.mirror.cluster(), &context);
-        self.write_operations(&plan).await?;
-        Ok(plan.replan_at)
-    }
-
-    async fn write_operations(&mut self, plan: &OperationPlan) -> Result<(), EndReason> {
-        let mut results = Vec::new();
-        for machine in &plan.overdue_drains {
-            results.push(
-                self.leadership
-                    .hasten_drain(machine, self.mirror.cluster())
-                    .await,
-            );
-        }
-        for write in &plan.writes {
-            results.push(self.leadership.advance_operation(write).await);
-        }
-        for result in results {
-            match result {
-                Ok(Some(revision)) => self.follow_until(revision).await?,
-                Ok(None) => {}
-                Err(error) if error.is_unreachable() => return Err(error.into()),
-                Err(error) => tracing::error!(%error, "cannot advance an operation"),
-            }
-        }
-        Ok(())
+        self.follow_until(written).await?;
+        Ok(written > 0)
     }
 
     /// Deletes the claims of lost machines that must have stopped the claimed units by now.
@@ -383,17 +270,12 @@ impl Leader<'_> {
     }
 
     /// Waits until there is a reason to plan again.
-    async fn wait(
-        &mut self,
-        plan: &Plan,
-        next_step: Option<Duration>,
-        reconcile_timer: &mut Interval,
-    ) {
+    async fn wait(&mut self, plan: &Plan, reconcile_timer: &mut Interval) {
         tokio::select! {
             changes = self.mirror.changed() => self.changes = changes,
             () = self.condition_recorder.ready() => {}
             () = self.clock.sleep_until(plan.replan_at) => {}
-            () = self.clock.sleep_until(next_step) => {}
+            () = self.clock.sleep_until(self.next_step) => {}
             () = self.clock.sleep_until(self.claim_expiry.next_expiry()) => {}
             () = sleep(LeaseMonitor::RECHECK_INTERVAL), if !self.unresponsive.is_empty() => {}
             _ = reconcile_timer.tick() => {}

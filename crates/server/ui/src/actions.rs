@@ -1,6 +1,7 @@
 //! What operators can do. A `GET` shows the consequences and the equivalent command; only a `POST` to the
 //! same address changes the cluster.
 
+pub(crate) mod cancel;
 mod desired_state;
 pub(crate) mod machine;
 pub(crate) mod promote;
@@ -33,6 +34,7 @@ pub(crate) enum Action {
     Cordon,
     Drain,
     Uncordon,
+    Cancel,
 }
 
 impl Action {
@@ -123,7 +125,7 @@ fn confirmation_of(
                 (consequences)
                 h2 { "Command line" }
                 p { (command) }
-                div.actions { button.primary { (action.label()) } a.button href=(back) { "Cancel" } }
+                div.actions { button.primary { (action.label()) } a.button href=(back) { "Back" } }
             }
         }
     };

@@ -21,7 +21,7 @@ const NAVIGATION: &[(Section, &str, &str)] = &[
     (Section::Machines, "/machines", "Machines"),
     (Section::Volumes, "/volumes", "Volumes"),
     (Section::Jobs, "/jobs", "Jobs"),
-    (Section::Rollouts, "/rollouts", "Rollouts"),
+    (Section::Operations, "/operations", "Operations"),
     (Section::Events, "/events", "Events"),
 ];
 

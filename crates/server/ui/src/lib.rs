@@ -41,7 +41,7 @@ pub use visit::Visit;
 
 /// Returns the routes of the page. Each request must have a [`Visit`] as an extension.
 pub fn router() -> Router {
-    use pages::{events, home, jobs, journal, machine, machines, rollouts, set, sets, unit, units};
+    use pages::{events, home, jobs, journal, machine, machines, set, sets, unit, units};
     let unit_action = get(actions::unit::propose).post(actions::unit::perform);
     let machine_action = get(actions::machine::propose).post(actions::machine::perform);
     Router::new()
@@ -71,7 +71,15 @@ pub fn router() -> Router {
         .route("/machines/{name}/{action}", machine_action)
         .route("/volumes", get(pages::volumes::get))
         .route("/jobs", get(jobs::get))
-        .route("/rollouts", get(rollouts::get))
+        .route("/operations", get(pages::operations::get))
+        .route(
+            "/operations/{name}/cancel",
+            get(actions::cancel::propose).post(actions::cancel::perform),
+        )
+        .route(
+            "/rollouts",
+            get(async || axum::response::Redirect::to("/operations")),
+        )
         .route("/events", get(events::get))
         .route("/changes", get(live::changes))
         .merge(assets())

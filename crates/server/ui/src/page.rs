@@ -14,7 +14,7 @@ pub(crate) enum Section {
     Machines,
     Volumes,
     Jobs,
-    Rollouts,
+    Operations,
     Events,
 }
 

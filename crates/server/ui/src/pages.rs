@@ -7,6 +7,7 @@ pub(crate) mod journal;
 pub(crate) mod load;
 pub(crate) mod machine;
 pub(crate) mod machines;
+pub(crate) mod operations;
 pub(crate) mod rollouts;
 pub(crate) mod set;
 pub(crate) mod sets;

@@ -72,7 +72,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             .await
             .with_context(|| format!("Unable to cordon {machine}"));
         match report_failure(result)? {
-            Some(()) => output::print(&format!("Machine {machine} cordoned{}", describe(&cordon))),
+            Some(_) => output::print(&format!("Machine {machine} cordoned{}", describe(&cordon))),
             None => succeeded = false,
         }
     }

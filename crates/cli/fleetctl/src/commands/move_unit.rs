@@ -5,17 +5,19 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_types::v2::StickyUnit;
+use api_types::v2::{Explanation, StickyUnit};
 use api_types::warning::{Warning, WarningKind};
 use clap::Args;
 use client::Client;
+use model::operation::Progress;
 use terminal::{format, output, warnings};
 use tokio::time::sleep;
 
+use crate::earlier_release::relocation::until_moved;
 use crate::machines;
-use crate::moves::{move_and_wait, request_move};
+use crate::similar_units::unit_not_found;
 use crate::unit_argument::find_argument;
-use crate::wait::name;
+use crate::wait::{name, until_operation_ends};
 
 /// Move a unit to another machine, together with the units tied to it
 #[derive(Debug, Args)]
@@ -56,7 +58,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .context("Unable to move")?;
     crate::volumes::warn_of_local_data(client, |it, id| it == unit && id != machine.id).await;
     let is_attended = !options.sticky && std::io::stderr().is_terminal();
-    if warn_about_data(client, &unit, &machine.id, options).await? && is_attended {
+    let failed = || format!("Unable to move {unit}");
+    let Some(before) = client.explain(&unit).await.with_context(failed)? else {
+        return Err(unit_not_found(client, &unit).await);
+    };
+    if before.status.machine_id != machine.id && warn_about_data(&before, options) && is_attended {
         warnings::check(&[])?;
         output::eprint(&format!(
             "Moving in {}s; press Ctrl-C to cancel, or use --sticky to move at once",
@@ -64,32 +70,40 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         ));
         sleep(STICKY_PAUSE).await;
     }
+    let request = async || {
+        client
+            .move_unit(&unit, &machine.id, options.force)
+            .await
+            .with_context(failed)
+    };
     if options.no_block {
-        request_move(client, &unit, &machine.id, options.force).await?;
+        request().await?;
         output::print(&format!("Triggered unit {unit} move"));
-    } else {
-        let moved = move_and_wait(client, &unit, &machine.id, options.force).await?;
-        let message = moved.describe(&unit, name);
-        if moved.is_skipped() {
-            bail!("{message}; see \"fleetctl why {unit}\"");
-        }
-        output::print(&message);
+        return Ok(ExitCode::SUCCESS);
     }
+    let moved = match outcome::move_outcome(&before.status, &before.status, &machine.id) {
+        // the unit is there already
+        Some(Ok(present)) => present,
+        _ => match request().await? {
+            Some(operation) => {
+                let latest = until_operation_ends(client, operation, None, output::print).await?;
+                return Ok(super::exit_code(
+                    latest.steps.iter().all(|it| it.progress == Progress::Done),
+                ));
+            }
+            None => until_moved(client, &before.status, &machine.id).await?,
+        },
+    };
+    let message = moved.describe(&unit, name);
+    if moved.is_skipped() {
+        bail!("{message}; see \"fleetctl why {unit}\"");
+    }
+    output::print(&message);
     Ok(ExitCode::SUCCESS)
 }
 
 /// Names the data that a move leaves behind. Returns whether there is any.
-async fn warn_about_data(
-    client: &Client,
-    unit: &str,
-    machine_id: &str,
-    options: &Options,
-) -> anyhow::Result<bool> {
-    let explanation = client.explain(unit).await;
-    let explanation = explanation.with_context(|| format!("Unable to move {unit}"))?;
-    let leaving = explanation
-        .filter(|it| it.status.machine_id != machine_id)
-        .unwrap_or_default();
+fn warn_about_data(leaving: &Explanation, options: &Options) -> bool {
     let data = StickyUnit::describe_data(&leaving.sticky_units);
     if let Some(data) = &data {
         let machine = format::machine_id(&leaving.status.machine_id, false);
@@ -98,5 +112,5 @@ async fn warn_about_data(
             kind: (!options.sticky).then_some(WarningKind::DataLeftBehind),
         });
     }
-    Ok(data.is_some())
+    data.is_some()
 }

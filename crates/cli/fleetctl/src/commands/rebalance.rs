@@ -104,7 +104,7 @@ async fn apply(
             "Unable to rebalance: --no-block needs fleetd 1.3.0 on all machines"
         );
         let moves = plan(client, options).await?.moves;
-        earlier_release::operations::rebalance(client, &moves, print).await?;
+        earlier_release::relocation::rebalance(client, &moves, print).await?;
         return Ok(true);
     };
     let continues = "The rebalance continues; \"fleetctl rebalance --cancel\" ends it";
@@ -119,7 +119,7 @@ async fn apply(
         return Ok(true);
     }
     let outcome = until_operation_ends(client, begun.operation, None, print).await;
-    Ok(outcome.context(continues)? == Some(true))
+    Ok(outcome.context(continues)?.has_succeeded())
 }
 
 /// Requests a plan, and prints it.

@@ -123,10 +123,12 @@ async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::
         .or(wait_limit(options.blocking.block_attempts));
     let continues = || format!("Stopped waiting for {template}; the cluster continues to scale it");
     let outcome = until_operation_ends(client, operation.clone(), limit, output::print).await;
-    Ok(outcome.with_context(continues)?.unwrap_or_else(|| {
+    let latest = outcome.with_context(continues)?;
+    if !latest.has_ended() {
         output::eprint(&continues());
-        no_block
-    }))
+        return Ok(no_block);
+    }
+    Ok(latest.has_succeeded())
 }
 
 async fn parse_template(client: &Client, argument: &str) -> anyhow::Result<UnitName> {

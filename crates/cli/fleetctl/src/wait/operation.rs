@@ -1,10 +1,11 @@
 //! Prints the record of an operation while the leader carries it out.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
-use api_types::v2::{Operation, OperationStep, UnitStatus};
+use api_types::v2::{Operation, OperationStep, UnitStatus, WaitKind};
 use client::{Client, ClientError};
-use model::operation::{Action, Progress, State};
+use model::operation::{Action, Kind, Progress, State};
 use outcome::{FailureCause, Reason};
 use terminal::format::{MachineAddresses, names};
 use terminal::output;
@@ -15,52 +16,109 @@ use super::progress::{self, STALL_TIME};
 use super::{Goal, statuses, success_message};
 use crate::handover::still_running_note;
 
-/// Prints each step whose progress changes after `requested`, results with `print`. Returns whether the
-/// operation has succeeded; `None` if it still runs after `limit`.
+/// How long `fleetctl move` waits for a leader.
+const LEADER_LIMIT: Duration = Duration::from_secs(15);
+
+/// Prints each step whose progress changes after `known`, results with `print`. Returns the operation
+/// at its end, or as it is after `limit`.
 ///
 /// # Errors
 /// If the connection to the server is lost and cannot be restored.
 pub(crate) async fn until_operation_ends(
     client: &Client,
-    requested: Operation,
+    mut known: Operation,
     limit: Option<Duration>,
     print: fn(&str),
-) -> Result<Option<bool>, ClientError> {
-    if requested.has_ended() {
-        return Ok(Some(requested.state == State::Succeeded));
+) -> Result<Operation, ClientError> {
+    if known.has_ended() {
+        return Ok(known);
     }
-    let mut watch = client.watch_operation(&requested.subject).await?;
-    let (mut known, mut stalls, started) = (requested, progress::Progress::new(), Instant::now());
+    let mut watch = client.watch_operation(&known.name()).await?;
+    let (mut stalls, started, mut changed_at) =
+        (progress::Progress::new(), Instant::now(), Instant::now());
+    let mut printed_wait = None;
     while !known.has_ended() {
         let remaining = limit.map_or(Duration::MAX, |it| it.saturating_sub(started.elapsed()));
         let Ok(received) = timeout(remaining.min(STALL_TIME), watch.next()).await else {
-            let in_progress = units_with(&known, Progress::InProgress);
-            stalls.explain(client, in_progress.into_iter()).await;
-            if remaining <= STALL_TIME {
-                return Ok(None);
+            explain_wait(client, &known, &mut stalls, &mut printed_wait).await;
+            let lacks_leader = known.wait.iter().any(|it| it.kind == WaitKind::Leader);
+            if known.kind == Kind::Move && lacks_leader && changed_at.elapsed() > LEADER_LIMIT {
+                output::eprint(&format!(
+                    "Unit {} has not moved yet; the request is recorded",
+                    known.subject
+                ));
+                break;
+            } else if remaining <= STALL_TIME {
+                break;
             }
             continue;
         };
-        // a later request may have replaced the record right after its end
-        let mut own = received?.into_iter().filter(|it| it.id == known.id);
-        let Some(latest) = own.next_back() else {
-            let subject = &known.subject;
-            output::eprint(&format!(
-                "Stopped waiting for {subject}: another request has followed"
-            ));
-            return Ok(Some(false));
+        // without a number, a later request may have replaced the record right after its end
+        let Some(latest) = received?.into_iter().rfind(|it| it.id == known.id) else {
+            known.state = State::Cancelled.into();
+            "another request has followed".clone_into(&mut known.cancellation);
+            break;
         };
-        let steps = latest.steps.iter().zip(&known.steps);
-        let changed = steps.filter(|(now, before)| now.progress != before.progress);
-        report(client, &Vec::from_iter(changed.map(|(now, _)| now)), print).await;
+        let state = |it: &OperationStep| {
+            format!(
+                "{} {} {} {}",
+                it.unit, it.machine_id, it.action, it.progress
+            )
+        };
+        let before = BTreeSet::from_iter(known.steps.iter().map(state));
+        let changed = Vec::from_iter(
+            latest
+                .steps
+                .iter()
+                .filter(|it| !before.contains(&state(it))),
+        );
+        report(client, &latest, &changed, print).await;
+        if latest.steps.len() > 1 && !latest.kind.is_absent() {
+            output::set_status_line(&format!("{}: {} done", latest.kind, latest.progress()));
+        }
         stalls.record_outcome();
-        known = latest;
+        (known, changed_at) = (latest, Instant::now());
     }
+    output::set_status_line("");
     report_end(&known);
-    Ok(Some(known.state == State::Succeeded))
+    Ok(known)
 }
 
-async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
+/// The statuses of starting units say more than the operation does.
+async fn explain_wait(
+    client: &Client,
+    operation: &Operation,
+    stalls: &mut progress::Progress,
+    printed: &mut Option<String>,
+) {
+    let starts_units = matches!(
+        operation.kind.known(),
+        None | Some(Kind::Scale | Kind::Move | Kind::Rebalance)
+    );
+    match operation
+        .wait
+        .as_ref()
+        .filter(|it| it.kind != WaitKind::Step || !starts_units)
+    {
+        // the units of a drain wait for their turns
+        Some(wait) if wait.kind == WaitKind::Step && operation.kind == Kind::Drain => {}
+        Some(wait) if printed.as_ref() == Some(&wait.awaited) => {}
+        Some(wait) => output::eprint(&format!(
+            "Waiting for {}",
+            printed.insert(wait.awaited.clone())
+        )),
+        None => {
+            stalls
+                .explain(
+                    client,
+                    units_with(operation, Progress::InProgress).into_iter(),
+                )
+                .await
+        }
+    }
+}
+
+async fn report(client: &Client, operation: &Operation, steps: &[&OperationStep], print: fn(&str)) {
     let existing = steps.iter().filter(|step| step.action != Action::Remove);
     let statuses = statuses(client, existing.map(|step| step.unit.as_str())).await;
     let (mut failures, unknown) = (Vec::new(), UnitStatus::default());
@@ -81,23 +139,47 @@ async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
         match (step.progress.known(), step.action.known()) {
             (None | Some(Progress::Waiting | Progress::InProgress), _) => {}
             (Some(Progress::Done), Some(Action::Remove)) => print(&format!("Destroyed {unit}")),
-            (Some(Progress::Done), _) if status.exists => print(&success_message(status)),
+            (Some(Progress::Done), Some(Action::Reboot)) => {
+                print(&format!("Machine {} rebooted", machine().await))
+            }
+            (Some(progress), Some(action)) if action.is_task() || action == Action::Reboot => {
+                let line = format!("Step {action} of {unit} {progress}: {}", step.reason);
+                let print = if progress == Progress::Done {
+                    print
+                } else {
+                    output::eprint
+                };
+                print(line.trim_end_matches(": "));
+            }
+            (Some(Progress::RolledBack), _) => {
+                output::eprint(
+                    format!("Unit {unit} rolled back: {}", step.reason).trim_end_matches(": "),
+                );
+            }
+            (Some(Progress::Done), action) if status.exists || action == Some(Action::Evict) => {
+                print(&success_message(status))
+            }
             (Some(Progress::Done), _) => print(&format!("Unit {unit} launched")),
             (Some(Progress::Skipped), _) => {
-                print(&format!(
-                    "Unit {unit} skipped on {}: {reason}",
-                    machine().await
-                ));
+                let line = format!("Unit {unit} skipped on {}: {reason}", machine().await);
+                match operation.kind.known() {
+                    Some(Kind::Move) => {
+                        output::eprint(&format!("{line}; see \"fleetctl why {unit}\""))
+                    }
+                    _ => print(&line),
+                }
             }
             (Some(Progress::Superseded), _) => fail(FailureCause::Superseded),
-            (Some(Progress::Refused), Some(Action::Move)) => {
+            (Some(Progress::Refused), Some(Action::Move | Action::Evict)) => {
                 output::eprint(&format!("Unit {unit} was not moved: {reason}"));
             }
-            (_, Some(Action::Move)) => output::eprint(&format!(
-                "Unit {unit} failed after the move: on {}: {reason}{}",
-                machine().await,
-                still_running_note(status)
-            )),
+            (_, Some(Action::Move | Action::Evict)) if !step.machine_id.is_empty() => {
+                output::eprint(&format!(
+                    "Unit {unit} failed after the move: on {}: {reason}{}",
+                    machine().await,
+                    still_running_note(status)
+                ))
+            }
             (Some(Progress::Pending), _) => fail(FailureCause::Pending),
             _ => fail(FailureCause::Failed),
         }
@@ -107,24 +189,32 @@ async fn report(client: &Client, steps: &[&OperationStep], print: fn(&str)) {
 
 /// Names the units that have not had their turn.
 fn report_end(operation: &Operation) {
-    let Operation {
-        cancellation,
-        steps,
-        ..
-    } = operation;
-    let left = names(&units_with(operation, Progress::Waiting));
-    let is_removal = steps
-        .last()
-        .is_some_and(|step| step.action == Action::Remove);
-    let verb = if is_removal { "removed" } else { "moved" };
-    output::eprint(
-        &match (operation.state == State::Cancelled, left.is_empty()) {
-            (true, true) => format!("Cancelled: {cancellation}"),
-            (true, false) => format!("Cancelled: {cancellation}; not {verb}: {left}"),
-            (false, true) => return,
-            (false, false) => format!("Not {verb}, because other units failed: {left}"),
-        },
+    let (cancellation, left) = (
+        &operation.cancellation,
+        names(&units_with(operation, Progress::Waiting)),
     );
+    let waiting = operation
+        .steps
+        .iter()
+        .find(|it| it.progress == Progress::Waiting);
+    let verb = waiting.and_then(|step| match step.action.known()? {
+        Action::Remove => Some("removed"),
+        Action::Move | Action::Evict => Some("moved"),
+        Action::Add | Action::Start | Action::Update | Action::Restart | Action::Reload => {
+            Some("changed")
+        }
+        _ => None,
+    });
+    output::eprint(&match (operation.state.known(), verb) {
+        (Some(State::Cancelled), None) => format!("Cancelled: {cancellation}"),
+        (Some(State::Cancelled), Some(verb)) => {
+            format!("Cancelled: {cancellation}; not {verb}: {left}")
+        }
+        (Some(State::Failed), Some(verb)) => {
+            format!("Not {verb}, because other units failed: {left}")
+        }
+        _ => return,
+    });
 }
 
 fn units_with(operation: &Operation, progress: Progress) -> Vec<&str> {

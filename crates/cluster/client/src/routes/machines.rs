@@ -57,8 +57,10 @@ impl Client {
     }
 
     /// Cordons or drains a machine.
-    pub fn cordon(&self, id: &str, cordon: &v2::Cordon) -> Request<()> {
-        self.put(&path(id, "/cordon")).json(cordon)
+    pub fn cordon(&self, id: &str, cordon: &v2::Cordon) -> Request<Option<v2::Operation>> {
+        self.put(&path(id, "/cordon"))
+            .flag("operation", true)
+            .json(cordon)
     }
 
     /// Removes the cordon of a machine, and ends its drain.

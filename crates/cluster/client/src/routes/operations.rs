@@ -9,9 +9,15 @@ use crate::{Client, ClientError, Request, Watch};
 
 impl Client {
     /// Requests that a unit be moved to a machine; with `force`, even the last ready instance.
-    pub fn move_unit(&self, unit: &str, machine_id: &str, force: bool) -> Request<()> {
+    pub fn move_unit(
+        &self,
+        unit: &str,
+        machine_id: &str,
+        force: bool,
+    ) -> Request<Option<v2::Operation>> {
         let machine_id = machine_id.to_owned();
         self.put(&units::path(unit, "machine"))
+            .flag("operation", true)
             .json(&v2::MoveRequest { machine_id, force })
     }
 
@@ -46,26 +52,30 @@ impl Client {
         request.slow().if_supported().await
     }
 
-    /// Cancels the operation on a subject. `None` if the server knows no operations.
-    ///
-    /// # Errors
-    /// If the request fails.
-    pub async fn cancel_operation(
-        &self,
-        subject: &str,
-    ) -> Result<Option<v2::Operation>, ClientError> {
-        self.delete(&path(subject)).slow().if_supported().await
+    /// Lists the operations in progress and the recent ones, the oldest first.
+    pub fn operations(&self) -> Request<Vec<v2::Operation>> {
+        self.get("/operations").since(OPERATIONS).flag("all", true)
     }
 
-    /// Follows the latest operation on a subject.
+    /// Reads an operation.
+    pub fn operation(&self, name: &str) -> Request<v2::Operation> {
+        self.get(&path(name)).since(OPERATIONS)
+    }
+
+    /// Cancels an operation. `None` if the server knows no operations.
     ///
     /// # Errors
     /// If the request fails.
-    pub async fn watch_operation(
-        &self,
-        subject: &str,
-    ) -> Result<Watch<v2::Operation>, ClientError> {
-        self.get(&path(subject)).since(OPERATIONS).follow().await
+    pub async fn cancel_operation(&self, name: &str) -> Result<Option<v2::Operation>, ClientError> {
+        self.delete(&path(name)).slow().if_supported().await
+    }
+
+    /// Follows an operation.
+    ///
+    /// # Errors
+    /// If the request fails.
+    pub async fn watch_operation(&self, name: &str) -> Result<Watch<v2::Operation>, ClientError> {
+        self.get(&path(name)).since(OPERATIONS).follow().await
     }
 
     /// Begins a reboot, or returns the same one that is in progress.
@@ -107,6 +117,6 @@ impl Client {
     }
 }
 
-fn path(subject: &str) -> String {
-    format!("/operations/{}", percent_encode(subject))
+fn path(name: &str) -> String {
+    format!("/operations/{}", percent_encode(name))
 }

@@ -17,7 +17,7 @@ use super::MAX_TXN_BYTES;
 use crate::records::{self, MoveRequest, Unit};
 use crate::{EventBatch, Leadership, MAX_TXN_OPS, compare};
 
-const ADVANCING: &str = "advancing a deployment";
+const ADVANCING: &str = "advancing an operation";
 
 /// The writes in one transaction. Each takes up to three operations, and as many comparisons.
 const MAX_WRITES: usize = MAX_TXN_OPS / 3;
@@ -115,7 +115,11 @@ impl Leadership {
     }
 
     /// Returns the revision of the transaction, or `None` if a comparison has failed.
-    async fn write_if(&self, when: Vec<Compare>, then: Vec<TxnOp>) -> Result<Option<i64>, Error> {
+    pub(crate) async fn write_if(
+        &self,
+        when: Vec<Compare>,
+        then: Vec<TxnOp>,
+    ) -> Result<Option<i64>, Error> {
         let txn = Txn::new().when(when).and_then(then);
         let response = self.registry.etcd.txn(ADVANCING, txn).await?;
         let revision = response.header().map_or(0, |header| header.revision());

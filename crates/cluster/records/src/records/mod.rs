@@ -11,7 +11,7 @@
 //! | `rollout/<service>/<revision>` | targets that a later step of a large rollout has changed | leader |
 //! | `set/<set>` | latest deployments of a set, and their progress | API; leader |
 //! | `deployment/<id>/<index>` | part of a deployment: units, order, credentials; immutable | API |
-//! | `operation/<subject>` | latest `scale` of a template, or `rebalance`, and its progress | API; leader |
+//! | `operation/<number>` | work that takes time, and its progress | API; leader; the machine of a step |
 //! | `destroyed/<unit>` | none: the unit was destroyed | API; leader, in a deployment or an operation |
 //! | `move/<unit>` | machine that the unit is wanted on | API; leader, to return or rebalance it |
 //! | `machine/<machine>` | registration: address, metadata, version, boot | that machine |

@@ -11,7 +11,7 @@ use volume_plan::backups::{self, Backup, NoChoice};
 
 use super::repositories::{hash_of, outside, repository};
 use crate::Volumes;
-use crate::requests::Progress;
+use crate::progress::Progress;
 use crate::task::{Location, Repository, ResticTask, Snapshot};
 
 /// Restored records may not know where the latest backups are. A cluster up to this size asks all

@@ -11,7 +11,7 @@ use volume_plan::backups;
 use super::Made;
 use crate::Volumes;
 use crate::machine::Lock;
-use crate::requests::Progress;
+use crate::progress::Progress;
 use crate::task::{ResticTask, Snapshot};
 
 /// The unused part of a repository that is not worth rewriting each day.

@@ -14,7 +14,8 @@ use volume_plan::backups;
 
 use super::{DUMP_PATH, date, schedule};
 use crate::machine::Lock;
-use crate::requests::{Progress, Subject, prepared};
+use crate::progress::Progress;
+use crate::requests::{Subject, prepared};
 use crate::task::{Report, ResticTask, Snapshot};
 use crate::{Volumes, unix_time};
 
@@ -66,6 +67,7 @@ impl Volumes {
             .await;
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
         let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it, None)));
+        is_wanted.await?;
         let is_holder = self.holds(&subject);
         if !is_holder || unit != from {
             self.keep_backups(unit, is_holder).await?;
@@ -76,7 +78,6 @@ impl Volumes {
             };
             self.update_backup_record(unit, None, note).await?;
         }
-        is_wanted.await?;
         self.claim(&subject, &sources, progress).await?;
         Ok(text)
     }

@@ -15,7 +15,8 @@ use tokio_util::task::AbortOnDropHandle;
 use unitfile::UnitName;
 use volume_plan::backups::{is_due, reschedule};
 
-use crate::requests::{Progress, Subject};
+use crate::progress::Progress;
+use crate::requests::Subject;
 use crate::{Volumes, unix_time};
 
 /// The longest pause after a failure, and between two looks at a record.

@@ -1,8 +1,8 @@
-//! Operations that the leader carries out unit by unit.
+//! Operations: all work that takes time.
 
 use std::ops::Not;
 
-use model::operation::{self, Action, Progress, State};
+use model::operation::{self, Action, Kind, Progress, State, Step};
 use serde::{Deserialize, Serialize};
 
 use super::{Extensible, Rebalance, is_zero};
@@ -48,11 +48,17 @@ pub struct Rebalancing {
     pub joined: bool,
 }
 
-/// The latest operation on a subject.
+/// Work that takes time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Operation {
-    /// `rebalance`, or the template that is scaled.
+    /// Counts the operations of the cluster; 0 while a machine runs 1.3.0.
+    pub number: u64,
+    /// What was requested.
+    pub kind: Extensible<Kind>,
+    /// When it was requested, in seconds since the Unix epoch.
+    pub time: u64,
+    /// The set, service, unit or machine ID that the request names, or `rebalance`.
     pub subject: String,
     /// Tells the operation from others on the same subject.
     pub id: String,
@@ -65,6 +71,33 @@ pub struct Operation {
     pub cancellation: String,
     /// Its steps, in their order.
     pub steps: Vec<OperationStep>,
+    /// What it waits for while it runs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub wait: Option<OperationWait>,
+}
+
+/// What an operation waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OperationWait {
+    /// What ends the wait.
+    pub kind: WaitKind,
+    /// The words that follow "waiting for".
+    pub awaited: String,
+}
+
+/// What ends the wait of an operation.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum WaitKind {
+    /// A machine becomes the leader.
+    Leader,
+    /// Another instance becomes ready, so that a unit may stop.
+    Gate,
+    /// An operator promotes the canaries.
+    Promotion,
+    /// A step ends.
+    #[serde(other)]
+    Step,
 }
 
 /// What an operation does with one unit.
@@ -77,18 +110,28 @@ pub struct OperationStep {
     pub action: Extensible<Action>,
     /// How far that is.
     pub progress: Extensible<Progress>,
-    /// The machine to which it moves.
+    /// The machine that it moves to or leaves, that carries the step out, or on which it has failed.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
-    /// The details of an outcome other than `done`; may be empty.
+    /// The details of the outcome; may be empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
 }
 
+impl From<&operation::Operation> for Operation {
+    fn from(operation: &operation::Operation) -> Self {
+        Operation::new(operation, &operation.steps, None)
+    }
+}
+
 impl Operation {
-    /// Creates the object of a record.
-    pub fn new(subject: &str, operation: &operation::Operation) -> Self {
-        let step = |step: &operation::Step| OperationStep {
+    /// Creates the object of a record, with its present steps.
+    pub fn new(
+        operation: &operation::Operation,
+        steps: &[Step],
+        wait: Option<OperationWait>,
+    ) -> Self {
+        let step = |step: &Step| OperationStep {
             unit: step.unit.to_string(),
             action: step.action.into(),
             progress: step.progress.into(),
@@ -96,13 +139,51 @@ impl Operation {
             reason: step.reason.clone(),
         };
         Operation {
-            subject: subject.to_owned(),
+            number: operation.number,
+            kind: operation.kind.into(),
+            time: operation.time,
+            wait,
+            subject: operation.subject.clone(),
             id: operation.id.clone(),
             author: operation.author.clone(),
             state: operation.state.into(),
             cancellation: operation.cancellation.clone(),
-            steps: operation.steps.iter().map(step).collect(),
+            steps: steps.iter().map(step).collect(),
         }
+    }
+
+    /// Its name in the API: the number, or else the subject.
+    pub fn name(&self) -> String {
+        match self.number {
+            0 => self.subject.clone(),
+            number => number.to_string(),
+        }
+    }
+
+    /// How many steps are done, such as `2/5`.
+    pub fn progress(&self) -> String {
+        let done = self.steps.iter().filter(|it| it.progress == Progress::Done);
+        format!("{}/{}", done.count(), self.steps.len())
+    }
+
+    /// What it waits for, or why it has not succeeded; may be empty.
+    pub fn detail(&self) -> String {
+        let explained = self.steps.iter().filter(|it| !it.reason.is_empty());
+        match (
+            &self.wait,
+            explained.min_by_key(|it| it.progress == Progress::Done),
+        ) {
+            (Some(wait), _) => format!("waiting for {}", wait.awaited),
+            (_, Some(step)) if self.state == State::Failed => {
+                format!("{}: {}", step.unit, step.reason)
+            }
+            _ => self.cancellation.clone(),
+        }
+    }
+
+    /// Whether all its steps have succeeded.
+    pub fn has_succeeded(&self) -> bool {
+        self.state == State::Succeeded
     }
 
     /// Whether the operation has its outcome.

@@ -195,6 +195,9 @@ pub struct VolumeRequest {
         skip_serializing_if = "String::is_empty"
     )]
     pub machine_id: String,
+    /// The user for whom a member passes the request on. It is ignored in the requests of others.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub author: String,
 }
 
 /// Something to do with volumes. An empty `backup` stands for the latest one.

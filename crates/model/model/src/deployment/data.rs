@@ -175,6 +175,11 @@ impl Deployment {
         self.steps.iter().any(DataStep::is_restore)
     }
 
+    /// Whether a cancellation can still roll the deployment back.
+    pub fn may_be_cancelled(&self) -> bool {
+        self.phase != Phase::Pruning && !(self.restores_data() && self.has_reached_units())
+    }
+
     /// Whether the deployment has come far enough to change or stop a unit.
     pub fn has_reached_units(&self) -> bool {
         self.open_step()

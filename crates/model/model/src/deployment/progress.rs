@@ -1,7 +1,8 @@
 //! How far each unit of a deployment is.
 
 use super::{Action, DeployedUnit, Deployment, GroupState, Phase};
-use crate::Rollout;
+use crate::rollout::{RolloutPhase, TargetState};
+use crate::{Cluster, Rollout};
 
 /// How far a unit of a deployment is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,6 +72,26 @@ impl Deployment {
             Some(GroupState::Failed) => Progress::Failed,
             Some(GroupState::Withdrawing) => Progress::Withdrawing,
             Some(GroupState::Withdrawn) => Progress::Withdrawn,
+        }
+    }
+}
+
+impl Cluster {
+    /// How far a unit of a recorded deployment is. Within a service, its rollout tells.
+    pub fn unit_progress(&self, deployment: &Deployment, unit: &DeployedUnit) -> Progress {
+        let of_service = deployment.progress_of(unit);
+        if of_service != Progress::InProgress {
+            return of_service;
+        }
+        let rollout = self.rollouts.get(&Rollout::service(&unit.name));
+        let rollout =
+            rollout.filter(|it| it.id == deployment.id && it.phase == RolloutPhase::Running);
+        let targets = rollout.into_iter().flat_map(|it| it.targets_of(&unit.name));
+        let mut states = targets.map(|(_, target)| target.state);
+        match states.next().filter(|first| states.all(|it| it == *first)) {
+            Some(TargetState::Waiting) => Progress::Waiting,
+            Some(TargetState::Updated) => Progress::Done,
+            _ => of_service,
         }
     }
 }

@@ -67,6 +67,7 @@ impl<'a, 'c> Run<'a, 'c> {
         }
         let groups = self.layout.content.groups.len();
         self.deployment.groups.resize(groups, GroupState::Waiting);
+        self.cancel_if_asked();
         if self.deployment.phase == Phase::Preparing && self.pass_data_steps() && self.prepare() {
             self.deployment.phase = Phase::Running;
         }

@@ -35,7 +35,7 @@ impl<'a> Run<'a, '_> {
         }
     }
 
-    fn withdraw(&mut self, tie: usize) {
+    pub(super) fn withdraw(&mut self, tie: usize) {
         let groups = self.layout.content.groups.iter();
         let states = groups.zip(&mut self.deployment.groups);
         for (_, state) in states.filter(|(group, _)| group.tie == tie) {
@@ -211,7 +211,10 @@ impl<'a> Run<'a, '_> {
             let mut failures = self.deployment.failures.iter();
             // a migration must not be cut off, unless it has exceeded its own deadline
             if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
-                && failures.all(|failure| failure.unit != planned.name)
+                && failures.all(|failure| {
+                    failure.unit != planned.name
+                        || self.cancellation().as_ref() == Some(&failure.reason)
+                })
                 && self.observer.awaits_job(unit, false)
             {
                 return false;

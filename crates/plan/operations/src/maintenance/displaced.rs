@@ -7,7 +7,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::event::{Event, EventKind};
-use model::maintenance::{Displaced, MaintenanceStep, Reboot};
+use model::maintenance::{Displaced, Reboot};
+use model::operation::Edit;
 use model::text::unit_count;
 use model::{ChangeSet, ChangedItem, Cluster, DesiredState, MachineId, Readiness};
 use unitfile::UnitName;
@@ -35,10 +36,10 @@ impl Returns {
         cluster: &Cluster,
         changes: &ChangeSet,
         now: Duration,
-    ) -> Option<MaintenanceStep> {
+    ) -> Option<Edit> {
         let is_first_plan = self.leading_since.is_none();
         let leading_since = *self.leading_since.get_or_insert(now);
-        let mut step = MaintenanceStep::default();
+        let mut step = Edit::default();
         for machine in changed_machines(cluster, changes) {
             if has_restarted(cluster, machine) {
                 self.restarted.insert(machine.clone());
@@ -94,11 +95,11 @@ impl Returns {
 }
 
 /// Deletes some of the records; none if there are none.
-pub(super) fn forget(cluster: &Cluster) -> Option<MaintenanceStep> {
+pub(super) fn forget(cluster: &Cluster) -> Option<Edit> {
     let machines = cluster.displaced.keys().take(MAX_WRITES);
-    (!cluster.displaced.is_empty()).then(|| MaintenanceStep {
+    (!cluster.displaced.is_empty()).then(|| Edit {
         displaced: machines.map(|machine| (machine.clone(), None)).collect(),
-        ..MaintenanceStep::default()
+        ..Edit::default()
     })
 }
 
@@ -142,12 +143,7 @@ fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
 }
 
 /// Notes the units of a machine. A unit that has come from another machine belongs to that one.
-pub(super) fn remember(
-    step: &mut MaintenanceStep,
-    cluster: &Cluster,
-    machine: &MachineId,
-    now: Duration,
-) {
+pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, now: Duration) {
     let is_known = |unit: &UnitName| {
         let mut records = cluster.displaced.values();
         cluster.move_requests.contains_key(unit) || records.any(|it| it.units.contains(unit))
@@ -181,7 +177,7 @@ fn next_return(
     machine: &MachineId,
     record: &Displaced,
     now: Duration,
-) -> Option<MaintenanceStep> {
+) -> Option<Edit> {
     // whether a unit may leave a lost machine is for the scheduler to decide
     let mut targets = record.units.iter().filter_map(|it| cluster.targets.get(it));
     if !is_present(cluster, machine) || targets.any(|it| !cluster.machines.contains_key(it)) {
@@ -213,7 +209,7 @@ fn next_return(
     );
     step.moves = next
         .iter()
-        .map(|&unit| (unit.clone(), machine.clone()))
+        .map(|&unit| (unit.clone(), Some(machine.clone())))
         .collect();
     let event = Event::new(EventKind::Returning).on_machine(machine);
     step.events.push(match next {
@@ -253,9 +249,9 @@ pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Op
     })
 }
 
-fn rewrite(machine: &MachineId, record: Option<Displaced>) -> MaintenanceStep {
-    MaintenanceStep {
+fn rewrite(machine: &MachineId, record: Option<Displaced>) -> Edit {
+    Edit {
         displaced: [(machine.clone(), record)].into(),
-        ..MaintenanceStep::default()
+        ..Edit::default()
     }
 }

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use gate::{Cause, Gate, Wait};
 use model::event::{Event, EventKind};
-use model::maintenance::{Displaced, MaintenanceStep, Reboot, RebootStep, Turn};
+use model::maintenance::{Displaced, Reboot, RebootStep, Turn};
+use model::operation::Edit;
 use model::{
     ActiveState, Activity, Cluster, Cordon, DesiredState, MachineId, UnitSpec, UnitState,
     format_time_span,
@@ -34,20 +35,20 @@ struct Planning<'a> {
     machine: &'a MachineId,
     reboot: Reboot,
     turn: Turn,
-    step: MaintenanceStep,
+    step: Edit,
 }
 
 pub(super) fn plan(
     cluster: &Cluster,
     context: &PlanContext,
     can_lose_machine: &dyn Fn() -> bool,
-) -> Option<MaintenanceStep> {
+) -> Option<Edit> {
     let step = Planning::new(cluster, context)?.advance(can_lose_machine);
     (step.reboot != cluster.reboot).then_some(step)
 }
 
 /// Ends a reboot that restored records show as in progress.
-pub(super) fn abandon(cluster: &Cluster, context: &PlanContext) -> Option<MaintenanceStep> {
+pub(super) fn abandon(cluster: &Cluster, context: &PlanContext) -> Option<Edit> {
     let mut planning = Planning::new(cluster, context)?;
     planning.fail("the cluster's records were restored".to_owned());
     planning.step.reboot = Some(planning.reboot);
@@ -68,11 +69,11 @@ impl<'a> Planning<'a> {
             machine: stored.machine()?,
             reboot: stored.clone(),
             turn: stored.turn.clone().unwrap_or_else(first_step),
-            step: MaintenanceStep::default(),
+            step: Edit::default(),
         })
     }
 
-    fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> MaintenanceStep {
+    fn advance(mut self, can_lose_machine: &dyn Fn() -> bool) -> Edit {
         let (outcome, limit) = match (&self.reboot.cancelled_by, self.turn.step) {
             (Some(user), _) => (Err(Obstacle::Failure(format!("cancelled by {user}"))), None),
             _ if self.reboot.is_machine_removed => {

@@ -11,6 +11,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::CORDON_REASON;
+use model::operation::{Action, Kind, Operation, Progress, Step};
 use model::protocol::OPERATIONS;
 use model::{Cordon, MachineId};
 use records::RecordKind;
@@ -18,7 +19,7 @@ use records::RecordKind;
 use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::request::read_json;
+use crate::request::{QueryParameters, read_json};
 use crate::{clock, json};
 
 /// `GET /fleet/v2/cordons`: the cordons by machine id.
@@ -37,21 +38,37 @@ pub(crate) async fn put(
     State(api): State<Arc<Api>>,
     Path(id): Path<String>,
     author: Author,
+    query: QueryParameters,
     body: Body,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     let mut cordon = validate(read_json(body).await?)?;
     let machine = MachineId::parse(&id).map_err(ApiError::bad_request)?;
     if !api.knows_machine(&machine).await? {
         return Err(ApiError::no_such_machine());
     }
-    if cordon.deadline.is_some() {
+    if cordon.deadline.is_some() && !api.capabilities().await?.has(OPERATIONS) {
         // the cordon then shows the client that no leader keeps the time
-        let cluster = api.read_records(&[RecordKind::Machines]).await?;
-        cordon
-            .deadline
-            .take_if(|_| cluster.machine_without(OPERATIONS).is_some());
+        cordon.deadline = None;
     }
-    write(&api, &machine, Some(&cordon), &author).await
+    // before the cordon, because units may move at once
+    let steps = match cordon.drain {
+        Some(_) => Some(evictions(&api, &machine).await?),
+        None => None,
+    };
+    write(&api, &machine, Some(&cordon), &author).await?;
+    let mut begun = None;
+    if let Some(steps) = steps {
+        let drain = Operation::new(Kind::Drain, &id, &author.0, steps, clock::unix_time());
+        begun = api.begin_operation(drain).await?;
+    }
+    Ok(super::operations::answer(&query, begun))
+}
+
+async fn evictions(api: &Api, machine: &MachineId) -> Result<Vec<Step>, ApiError> {
+    let targets = api.read_records(&[RecordKind::Targets]).await?.targets;
+    let units = targets.iter().filter(|(_, at)| *at == machine);
+    let steps = units.map(|(unit, _)| Step::new(unit.clone(), Action::Evict).on(Some(machine)));
+    Ok(steps.map(|it| it.with(Progress::InProgress, "")).collect())
 }
 
 /// `DELETE /fleet/v2/machines/ID/cordon` lets the machine take units again.

@@ -1,156 +1,229 @@
-//! `/fleet/v2/operations`: the records of `scale` and `rebalance`, which the leader carries out.
+//! `/fleet/v2/operations`: lists, follows and cancels all work that takes time.
 
+use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
-use api_types::v2;
-use axum::body::Bytes;
+use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::Response;
 use model::Cluster;
-use model::operation::{Operation, Step};
+use model::deployment::Phase;
+use model::operation::{Kind, Operation, Progress, Step};
 use model::protocol::OPERATIONS;
 use records::RecordKind;
+use scheduler::Explainer;
 
-use super::stream::{LineSource, streaming_response};
+use super::{stop_wait, stream};
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::mirror::MirrorHandle;
+use crate::reach::Reach;
 use crate::request::QueryParameters;
 use crate::snapshot::Snapshot;
-use crate::{Api, clock, json};
+use crate::{Api, clock, json, releases};
+
+/// For how many open steps of an operation the gate is asked.
+const MAX_EXPLAINED: usize = 10;
 
 /// `GET /fleet/v2/operations`
-pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
-    let operations = api
-        .read_records(&[RecordKind::Operations])
-        .await?
-        .operations;
-    let described = operations
-        .iter()
-        .map(|(subject, it)| v2::Operation::new(subject, it));
-    Ok(json::response(&Vec::from_iter(described)))
-}
-
-/// `GET /fleet/v2/operations/SUBJECT`
-pub(crate) async fn get(
+pub(crate) async fn list(
     State(api): State<Arc<Api>>,
-    Path(subject): Path<String>,
+    reach: Reach,
     query: QueryParameters,
 ) -> Result<Response, ApiError> {
-    let operation = api.operation(&subject).await?;
-    let operation =
-        operation.ok_or_else(|| ApiError::not_found("the cluster has no such operation"))?;
-    if !query.is_on("follow") {
-        return Ok(json::response(&v2::Operation::new(&subject, &operation)));
+    let cluster = api.read_records(&[RecordKind::Operations]).await?;
+    let mut listed = Vec::from_iter(cluster.operations.values().cloned());
+    listed.retain(|it| reach.contains(&it.subject));
+    if query.is_on("all") {
+        listed.sort_by_key(|it| it.number);
+    } else {
+        listed.retain(|it| {
+            it.kind.is_named_by_subject() && cluster.operation(&it.subject) == Some(it)
+        });
+        listed.sort_by(|a, b| a.subject.cmp(&b.subject));
     }
-    let watch = OperationWatch {
-        mirror: api.mirror.get(),
-        subject,
-        // the mirror may still have the previous operation
-        next_revision: Some(operation.revision),
-    };
-    Ok(streaming_response(watch, api.closing.clone()))
+    let all =
+        api.query(move |snapshot| Vec::from_iter(listed.iter().map(|it| describe(snapshot, it))));
+    Ok(json::response(&all.await?))
 }
 
-/// `DELETE /fleet/v2/operations/SUBJECT`
+/// `GET /fleet/v2/operations/NAME`
+pub(crate) async fn get(
+    State(api): State<Arc<Api>>,
+    reach: Reach,
+    Path(name): Path<String>,
+    query: QueryParameters,
+) -> Result<Response, ApiError> {
+    let stored = api
+        .operation(&name)
+        .await?
+        .filter(|it| reach.contains(&it.subject))
+        .ok_or_else(no_such_operation)?;
+    if !query.is_on("follow") {
+        return Ok(json::response(
+            &api.query(move |it| describe(it, &stored)).await?,
+        ));
+    }
+    let (key, mut sent) = (stored.key(), String::new());
+    Ok(stream::follow(&api, stored.revision, move |snapshot| {
+        let Some(stored) = snapshot.cluster().operations.get(&key).cloned() else {
+            return Break(String::new());
+        };
+        let line = json::encode_lines([describe(snapshot, &stored)].iter());
+        let is_new = std::mem::replace(&mut sent, line.clone()) != line;
+        let line = if is_new { line } else { String::new() };
+        if stored.is_running() {
+            Continue(line)
+        } else {
+            Break(line)
+        }
+    }))
+}
+
+/// `DELETE /fleet/v2/operations/NAME`
 pub(crate) async fn cancel(
     State(api): State<Arc<Api>>,
-    Path(subject): Path<String>,
+    reach: Reach,
+    Path(name): Path<String>,
     Author(author): Author,
 ) -> Result<Response, ApiError> {
-    let reason = match &*author {
-        "" => "a client has asked for it".to_owned(),
-        author => format!("{author} has asked for it"),
+    let cluster = api
+        .read_records(&[
+            RecordKind::Operations,
+            RecordKind::Rollouts,
+            RecordKind::Sets,
+        ])
+        .await?;
+    let found = cluster
+        .operation(&name)
+        .filter(|it| reach.contains(&it.subject));
+    let stored = match (found, name.parse::<u64>()) {
+        (Some(stored), _) if stored.is_running() => stored,
+        (_, Err(_)) => return Err(ApiError::conflict("none is in progress")),
+        (Some(_), _) => return Err(ApiError::conflict("it has ended")),
+        (None, _) => return Err(no_such_operation()),
     };
-    let cancelled = api.cancel_operation(&subject, &reason).await?;
-    let operation = cancelled.ok_or_else(|| ApiError::conflict("none is in progress"))?;
-    Ok(json::response(&v2::Operation::new(&subject, &operation)))
+    let steps = ::operations::present_steps(&cluster, stored);
+    reach.check_all(steps.iter().map(|it| it.unit.as_str()))?;
+    ::operations::check_cancellable(&cluster, stored).map_err(ApiError::conflict)?;
+    let changed = api.change_running(stored, |it| {
+        it.cancelled_by = Some(author.to_string());
+        // the leader has nothing to take back, and may be of 1.3.0
+        if let Some(reason) = it
+            .cancel_request()
+            .filter(|_| it.kind.is_named_by_subject())
+        {
+            it.cancel(reason, clock::unix_time());
+        }
+    });
+    let changed = changed.await?;
+    Ok(json::response(
+        &api.query(move |it| describe(it, &changed)).await?,
+    ))
 }
 
-/// Creates the record of a request.
-pub(super) fn new(author: &Author, steps: Vec<Step>) -> Operation {
-    Operation {
-        id: uuid::Uuid::new_v4().simple().to_string(),
-        author: author.0.to_string(),
-        since: clock::unix_time(),
-        state: match steps.as_slice() {
-            [] => model::operation::State::Succeeded,
-            _ => model::operation::State::Running,
-        },
-        steps,
-        ..Operation::default()
+fn describe(snapshot: &mut Snapshot, operation: &Operation) -> v2::Operation {
+    if !operation.is_running() {
+        return operation.into();
     }
+    let (cluster, explainer) = snapshot.explain();
+    let steps = ::operations::present_steps(cluster, operation);
+    let wait = wait(cluster, explainer, operation, &steps);
+    v2::Operation::new(
+        operation,
+        &steps,
+        wait.map(|(kind, awaited)| OperationWait { kind, awaited }),
+    )
+}
+
+fn wait(
+    cluster: &Cluster,
+    explainer: &Explainer,
+    operation: &Operation,
+    steps: &[Step],
+) -> Option<(WaitKind, String)> {
+    let subject = operation.subject.as_str();
+    let phase = || Some(cluster.sets.get(subject)?.latest()?.phase);
+    let with = |progress| steps.iter().filter(move |it| it.progress == progress);
+    match operation.kind {
+        _ if cluster.leader.is_none() => Some((WaitKind::Leader, "a leader".to_owned())),
+        Kind::Deploy if phase() == Some(Phase::Paused) => Some((
+            WaitKind::Promotion,
+            format!("\"fleetctl promote {subject}\""),
+        )),
+        Kind::Reboot => {
+            let awaited = &cluster.reboot.as_ref()?.turn.as_ref()?.awaited;
+            (!awaited.is_empty()).then(|| (WaitKind::Step, awaited.clone()))
+        }
+        _ => {
+            let begun = with(Progress::InProgress).next();
+            let mut due =
+                with(begun.map_or(Progress::Waiting, |it| it.progress)).take(MAX_EXPLAINED);
+            let held = due.find_map(|it| stop_wait::of_unit(cluster, explainer, &it.unit));
+            held.map(|it| (WaitKind::Gate, it.awaited))
+                .or(begun.map(|it| (WaitKind::Step, it.awaited())))
+        }
+    }
+}
+
+fn no_such_operation() -> ApiError {
+    ApiError::not_found("the cluster has no such operation")
+}
+
+pub(super) fn not_recorded(error: &records::Error) -> ApiError {
+    ApiError::registry("recording an operation", error)
 }
 
 /// Refuses an operation while a machine of an earlier release may become the leader.
 pub(super) fn check_releases(cluster: &Cluster) -> Result<(), ApiError> {
-    let Some(machine) = cluster.machine_without(OPERATIONS) else {
-        return Ok(());
-    };
-    let (id, version) = (machine.id.short(), &machine.version);
-    let message = format!("machine {id} runs fleetd {version}; upgrade it first");
-    Err(ApiError::new(StatusCode::NOT_IMPLEMENTED, message))
+    releases::require(cluster, OPERATIONS, "this request").map_err(releases::left_to_client)
 }
 
 impl Api {
-    /// Reads the latest operation on a subject.
-    pub(super) async fn operation(&self, subject: &str) -> Result<Option<Operation>, ApiError> {
-        let mut cluster = self.read_records(&[RecordKind::Operations]).await?;
-        Ok(cluster.operations.remove(subject))
+    /// Reads an operation by its number or subject.
+    pub(super) async fn operation(&self, name: &str) -> Result<Option<Operation>, ApiError> {
+        Ok(self
+            .read_records(&[RecordKind::Operations])
+            .await?
+            .operation(name)
+            .cloned())
     }
 
-    /// Cancels the operation that runs on a subject, and returns it.
-    pub(super) async fn cancel_operation(
+    /// Records a new operation. Returns none if the cluster takes no such operation yet.
+    pub(super) async fn begin_operation(
         &self,
-        subject: &str,
-        reason: &str,
-    ) -> Result<Option<Operation>, ApiError> {
-        while let Some(mut running) = self.operation(subject).await?.filter(Operation::is_running) {
-            running.cancel(reason.to_owned(), clock::unix_time());
-            let expected = Some(running.revision);
-            if self.put_operation(subject, &running, expected).await? {
-                return Ok(Some(running));
+        new: Operation,
+    ) -> Result<Option<v2::Operation>, ApiError> {
+        let begun = self
+            .registry
+            .begin_operation(new)
+            .await
+            .map_err(|it| not_recorded(&it))?;
+        Ok(begun.as_ref().map(Into::into))
+    }
+
+    /// Changes an operation unless it has ended, and returns it.
+    pub(super) async fn change_running(
+        &self,
+        known: &Operation,
+        change: impl Fn(&mut Operation),
+    ) -> Result<Operation, ApiError> {
+        let changed = self.registry.change_operation(known, |it| {
+            if it.is_running() {
+                change(it);
             }
-        }
-        Ok(None)
-    }
-
-    /// Writes an operation. With `expected`, it returns false if the record has another revision.
-    pub(super) async fn put_operation(
-        &self,
-        subject: &str,
-        operation: &Operation,
-        expected: Option<i64>,
-    ) -> Result<bool, ApiError> {
-        let written = self.registry.put_operation(subject, operation, expected);
-        let failed = |error| ApiError::registry("recording an operation", &error);
-        written.await.map_err(failed)
+        });
+        Ok(changed
+            .await
+            .map_err(|it| not_recorded(&it))?
+            .unwrap_or_else(|| known.clone()))
     }
 }
 
-/// A line with the whole operation for each change, until it has ended.
-struct OperationWatch {
-    mirror: MirrorHandle,
-    subject: String,
-    /// The least revision of the record in the next line; none after the last line.
-    next_revision: Option<i64>,
-}
-
-impl LineSource for OperationWatch {
-    async fn next_lines(&mut self) -> Option<Bytes> {
-        loop {
-            let (subject, least) = (self.subject.clone(), self.next_revision?);
-            let look = move |snapshot: &mut Snapshot| {
-                let operation = snapshot.cluster().operations.get(&subject);
-                let operation = operation.filter(|it| it.revision >= least)?;
-                Some((operation.revision, v2::Operation::new(&subject, operation)))
-            };
-            if let Some((revision, operation)) = self.mirror.query(look).await.ok()? {
-                self.next_revision = (!operation.has_ended()).then_some(revision + 1);
-                return Some(json::encode_lines([operation].iter()).into());
-            }
-            self.mirror.changed().await.ok()?;
-        }
+/// The answer to a request that has no body unless the client asks for its operation.
+pub(super) fn answer(query: &QueryParameters, operation: Option<v2::Operation>) -> Response {
+    match operation.filter(|_| query.is_on("operation")) {
+        Some(operation) => json::response(&operation),
+        None => axum::response::IntoResponse::into_response(StatusCode::NO_CONTENT),
     }
 }

@@ -7,7 +7,7 @@ use api_types::v2::{self, PlannedMove};
 use axum::extract::State;
 use axum::response::Response;
 use model::MachineId;
-use model::operation::{Action, Operation, Progress, REBALANCE, Step};
+use model::operation::{Action, Kind, Operation, Progress, REBALANCE, Step};
 use records::RecordKind;
 use scheduler::Rebalance;
 use unitfile::UnitName;
@@ -16,9 +16,9 @@ use super::operations;
 use crate::Api;
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::json;
 use crate::request::QueryParameters;
 use crate::worker;
+use crate::{clock, json};
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
@@ -39,19 +39,27 @@ pub(crate) async fn post(
         RecordKind::Targets,
     ];
     loop {
-        let mut cluster = api.read_records(&kinds).await?;
+        let cluster = api.read_records(&kinds).await?;
         operations::check_releases(&cluster)?;
         let mut plan = plan(&api, &query).await?;
-        let latest = cluster.operations.remove(REBALANCE);
-        let expected = Some(latest.as_ref().map_or(0, |it| it.revision));
-        let running = latest.filter(Operation::is_running);
+        let running = cluster
+            .operation(REBALANCE)
+            .filter(|it| it.is_running())
+            .cloned();
         let joined = running.is_some();
-        let operation = running.unwrap_or_else(|| {
+        let mut operation = running.unwrap_or_else(|| {
             let step = |(unit, _, to): &(UnitName, MachineId, MachineId)| Step {
                 machine: Some(to.clone()),
                 ..Step::new(unit.clone(), Action::Move)
             };
-            operations::new(&author, plan.moves.iter().map(step).collect())
+            let steps = plan.moves.iter().map(step).collect();
+            Operation::new(
+                Kind::Rebalance,
+                REBALANCE,
+                &author.0,
+                steps,
+                clock::unix_time(),
+            )
         });
         if joined {
             let waiting = operation
@@ -64,10 +72,16 @@ pub(crate) async fn post(
             });
             plan.moves = moves.collect();
         }
-        if joined || api.put_operation(REBALANCE, &operation, expected).await? {
+        if joined
+            || api
+                .registry
+                .add_operation(&mut operation, &cluster)
+                .await
+                .map_err(|it| operations::not_recorded(&it))?
+        {
             return Ok(json::response(&v2::Rebalancing {
                 plan: describe(&plan),
-                operation: v2::Operation::new(REBALANCE, &operation),
+                operation: (&operation).into(),
                 joined,
             }));
         }

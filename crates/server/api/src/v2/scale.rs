@@ -5,11 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use api_types::v1;
-use api_types::v2::{self, ScaleRequest, Scaled};
+use api_types::v2::{ScaleRequest, Scaled};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::Response;
-use model::operation::{Action, Operation, Progress, Step};
+use model::operation::{Action, Kind, Operation, Progress, Step};
 use model::requirements::{self, MAX_INSTANCES, instance_file};
 use model::{Cluster, DesiredState, Requirements};
 use records::RecordKind;
@@ -23,7 +23,7 @@ use crate::error::ApiError;
 use crate::request::read_json;
 use crate::rules::{UnitRequest, WriteMode};
 use crate::v1::convert;
-use crate::{Api, json};
+use crate::{Api, clock, json};
 
 const KINDS: [RecordKind; 3] = [RecordKind::Machines, RecordKind::Sets, RecordKind::Units];
 
@@ -60,11 +60,7 @@ async fn scale(
     let subject = template.as_str();
     // The leader must not remove an instance that this request counts on, so the plan follows the
     // cancellation. A request that will be refused cancels nothing.
-    while api
-        .operation(subject)
-        .await?
-        .is_some_and(|it| it.is_running())
-    {
+    while let Some(running) = api.operation(subject).await?.filter(Operation::is_running) {
         plan(
             api,
             &api.read_records(&KINDS).await?,
@@ -72,8 +68,13 @@ async fn scale(
             request.count,
         )
         .await?;
-        api.cancel_operation(subject, "a later request has replaced it")
-            .await?;
+        api.change_running(&running, |it| {
+            it.cancel(
+                "a later request has replaced it".to_owned(),
+                clock::unix_time(),
+            )
+        })
+        .await?;
     }
     let cluster = api.read_records(&KINDS).await?;
     operations::check_releases(&cluster)?;
@@ -94,12 +95,12 @@ async fn scale(
     let mut operation = Operation {
         pending_timeout: Duration::from_secs(request.pending_seconds),
         deployment: cluster.latest_deployment_of(subject),
-        ..operations::new(author, steps)
+        ..Operation::new(Kind::Scale, subject, &author.0, steps, clock::unix_time())
     };
     operation.limit_reasons();
-    api.put_operation(subject, &operation, None).await?;
+
     Ok(Scaled {
-        operation: v2::Operation::new(subject, &operation),
+        operation: api.begin_operation(operation).await?.unwrap_or_default(),
         global: Requirements::from_unit_file(template, &file).global,
         instances: requirements::instances(&file),
     })

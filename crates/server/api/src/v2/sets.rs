@@ -156,8 +156,9 @@ pub(crate) async fn get(
     let number = parse_number(&number)?;
     if query.is_on("follow") {
         let cluster = api.read_records(&[RecordKind::Sets]).await?;
-        let deployment = deployment(&cluster, &set, number)?;
-        return Ok(follow::stream(&api, set, deployment));
+        deployment(&cluster, &set, number)?;
+        let revision = record(&cluster, &set)?.revision;
+        return Ok(follow::stream(&api, set, number, revision));
     }
     let cluster = api.deployment_records().await?;
     let described = worker::decode(move || {

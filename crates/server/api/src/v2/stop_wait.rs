@@ -4,6 +4,7 @@ use api_types::v2::StopWait;
 use gate::{Cause, Gate, Wait};
 use model::deployment::GroupState;
 use model::maintenance::RebootStep;
+use model::operation::{Action, Progress};
 use model::rollout::{RolloutPhase, TargetState};
 use model::{Cluster, Rollout};
 use scheduler::Explainer;
@@ -26,6 +27,7 @@ pub(super) fn of_unit(
         })
         .or_else(|| of_relocation(cluster, explainer, unit))
         .or_else(|| of_reboot(cluster, unit))
+        .or_else(|| of_restore(cluster, unit))
 }
 
 /// Returns what a move of a unit would wait for.
@@ -95,4 +97,17 @@ fn of_reboot(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let units = Vec::from_iter(cluster.schedule.get(machine)?.keys());
     let wait = Gate::new(cluster).may_stop(machine, &units, cause).err()?;
     (wait.unit() == unit).then(|| describe(cause, &wait))
+}
+
+fn of_restore(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
+    let own = cluster
+        .operations
+        .values()
+        .filter(|it| it.is_running() && it.subject == unit.as_str());
+    let mut due = own.filter_map(|it| it.steps.iter().find(|step| step.progress.is_open()));
+    due.find(|it| (it.action, it.progress) == (Action::Replace, Progress::Waiting))?;
+    let wait = Gate::new(cluster)
+        .may_stop(cluster.targets.get(unit)?, &[unit], Cause::Restore)
+        .err()?;
+    Some(describe(Cause::Restore, &wait))
 }

@@ -8,9 +8,9 @@ use api_types::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
 use api_types::warning::{Warning, WarningKind};
 use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use axum::response::Response;
 use model::limits::SET_NAME;
+use model::operation::{Action, Kind, Operation, Progress, Step};
 use model::volume::shortfalls_of;
 use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState};
 use records::RecordKind;
@@ -239,19 +239,26 @@ pub(crate) async fn put_machine(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
     Author(author): Author,
+    query: QueryParameters,
     body: Body,
-) -> Result<StatusCode, ApiError> {
+) -> Result<Response, ApiError> {
     let MoveRequest { machine_id, force } = read_json(body).await?;
     let machine = MachineId::parse(&machine_id).map_err(ApiError::bad_request)?;
     let unit = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine, force))
         .await??;
+    let step = Step::new(unit.clone(), Action::Move).on(Some(&machine));
+    let steps = vec![step.with(Progress::InProgress, "")];
+    let operation = Operation::new(Kind::Move, &name, &author, steps, crate::clock::unix_time());
     api.registry
         .request_move(&unit, &model::MoveRequest { machine, force }, &author)
         .await
         .map_err(|error| ApiError::registry("moving a unit", &error))?;
-    Ok(StatusCode::NO_CONTENT)
+    Ok(super::operations::answer(
+        &query,
+        api.begin_operation(operation).await?,
+    ))
 }
 
 /// Refuses a move that the leader would not make.

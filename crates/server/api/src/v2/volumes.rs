@@ -130,7 +130,9 @@ pub(crate) async fn post(
     let VolumeRequest {
         mut action,
         machine_id,
+        author,
     } = read_json(body).await?;
+    check_reach(&api, &Reach::of(&caller), &action).await?;
     if let VolumeAction::Adopt { newest, .. } = &mut action {
         *newest |= machine_id.is_empty();
     }
@@ -140,7 +142,7 @@ pub(crate) async fn post(
     // a member has checked the request, and has recorded it
     if matches!(caller, Caller::Machine(_)) && selected.as_ref() == Some(this_machine) {
         return Ok(streaming_response(
-            own.carry_out(action),
+            own.carry_out(action, author),
             api.closing.clone(),
         ));
     }
@@ -148,7 +150,8 @@ pub(crate) async fn post(
     let choice = api
         .query(move |it| choose(it.cluster(), &asked, selected, &here))
         .await??;
-    if let Some(event) = event(&action, &Author::of(Some(&caller)).0) {
+    let author = Author::of(Some(&caller)).0.to_string();
+    if let Some(event) = event(&action, &author) {
         let recorded = api.registry.record_event(this_machine, event).await;
         recorded.map_err(|error| ApiError::registry("recording an event", &error))?;
     }
@@ -162,7 +165,7 @@ pub(crate) async fn post(
             Ok(stream::response(line(&VolumeReply::Done(note))))
         }
         Choice::Ask(machine) if machine == *this_machine => Ok(streaming_response(
-            own.carry_out(action),
+            own.carry_out(action, author),
             api.closing.clone(),
         )),
         Choice::Ask(machine) => {
@@ -170,6 +173,7 @@ pub(crate) async fn post(
             let request = line(&VolumeRequest {
                 action,
                 machine_id: machine.to_string(),
+                author,
             });
             let response = cluster
                 .download(&machine, Request::post("/fleet/v2/volumes"), request)
@@ -181,6 +185,28 @@ pub(crate) async fn post(
                 )
             })?;
             Ok(stream::response(Body::from_stream(response.into_stream())))
+        }
+    }
+}
+
+/// Refuses a request that reads or changes data outside of the caller's namespaces.
+async fn check_reach(api: &Api, reach: &Reach, action: &VolumeAction) -> Result<(), ApiError> {
+    match action {
+        VolumeAction::Restore { unit, from, .. } => reach.check(unit).and(reach.check_all([from])),
+        VolumeAction::ListBackups { unit } if unit.is_empty() => {
+            reach.require(false, "name a unit")
+        }
+        VolumeAction::Backup { unit }
+        | VolumeAction::ListBackups { unit }
+        | VolumeAction::Verify { unit, .. }
+        | VolumeAction::RemoveBackups { unit, .. }
+        | VolumeAction::Export { unit, .. }
+        | VolumeAction::Adopt { unit, .. } => reach.check(unit),
+        VolumeAction::Remove { volume, .. } => {
+            let mut named = api.all_volumes().await?;
+            named.retain(|it| it.name == *volume);
+            let is_inside = !named.is_empty() && named.iter().all(|it| reach.contains_volume(it));
+            reach.require(is_inside, format_args!("it has no volume {volume}"))
         }
     }
 }

@@ -224,7 +224,7 @@ pub(crate) async fn perform(
                     "The move would leave {data} behind, and this was not confirmed. Nothing was changed."
                 )));
             }
-            _ => client.move_unit(&name, &fields.to, false).await?,
+            _ => drop(client.move_unit(&name, &fields.to, false).await?),
         },
         Action::Undo => drop(undo(client, &unit, Some(&fields.to)).await?),
         _ => return Err(Error::no_such_page()),

@@ -179,7 +179,7 @@ impl Overview<'_> {
             .rollouts
             .iter()
             .filter(|it| it.failure.is_some() && is_recent(it));
-        problems.add(failed, Some("/rollouts"), |it| {
+        problems.add(failed, Some("/operations"), |it| {
             rollouts::summary(it, self.machines, self.now)
         });
         // a withdrawn rollout is listed already
@@ -204,7 +204,7 @@ impl Overview<'_> {
         let deployments = self.deployments.iter().filter(|it| !it.has_ended());
         progress.add(deployments, Some("/sets"), |it| self.deployment(it));
         let active = self.rollouts.iter().filter(|it| rollouts::is_active(it));
-        progress.add(active, Some("/rollouts"), |it| {
+        progress.add(active, Some("/operations"), |it| {
             rollouts::summary(it, self.machines, self.now)
         });
         let draining = tiles.iter().filter(|tile| tile.units_to_drain() > 0);

@@ -123,26 +123,36 @@ impl Subject {
             confirm::ask(question)?;
         }
         let unit = find_argument(client, &self.unit).await.name;
-        let before = starts(client, &unit)
-            .await
-            .map(|it| if restarts { it } else { BTreeSet::new() });
-        let result = volumes::request(client, action, &machine).await?;
-        // the next command of a script needs the unit
-        let restarted = async {
-            while starts(client, &unit)
-                .await
-                .is_some_and(|now| before.iter().any(|it| it.is_superset(&now)))
-            {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        if timeout(START_TIMEOUT, restarted).await.is_err() {
-            output::eprint(&format!(
-                "Unit {unit} has not started yet; see \"fleetctl why {unit}\""
-            ));
-        }
-        Ok(result)
+        replace_data(client, &unit, action, &machine, restarts).await
     }
+}
+
+/// Sends a request, and waits for the start that follows it: the next command of a script needs the unit.
+pub(super) async fn replace_data(
+    client: &Client,
+    unit: &str,
+    action: VolumeAction,
+    machine: &str,
+    restarts: bool,
+) -> anyhow::Result<String> {
+    let before = starts(client, unit)
+        .await
+        .map(|it| if restarts { it } else { BTreeSet::new() });
+    let result = volumes::request(client, action, machine).await?;
+    let restarted = async {
+        while starts(client, unit)
+            .await
+            .is_some_and(|now| before.iter().any(|it| it.is_superset(&now)))
+        {
+            sleep(POLL_INTERVAL).await;
+        }
+    };
+    if timeout(START_TIMEOUT, restarted).await.is_err() {
+        output::eprint(&format!(
+            "Unit {unit} has not started yet; see \"fleetctl why {unit}\""
+        ));
+    }
+    Ok(result)
 }
 
 /// Where and since when a service is active or has failed. `None` if no start is to be expected.

@@ -4,27 +4,21 @@ use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use api_types::v2::{VolumeAction, VolumeReply};
 use api_types::warning::WarningKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
-use model::requirements::UpdatePolicy;
 use os::command;
 use os::program::{NO_LIMIT, Run};
-use outcome::{Reason, RestoredUnit};
 use terminal::{confirm, output, warnings};
-use tokio::time::{Instant, sleep};
 
 use super::backups;
 use crate::unit_argument::{find_argument, whole_name};
-use crate::{machines, timestamp, volumes, wait};
-
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+use crate::{machines, timestamp, volumes};
 
 /// How many backups of each series are shown before a restore.
 const CANDIDATES: usize = 3;
@@ -105,15 +99,11 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         backup,
         from: from.unwrap_or_default(),
     };
-    let backup = volumes::request(client, action, &machine).await?;
-    let outcome = until_running(client, unit).await;
-    if let Err(reason) =
-        outcome.with_context(|| format!("it has the data of {backup}, but its state is unknown"))?
-    {
-        bail!(
-            "it has the data of {backup}, but fails to run: {}; see \"fleetctl journal {unit}\", and \"fleetctl volume list\" for the replaced data",
-            reason.describe(wait::name)
-        );
+    let backup = super::replace::replace_data(client, unit, action, &machine, true).await?;
+    if let Ok(None) = client.unit(unit).await {
+        output::eprint(&format!(
+            "Unit {unit} does not exist yet; it will start with this data"
+        ));
     }
     Ok(format!("Unit {unit} restored from {backup}"))
 }
@@ -144,39 +134,6 @@ async fn show_candidates(client: &Client, unit: &str, machine: &str) -> Option<(
         latest.id.clone(),
         format!("backup {} ({time})", latest.short_id()),
     ))
-}
-
-/// Waits as an update of the unit would: for `UpdateSettleSec=`, and up to `UpdateTimeoutSec=`.
-async fn until_running(client: &Client, unit: &str) -> anyhow::Result<Result<(), Reason>> {
-    let Some(stored) = client.unit(unit).await? else {
-        output::eprint(&format!(
-            "Unit {unit} does not exist yet; it will start with this data"
-        ));
-        return Ok(Ok(()));
-    };
-    let policy = UpdatePolicy::from_unit_file(&unit.parse()?, &client::unit_file(&stored)?);
-    let (mut restored, started) = (RestoredUnit::new(policy.settle_time), Instant::now());
-    let mut notice = Some(format!("Waiting for {unit} to run on this data"));
-    loop {
-        let status = client
-            .explain(unit)
-            .await?
-            .context("it was destroyed")?
-            .status;
-        if let Some(outcome) = restored.observe(&status, started.elapsed()) {
-            return Ok(outcome);
-        }
-        if policy
-            .timeout
-            .is_some_and(|it| started.elapsed().saturating_sub(policy.settle_time) > it)
-        {
-            return Ok(Err(Reason::state(&status)));
-        }
-        if let Some(notice) = notice.take() {
-            output::eprint(&notice);
-        }
-        sleep(POLL_INTERVAL).await;
-    }
 }
 
 /// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.

@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::maintenance::{MaintenanceStep, REBOOT_JOB, Reboot};
+use model::maintenance::{REBOOT_JOB, Reboot};
+use model::operation::Edit;
 use model::{ChangeSet, DesiredState, FileRecord, LostMachine, RecordChange, UnitRecord};
 use operations::MaintenancePlanner;
 
@@ -134,7 +135,7 @@ impl TestMaintenance {
         panic!("planning does not end:\n{output}");
     }
 
-    fn next_step(&mut self) -> Option<MaintenanceStep> {
+    fn next_step(&mut self) -> Option<Edit> {
         let TestCluster {
             cluster,
             changes,
@@ -145,7 +146,7 @@ impl TestMaintenance {
             .plan(cluster, changes, context, &|| !self.lacks_spare)
     }
 
-    fn commit(&mut self, step: MaintenanceStep) -> String {
+    fn commit(&mut self, step: Edit) -> String {
         step.reboot.into_iter().for_each(|it| self.set_reboot(it));
         let mut changes = Vec::new();
         changes.extend(
@@ -161,7 +162,7 @@ impl TestMaintenance {
         changes.extend(
             step.moves
                 .into_iter()
-                .map(|(unit, id)| RecordChange::MoveRequest(unit, Some(id.into()))),
+                .map(|(unit, id)| RecordChange::MoveRequest(unit, id.map(Into::into))),
         );
         for (unit, file) in step.units {
             let Some(file) = file else {

@@ -1,6 +1,8 @@
 //! A cluster with operations, changed by the lines of [`TestCluster`] and these:
 //!
 //! - `operation SUBJECT STEP...` records one; a step is `add:UNIT`, `remove:UNIT` or `move:UNIT:MACHINE`,
+//! - `request KIND SUBJECT STEP...` records one with a number, and `cancel NUMBER` asks to cancel it,
+//! - `reports NUMBER MACHINE` says that the machine has done its step,
 //! - `pending-timeout SUBJECT SECONDS` lets its units wait that long for a machine,
 //! - `deployed SUBJECT` makes the latest deployment of its set a later one than it knows,
 //! - `deadline MACHINE SECONDS` gives a drain a deadline,
@@ -11,14 +13,14 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use model::RecordChange;
-use model::operation::{Action, Operation, OperationWrite, Progress, RecordWrite, Step};
-use operations::OperationPlanner;
+use model::operation::{Action, Operation, Progress, RecordWrite, Step, Write};
+use operations::{Plan, Planner, Stage};
 use test_cluster::{TestCluster, machine_id};
 
 #[derive(Default)]
 pub(crate) struct TestOperations {
     test: TestCluster,
-    planner: OperationPlanner,
+    planner: Planner,
 }
 
 impl TestOperations {
@@ -32,8 +34,26 @@ impl TestOperations {
                     steps: steps.iter().map(|it| step(it)).collect(),
                     ..Operation::default()
                 };
+                self.test.apply(RecordChange::Operation(
+                    subject.into(),
+                    Some(operation.with_key(subject)),
+                ));
+            }
+            ["request", kind, subject, ref steps @ ..] => {
+                let steps = steps.iter().map(|it| step(it)).collect();
+                let operation = Operation {
+                    number: self.test.cluster.next_operation_number().unwrap(),
+                    ..Operation::new(kind.parse().unwrap(), subject, "", steps, now)
+                };
                 self.test
-                    .apply(RecordChange::Operation(subject.into(), Some(operation)));
+                    .apply(RecordChange::Operation(operation.key(), Some(operation)));
+            }
+            ["cancel", number] => self.record(number).cancelled_by = Some("alice".to_owned()),
+            ["reports", number, machine] => {
+                self.record(number)
+                    .step_of(&machine_id(machine))
+                    .unwrap()
+                    .progress = Progress::Done
             }
             ["pending-timeout", subject, time] => {
                 self.record(subject).pending_timeout = seconds(time)
@@ -43,9 +63,9 @@ impl TestOperations {
                 let cordon = self.test.cluster.cordons.get_mut(machine).unwrap();
                 cordon.deadline = Some(now + seconds(time));
             }
-            ["new-leader"] => self.planner = OperationPlanner::default(),
+            ["new-leader"] => self.planner = Planner::default(),
             ["restore"] => {
-                let writes = OperationPlanner::abandon(&self.test.cluster, now).writes;
+                let writes = self.plan(Stage::Abandon).writes;
                 return writes.into_iter().map(|it| self.commit(it)).collect();
             }
             ["step"] => return self.step(),
@@ -62,11 +82,8 @@ impl TestOperations {
     fn step(&mut self) -> String {
         let mut output = String::new();
         loop {
-            let plan = self.planner.plan(&self.test.cluster, &self.test.context);
+            let plan = self.plan(Stage::Steps);
             if plan.writes.is_empty() {
-                for machine in plan.overdue_drains {
-                    writeln!(output, "the drain of {machine} is overdue").unwrap();
-                }
                 let wait = plan
                     .replan_at
                     .map(|at| (at - self.test.context.now).as_secs());
@@ -77,19 +94,52 @@ impl TestOperations {
         }
     }
 
-    fn commit(&mut self, write: OperationWrite) -> String {
-        let (subject, mut output) = (write.subject, String::new());
-        for unit in write.removals {
+    fn plan(&mut self, stage: Stage) -> Plan {
+        let TestCluster {
+            cluster,
+            changes,
+            context,
+            ..
+        } = &self.test;
+        self.planner
+            .plan(stage, cluster, changes, context, &|| true)
+    }
+
+    fn commit(&mut self, write: Write) -> String {
+        let Write::Edit(edit) = write else {
+            panic!("unexpected {write:?}")
+        };
+        let mut output = String::new();
+        for unit in edit.units.into_keys() {
             self.test.line(&format!("destroy {unit}"));
             writeln!(output, "destroy {unit}").unwrap();
         }
-        if let Some((unit, machine)) = write.move_request {
-            self.test.line(&format!("move {unit} {machine}"));
-            writeln!(output, "move {unit} to {machine}").unwrap();
+        for (unit, machine) in edit.moves {
+            writeln!(
+                output,
+                "move {unit} to {}",
+                machine.as_ref().map_or("no machine", |it| it.as_str())
+            )
+            .unwrap();
+            self.test
+                .apply(RecordChange::MoveRequest(unit, machine.map(Into::into)));
         }
+        for (machine, cordon) in edit.cordons {
+            let state = cordon
+                .as_ref()
+                .unwrap()
+                .drain
+                .map_or("has ended", |_| "is overdue");
+            writeln!(output, "the drain of {machine} {state}").unwrap();
+            self.test.apply(RecordChange::Cordon(machine, cordon));
+        }
+        let Some(write) = edit.operation else {
+            return output;
+        };
+        let subject = write.key;
         let record = match write.record {
             RecordWrite::Keep => return output,
-            RecordWrite::Put(operation) => Some(operation),
+            RecordWrite::Put(operation) => Some(*operation),
             RecordWrite::Delete => None,
         };
         let text = record.as_ref().map_or("deleted".to_owned(), describe);
@@ -104,7 +154,7 @@ fn step(text: &str) -> Step {
     let action = parts.next().unwrap().parse().unwrap();
     let mut step = Step::new(parts.next().unwrap().parse().unwrap(), action);
     step.machine = parts.next().map(machine_id);
-    if action == Action::Add {
+    if matches!(action, Action::Add | Action::Evict) {
         step.progress = Progress::InProgress;
     }
     step

@@ -1,0 +1,144 @@
+//! `fleetctl operations`: lists, follows and cancels the work that takes time.
+
+use std::process::ExitCode;
+
+use anyhow::Context;
+use api_types::v2::{Operation, OperationStep};
+use clap::Args;
+use client::Client;
+use model::operation::{Kind, State};
+use terminal::format::{self, or_dash};
+use terminal::{output, table};
+
+use super::exit_code;
+use crate::args::{OutputFormat, TableOptions};
+use crate::listing::{Column, Listing};
+use crate::timestamp;
+use crate::wait::until_operation_ends;
+
+/// List, follow or cancel deployments, moves, backups and other operations
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Operation to show, and to follow until it has ended [default: list all]
+    number: Option<String>,
+    /// Cancel the operation
+    #[arg(long, requires = "number")]
+    cancel: bool,
+    /// Do not wait for the end of the operation
+    #[arg(long, requires = "number")]
+    no_block: bool,
+    /// Comma-separated columns of the list
+    #[arg(
+        long,
+        default_value = "number,kind,subject,state,steps,time,author,detail"
+    )]
+    fields: String,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+const HELP: &str = "\
+A cancelled update rolls back; any other operation stops where it is. The exit code is 0 if the
+operation has succeeded or, with --cancel, was cancelled.
+
+Examples:
+  fleetctl operations
+  fleetctl operations 17
+  fleetctl operations --cancel 17";
+
+const COLUMNS: [Column<Operation>; 8] = [
+    ("number", |it, _| it.name()),
+    ("kind", |it, _| or_dash(&it.kind.to_string())),
+    ("subject", |it, full| match it.kind.known() {
+        Some(Kind::Drain) => format::machine_id(&it.subject, full),
+        _ => or_dash(&it.subject),
+    }),
+    ("state", |it, _| it.state.to_string()),
+    ("steps", |it, _| it.progress()),
+    ("time", |it, _| match it.time {
+        0 => or_dash(""),
+        time => timestamp::format_seconds(time),
+    }),
+    ("author", |it, _| or_dash(&it.author)),
+    ("detail", |it, _| or_dash(&it.detail())),
+];
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    crate::connect::read_machine_names(client).await;
+    let Some(name) = &options.number else {
+        return list(client, options).await;
+    };
+    let is_json = options.table.output == OutputFormat::Json;
+    let found = client
+        .operation(name)
+        .await
+        .with_context(|| format!("Unable to find operation {name}"))?;
+    let mut operation = Some(found)
+        .filter(|it| client.namespace().contains(&it.subject))
+        .with_context(|| format!("Operation {name} is outside of the namespace"))?;
+    if options.cancel {
+        client
+            .cancel_operation(name)
+            .await
+            .with_context(|| format!("Unable to cancel operation {name}"))?;
+    } else if !is_json && !operation.steps.is_empty() {
+        let rows = operation.steps.iter().map(|it| row(it, options.table.full));
+        output::print(&table::with_header(
+            ["STEP", "UNIT", "MACHINE", "PROGRESS", "DETAIL"],
+            rows,
+        ));
+    }
+    if !options.no_block {
+        let print = if is_json {
+            output::eprint
+        } else {
+            output::print
+        };
+        let ended = until_operation_ends(client, operation, None, print).await;
+        operation = ended.with_context(|| format!("Stopped waiting for operation {name}"))?;
+    }
+    if is_json {
+        output::print_json(&operation)?;
+    } else if options.cancel && options.no_block {
+        output::print(&format!("Triggered operation {name} cancellation"));
+    } else {
+        let line = format!(
+            "Operation {name} {}: {}",
+            operation.state,
+            operation.detail()
+        );
+        output::print(line.trim_end_matches(": "));
+    }
+    let wanted = if options.cancel {
+        State::Cancelled
+    } else {
+        State::Succeeded
+    };
+    Ok(exit_code(
+        operation.state == wanted || (options.no_block && !operation.has_ended()),
+    ))
+}
+
+async fn list(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
+    let mut all = client
+        .operations()
+        .await
+        .context("Error retrieving operations")?;
+    all.retain(|it| client.namespace().contains(&it.subject));
+    listing.print_objects(&all, "No operations")?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn row(step: &OperationStep, full: bool) -> [String; 5] {
+    let machine = (!step.machine_id.is_empty()).then(|| format::machine_id(&step.machine_id, full));
+    [
+        step.action.to_string(),
+        step.unit.clone(),
+        or_dash(&machine.unwrap_or_default()),
+        step.progress.to_string(),
+        or_dash(&step.reason),
+    ]
+}

@@ -1,0 +1,156 @@
+//! Judges moves and drains for which the leader records no operation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use anyhow::{Context, anyhow, ensure};
+use api_types::v2::{Cordon, PlannedMove, UnitStatus};
+use client::Client;
+use outcome::{Reason, Success, drain_outcome, move_outcome};
+use terminal::output;
+use tokio::time::{Instant, sleep};
+
+use crate::handover::still_running_note;
+use crate::wait::{name, statuses};
+
+/// How many seconds the leader may take to reassign a unit.
+const REASSIGNMENT_SECONDS: u64 = 15;
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Makes moves one after the other, until the first failure.
+pub(crate) async fn rebalance(
+    client: &Client,
+    moves: &[PlannedMove],
+    print: fn(&str),
+) -> anyhow::Result<()> {
+    for PlannedMove { unit, to, .. } in moves {
+        let failed = || format!("Unable to move {unit}");
+        let before = client.explain(unit).await?.with_context(failed)?.status;
+        if before.machine_id != *to {
+            client
+                .move_unit(unit, to, false)
+                .await
+                .with_context(failed)?;
+        }
+        print(&until_moved(client, &before, to).await?.describe(unit, name));
+    }
+    Ok(())
+}
+
+/// Waits for a unit whose move was requested after the status `before`.
+pub(crate) async fn until_moved(
+    client: &Client,
+    before: &UnitStatus,
+    to: &str,
+) -> anyhow::Result<Success> {
+    let (unit, started, mut limit) = (&before.name, Instant::now(), REASSIGNMENT_SECONDS);
+    loop {
+        let now = client
+            .explain(unit)
+            .await?
+            .with_context(|| format!("Unit {unit} was destroyed"))?;
+        if let Some(outcome) = move_outcome(before, &now.status, to) {
+            return outcome.map_err(|problem| anyhow!(failure(&problem, &now.status)));
+        }
+        let waited = started.elapsed().as_secs();
+        if now.status.machine_id == to || now.stop_wait.is_some_and(|it| waited < it.limit_seconds)
+        {
+            limit = waited + REASSIGNMENT_SECONDS;
+        }
+        ensure!(
+            waited < limit,
+            "Unit {unit} was not moved; see \"fleetctl why {unit}\""
+        );
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Waits until the `units` of a machine that can leave run elsewhere. Returns whether all do.
+pub(crate) async fn until_drained(
+    client: &Client,
+    machine: &str,
+    mut units: BTreeSet<String>,
+    deadline: Option<Duration>,
+) -> anyhow::Result<bool> {
+    let (started, mut waits, mut succeeded) = (Instant::now(), BTreeMap::new(), true);
+    loop {
+        let mut drains = client.cordons().await?;
+        drains.retain(|_, it| it.drain.is_some());
+        let drained = drains.keys().map(String::as_str).chain([machine]).collect();
+        for (unit, status) in statuses(client, units.iter().map(String::as_str)).await {
+            match drain_outcome(&status, &drained).filter(|_| units.remove(&unit)) {
+                Some(Ok(success)) => output::print(&success.describe(&unit, name)),
+                Some(Err(problem)) => {
+                    output::eprint(&failure(&problem, &status));
+                    succeeded = false;
+                }
+                None => {}
+            }
+        }
+
+        let status = client.machine(machine).await?;
+        let mut blocked = status.drain_blocked;
+        match drains.remove(machine) {
+            None => blocked.extend(
+                status
+                    .units
+                    .into_iter()
+                    .map(|it| (it, "another client has ended the drain".to_owned())),
+            ),
+            // before 1.3.0, no leader keeps the time
+            Some(cordon)
+                if cordon.deadline.is_none()
+                    && deadline.is_some_and(|it| started.elapsed() >= it) =>
+            {
+                client
+                    .cordon(
+                        machine,
+                        &Cordon {
+                            drain: Some(u32::MAX),
+                            ..cordon
+                        },
+                    )
+                    .await?;
+            }
+            Some(_) => {}
+        }
+        waits.retain(|unit, _| status.drain_waits.contains_key(unit));
+        for (unit, wait) in status
+            .drain_waits
+            .into_iter()
+            .filter(|_| deadline.is_none())
+        {
+            if waits
+                .entry(unit.clone())
+                .or_insert_with(Instant::now)
+                .elapsed()
+                .as_secs()
+                >= wait.limit_seconds
+            {
+                blocked.insert(
+                    unit,
+                    format!(
+                        "the drain waits for {}; --deadline ends the wait",
+                        wait.awaited
+                    ),
+                );
+            }
+        }
+        if units.iter().all(|it| blocked.contains_key(it)) {
+            for unit in &units {
+                output::eprint(&format!("Unit {unit} was not moved: {}", blocked[unit]));
+            }
+            return Ok(succeeded && units.is_empty());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn failure(problem: &Reason, status: &UnitStatus) -> String {
+    let (problem, note) = (problem.describe(name), still_running_note(status));
+    format!(
+        "Unit {} failed after the move: {problem}{note}",
+        status.name
+    )
+}

@@ -1,0 +1,188 @@
+//! Records backups, restores and adoptions as operations, and carries out this machine's steps of them.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, anyhow, bail};
+use api_types::v2::VolumeAction;
+use model::MachineId;
+use model::event::MAX_REASON_LENGTH;
+use model::operation::{self, Action, Kind, Operation, State, Step};
+use records::{RecordKind, Registry};
+use tokio::time::{sleep, timeout};
+
+use crate::progress::Progress;
+use crate::unix_time;
+
+/// The pause before the next attempt to reach the store.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// How long the leader may take to place a unit beside its new data.
+const PLACEMENT_LIMIT: Duration = Duration::from_secs(15);
+
+/// How long a step waits for its turn until the client is told.
+const QUIET_WAIT: Duration = Duration::from_secs(2);
+
+/// An operation whose tasks are on this machine.
+pub(crate) struct OwnOperation<'a> {
+    registry: &'a Registry,
+    machine: &'a MachineId,
+    record: Operation,
+}
+
+impl<'a> OwnOperation<'a> {
+    /// Records the operation of a request. None for other requests, and while a machine runs 1.3.0.
+    pub(crate) async fn begin(
+        registry: &'a Registry,
+        machine: &'a MachineId,
+        action: &VolumeAction,
+        author: &str,
+    ) -> Result<Option<Self>> {
+        use Action::{AwaitReady, BackUp, Fetch, Replace, Verify};
+        let (kind, unit, actions): (_, _, &[Action]) = match action {
+            VolumeAction::Backup { unit } => (Kind::Backup, unit, &[BackUp]),
+            VolumeAction::Verify { unit, .. } => (Kind::Verify, unit, &[Verify]),
+            VolumeAction::Restore { unit, .. } => {
+                (Kind::Restore, unit, &[Fetch, Replace, AwaitReady])
+            }
+            VolumeAction::Adopt { unit, .. } => (Kind::Adopt, unit, &[Replace]),
+            _ => return Ok(None),
+        };
+        let step = |it: &Action| Ok(Step::new(unit.parse()?, *it).on(Some(machine)));
+        let steps = actions.iter().map(step).collect::<Result<_>>()?;
+        let begun = registry.begin_operation(Operation {
+            pending_timeout: PLACEMENT_LIMIT,
+            ..Operation::new(kind, unit, author, steps, unix_time())
+        });
+        Ok(begun.await?.map(|record| OwnOperation {
+            registry,
+            machine,
+            record,
+        }))
+    }
+
+    /// Fails the steps that an earlier process of fleetd has left open.
+    pub(crate) async fn fail_interrupted(registry: &'a Registry, machine: &'a MachineId) {
+        let cluster = persist(|| registry.snapshot(&[RecordKind::Operations])).await;
+        for mut record in cluster.operations.into_values() {
+            if record.step_of(machine).is_some() {
+                let (id, unit) = (machine.short(), &record.subject);
+                let problem =
+                    anyhow!("fleetd on machine {id} has restarted; see \"fleetctl why {unit}\"");
+                OwnOperation {
+                    registry,
+                    machine,
+                    record,
+                }
+                .report(|_| true, &Err(problem))
+                .await;
+            }
+        }
+    }
+
+    /// Does the work unless the operation is cancelled, and returns its result at the operation's end.
+    pub(crate) async fn carry_out(
+        &self,
+        work: impl Future<Output = Result<String>>,
+        progress: &Progress,
+    ) -> Result<String> {
+        let result = tokio::select! {
+            result = work => result,
+            ended = self.when(|it| !it.is_running() && it.begun_replacement().is_none()) => {
+                bail!(explain(&ended?));
+            }
+        };
+        self.report(|_| true, &result).await;
+        let (data, unit) = (result?, &self.record.subject);
+        if self.record.kind != Kind::Restore {
+            return Ok(data);
+        }
+        let notice = format!("Waiting for {unit} to run on this data");
+        let ended = self
+            .with_notice(|it| !it.is_running(), notice, progress)
+            .await;
+        let ended = ended
+            .with_context(|| format!("it has the data of {data}, but its state is unknown"))?;
+        if ended.state != State::Succeeded {
+            bail!(
+                "it has the data of {data}, but fails to run: {}; see \"fleetctl journal {unit}\", and \
+                 \"fleetctl volume list\" for the replaced data",
+                explain(&ended)
+            );
+        }
+        Ok(data)
+    }
+
+    /// Reports that the new data is at hand, and waits until the leader lets the unit stop.
+    pub(crate) async fn until_unit_may_stop(&self, progress: &Progress) -> Result<()> {
+        self.report(|it| it == Action::Fetch, &Ok(String::new()))
+            .await;
+        let Operation {
+            number, subject, ..
+        } = &self.record;
+        let notice =
+            format!("Waiting until {subject} may stop; see \"fleetctl operations {number}\"");
+        let has_begun = |it: &Operation| it.begun_replacement().is_some();
+        let begun = self.with_notice(has_begun, notice, progress).await?;
+        // the leader gives up on a machine that is cut off
+        if !begun.is_running() {
+            bail!(explain(&begun));
+        }
+        Ok(())
+    }
+
+    /// Records the outcome of this machine's open step, if it is selected.
+    async fn report(&self, selects: fn(Action) -> bool, result: &Result<String>) {
+        let (progress, text) = match result {
+            Ok(text) => (operation::Progress::Done, text.clone()),
+            Err(error) => (operation::Progress::Failed, format!("{error:#}")),
+        };
+        let change = |record: &mut Operation| {
+            if let Some(step) = record.step_of(self.machine).filter(|it| selects(it.action)) {
+                (step.progress, step.reason) =
+                    (progress, text.chars().take(MAX_REASON_LENGTH).collect());
+            }
+        };
+        persist(|| self.registry.change_operation(&self.record, change)).await;
+    }
+
+    async fn when(&self, condition: fn(&Operation) -> bool) -> Result<Operation> {
+        let reached = self.registry.operation_when(&self.record, condition).await;
+        reached.context("the cluster's records have lost the operation")
+    }
+
+    /// Waits for a condition, and tells the client if that takes long.
+    async fn with_notice(
+        &self,
+        condition: fn(&Operation) -> bool,
+        notice: String,
+        progress: &Progress,
+    ) -> Result<Operation> {
+        if let Ok(reached) = timeout(QUIET_WAIT, self.when(condition)).await {
+            return reached;
+        }
+        progress.say(notice).await;
+        self.when(condition).await
+    }
+}
+
+/// Why an operation has not succeeded.
+fn explain(ended: &Operation) -> String {
+    let failed = ended.steps.iter().find(|it| it.progress.is_failure());
+    failed.map_or_else(
+        || format!("cancelled, because {}", ended.cancellation),
+        |it| it.reason.clone(),
+    )
+}
+
+/// Repeats a request until the store answers.
+pub(crate) async fn persist<T, F: Future<Output = Result<T, records::Error>>>(
+    request: impl Fn() -> F,
+) -> T {
+    loop {
+        match request().await {
+            Ok(answer) => return answer,
+            Err(error) => tracing::warn!(%error, "cannot record a step of an operation"),
+        }
+        sleep(RETRY_DELAY).await;
+    }
+}

@@ -1,0 +1,47 @@
+//! Cancels a deployment: the services in progress roll back, and the later ones stay as they are.
+
+use model::deployment::Phase;
+
+use super::run::Run;
+use crate::observe::failure;
+
+impl Run<'_, '_> {
+    /// The reason of the failure that a request to cancel the deployment causes.
+    pub(super) fn cancellation(&self) -> Option<String> {
+        let mut own = self
+            .cluster
+            .operations
+            .values()
+            .filter(|it| *it.id == *self.deployment.id);
+        let reason = own.find_map(model::operation::Operation::cancel_request)?;
+        Some(format!("cancelled, because {reason}"))
+    }
+
+    pub(super) fn cancel_if_asked(&mut self) {
+        let Some(reason) = self
+            .cancellation()
+            .filter(|_| self.deployment.may_be_cancelled())
+        else {
+            return;
+        };
+        let states = self.deployment.groups.iter().enumerate();
+        let open = states.filter(|(_, it)| !it.has_ended() && !it.is_unsuccessful());
+        let open = Vec::from_iter(open.map(|(group, _)| group));
+        if open.is_empty() && self.deployment.phase != Phase::Preparing {
+            return;
+        }
+        let units = open
+            .iter()
+            .flat_map(|it| self.layout.units(*it))
+            .chain(&self.layout.content.units);
+        if let Some(unit) = units.min_by_key(|it| it.name.is_template()) {
+            self.record_failure(failure(&unit.name, reason));
+        }
+        self.deployment.phase = Phase::Running;
+        for group in open {
+            if !self.deployment.groups[group].is_unsuccessful() {
+                self.withdraw(self.layout.content.groups[group].tie);
+            }
+        }
+    }
+}

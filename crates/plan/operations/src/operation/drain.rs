@@ -1,0 +1,105 @@
+//! Follows a drain. The scheduler moves the units for as long as the cordon asks for it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use model::operation::{Action, Edit, Kind, Operation, Progress, Step, Write};
+use model::{Cluster, Cordon, Event, MachineId, Unit};
+
+use crate::observe::{Observer, Verdict};
+
+/// Judges a unit that leaves the machine `from`. A drained machine is only a stop on its way.
+pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Verdict {
+    let cluster = observer.cluster;
+    let target = cluster.targets.get(&unit.name);
+    if target.is_some_and(|it| it.as_str() == from || drain_of(cluster, it).is_some()) {
+        return Verdict::Unsettled;
+    }
+    let lingers = !unit.is_global(false)
+        && observer
+            .states(&unit.name)
+            .any(|(it, _)| it.as_str() == from);
+    match observer.judge(unit, Duration::ZERO) {
+        Verdict::Healthy if lingers => Verdict::Unsettled,
+        verdict => verdict,
+    }
+}
+
+/// Refuses the open steps of a drain if none of them can succeed. One move may make room for another,
+/// so no step is refused before that.
+pub(super) fn give_up(
+    observer: &mut Observer<'_>,
+    open: &[(usize, &Step)],
+) -> Option<Vec<(usize, Step)>> {
+    let cluster = observer.cluster;
+    let mut by_machine = BTreeMap::<&MachineId, Vec<_>>::new();
+    for &(index, step) in open {
+        let stays =
+            |it: &&MachineId| step.machine.as_ref() == Some(*it) || drain_of(cluster, it).is_some();
+        let machine = cluster
+            .targets
+            .get(&step.unit)
+            .filter(|_| step.action == Action::Evict);
+        by_machine
+            .entry(machine.filter(stays)?)
+            .or_default()
+            .push((index, step));
+    }
+    let mut refused = Vec::new();
+    for (machine, steps) in by_machine {
+        let mut blocked = observer.explainer().drain_blocked(machine);
+        let waits = observer.explainer().drain_waits(cluster, machine);
+        for (index, step) in steps {
+            let reason = match (drain_of(cluster, machine), waits.get(&step.unit)) {
+                (None, _) => Some("another client has ended the drain".to_owned()),
+                (Some(Cordon { deadline: None, .. }), Some(wait)) => observer
+                    .has_waited_at_gate(&step.unit, wait)
+                    .then(|| format!("the drain waits for {wait}; --deadline ends the wait")),
+                _ => blocked.remove(&step.unit),
+            };
+            refused.extend(reason.map(|it| (index, step.clone().with(Progress::Refused, it))));
+        }
+    }
+    (refused.len() == open.len()).then_some(refused)
+}
+
+/// Ends the drain of an operation. The machine stays cordoned.
+pub(super) fn cancel(cluster: &Cluster, operation: &Operation) -> Option<Edit> {
+    let machine = operation
+        .subject
+        .parse()
+        .ok()
+        .filter(|_| operation.kind == Kind::Drain)?;
+    Some(set_pace(
+        &machine,
+        drain_of(cluster, &machine)?,
+        None,
+        operation.cancelled_by.as_ref()?,
+    ))
+}
+
+/// Lets the drains that have reached their deadlines move all remaining units at once.
+pub(super) fn hasten_overdue(observer: &mut Observer<'_>) -> Vec<Write> {
+    let cordons = observer.cluster.cordons.iter();
+    cordons
+        .filter(|(_, cordon)| cordon.deadline.is_some_and(|it| observer.has_come(it)))
+        .map(|(machine, cordon)| set_pace(machine, cordon, Some(u32::MAX), "its deadline").into())
+        .collect()
+}
+
+fn set_pace(machine: &MachineId, cordon: &Cordon, drain: Option<u32>, author: &str) -> Edit {
+    let cordon = Cordon {
+        drain,
+        deadline: None,
+        ..cordon.clone()
+    };
+    Edit {
+        events: vec![Event::of_cordon(machine, Some(&cordon), author)],
+        cordons: [(machine.clone(), Some(cordon))].into(),
+        ..Edit::default()
+    }
+}
+
+fn drain_of<'a>(cluster: &'a Cluster, machine: &MachineId) -> Option<&'a Cordon> {
+    cluster.cordons.get(machine).filter(|it| it.drain.is_some())
+}

@@ -1,0 +1,120 @@
+//! Finds the outcome of a step in progress. Units are judged as in a deployment.
+
+use std::time::Duration;
+
+use gate::{Cause, Gate};
+use model::operation::{Action, Operation, Progress, Step};
+use model::requirements::UpdatePolicy;
+use model::{DesiredState, Ending, FailedAttempt, MachineId, Unit};
+
+use super::drain;
+use crate::observe::{Observer, Verdict};
+
+/// For so long after a restore, a state may still describe the unit on its previous data.
+const REPORT_DELAY: Duration = Duration::from_secs(3);
+
+/// Returns the step with its outcome, once it has one.
+pub(super) fn judge(
+    observer: &mut Observer<'_>,
+    operation: &Operation,
+    step: &Step,
+) -> Option<Step> {
+    let ended = |progress, reason: &str| Some(step.clone().with(progress, reason));
+    let cluster = observer.cluster;
+    if step.action.is_task() {
+        let lost = step
+            .machine
+            .as_ref()
+            .filter(|it| !cluster.machines.contains_key(*it))?;
+        observer.has_waited_for_holder(&step.unit).then_some(())?;
+        let (machine, unit) = (lost.short(), &step.unit);
+        let reason =
+            format!("machine {machine} was lost before it reported; see \"fleetctl why {unit}\"");
+        return ended(Progress::Failed, &reason);
+    }
+
+    let least = match step.action {
+        Action::Move | Action::Evict => DesiredState::Loaded,
+        _ => DesiredState::Launched,
+    };
+    let unit = match cluster.units.get(&step.unit) {
+        Some(unit) if unit.desired >= least => unit,
+        _ if matches!(step.action, Action::Evict | Action::AwaitReady) => {
+            return ended(Progress::Done, "");
+        }
+        Some(Unit { desired, .. }) => {
+            return ended(
+                Progress::Superseded,
+                &format!("another client set its desired state to {desired}"),
+            );
+        }
+        None => return ended(Progress::Superseded, "it no longer exists"),
+    };
+    let verdict = match (step.action, &step.machine) {
+        (Action::Evict, _) => drain::judge(observer, &operation.subject, unit),
+        (Action::Move, _) if cluster.move_requests.contains_key(&unit.name) => return None,
+        (Action::Move, Some(to)) => match missed_move(observer, unit, to, operation.since) {
+            Some((progress, reason)) => return ended(progress, &reason),
+            None => observer.judge(unit, Duration::ZERO),
+        },
+        (Action::AwaitReady, _) if unit.requirements.iter().any(|it| it.is_job) => Verdict::Healthy,
+        _ => {
+            let file = &cluster.files.get(&unit.hash)?.file;
+            observer.judge(
+                unit,
+                UpdatePolicy::from_unit_file(&unit.name, file).settle_time,
+            )
+        }
+    };
+    let mut has_lasted = |time| observer.has_come(operation.since.saturating_add(time));
+    let (progress, failure) = match verdict {
+        Verdict::Unsettled => return None,
+        _ if step.action == Action::AwaitReady && !has_lasted(REPORT_DELAY) => return None,
+        Verdict::Healthy => return ended(Progress::Done, ""),
+        Verdict::Pending(_) if !has_lasted(operation.pending_timeout) => return None,
+        Verdict::Pending(failure) => (Progress::Pending, failure),
+        Verdict::Failed(failure) => (Progress::Failed, failure),
+    };
+    Some(
+        ended(progress, &failure.reason)?.on(failure.machine.as_ref().or(step
+            .machine
+            .as_ref()
+            .filter(|_| step.action == Action::Move))),
+    )
+}
+
+/// The outcome of a move whose unit has not stayed on the requested machine, or never got there.
+fn missed_move(
+    observer: &Observer<'_>,
+    unit: &Unit,
+    to: &MachineId,
+    since: Duration,
+) -> Option<(Progress, String)> {
+    // a machine that does not run a unit may have it for milliseconds, but this record lasts
+    let attempt = observer
+        .cluster
+        .reschedules
+        .get(&unit.name)
+        .and_then(|it| it.attempts.get(to));
+    if let Some(attempt) = attempt.filter(|it| it.at >= since) {
+        return Some(outcome_of(attempt));
+    }
+    let target = observer.cluster.targets.get(&unit.name);
+    (target != Some(to)).then(|| {
+        let gate = Gate::new(observer.cluster);
+        let wait = target.and_then(|it| gate.may_stop(it, &[&unit.name], Cause::Move).err());
+        let reason = wait
+            .map(|it| format!("it must wait for {it}; \"fleetctl move --force\" does not wait"));
+        (Progress::Refused, reason.unwrap_or_default())
+    })
+}
+
+fn outcome_of(attempt: &FailedAttempt) -> (Progress, String) {
+    match Ending::unmet(&attempt.condition) {
+        _ if attempt.condition.is_empty() => {
+            (Progress::Failed, "the leader has rescheduled it".to_owned())
+        }
+        skip @ Ending::Skipped(_) => (Progress::Skipped, skip.explanation()),
+        failure => (Progress::Failed, failure.explanation()),
+    }
+}

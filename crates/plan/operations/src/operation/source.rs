@@ -1,0 +1,343 @@
+//! Translates deployments, rollouts and reboots into operations.
+//!
+//! Their progress stays in the records that earlier releases read and advance. The leader gives each
+//! request an operation, passes a cancellation on, and copies the outcome.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use model::deployment::{self, DataTask, Deployment, Phase};
+use model::event::{Event, EventKind};
+use model::maintenance::{REBOOT_JOB, Reboot};
+use model::operation::{Action, Edit, Kind, Operation, Progress, State, Step, Write};
+use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState};
+use model::{Cluster, Rollout, Verb};
+use unitfile::UnitName;
+
+use crate::deployment::withdrawn_credentials;
+use crate::observe::failure;
+
+/// How many steps an ended operation keeps, the failed ones first. The size of a record is limited.
+const MAX_KEPT_STEPS: usize = 1_000;
+
+/// The records that have the progress of an operation.
+pub(super) enum Source<'a> {
+    Deployment(&'a Deployment),
+    /// One for each service of the request.
+    Rollouts(Vec<(&'a UnitName, &'a Rollout)>),
+    Reboot(&'a Reboot),
+    /// A later request has overwritten them.
+    Replaced,
+}
+
+/// Gives operations to the requests in progress that have none.
+pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
+    let mut requests = BTreeMap::<&str, (Kind, &str, &str)>::new();
+    for (service, rollout) in cluster.rollouts.iter().filter(|(_, it)| it.is_active()) {
+        requests.entry(&rollout.id).or_insert((
+            describe(rollout).0,
+            service.as_str(),
+            &rollout.author,
+        ));
+    }
+    if !requests.is_empty() {
+        // these rollouts are steps
+        for deployment in cluster.sets.values().flat_map(|it| &it.deployments) {
+            requests.retain(|id, _| !id.starts_with(&*deployment.id));
+        }
+    }
+    for (set, record) in &cluster.sets {
+        requests.extend(
+            record
+                .active()
+                .map(|it| (&*it.id, (Kind::Deploy, &**set, &*it.author))),
+        );
+    }
+    let reboot = cluster.reboot.iter().filter(|it| it.machine().is_some());
+    requests.extend(reboot.map(|it| (&*it.id, (Kind::Reboot, "", &*it.author))));
+    for operation in cluster.operations.values().filter(|it| it.is_running()) {
+        requests.remove(&*operation.id);
+    }
+
+    let first = requests
+        .first_key_value()
+        .and_then(|_| cluster.next_operation_number());
+    let numbers = first.into_iter().flat_map(|first| first..u64::MAX);
+    let operations =
+        requests
+            .into_iter()
+            .zip(numbers)
+            .map(|((id, (kind, subject, author)), number)| Operation {
+                number,
+                id: id.to_owned(),
+                state: State::Running,
+                ..Operation::new(kind, subject, author, Vec::new(), now)
+            });
+    operations
+        .map(|it| Edit::default().putting(&it).into())
+        .collect()
+}
+
+impl<'a> Source<'a> {
+    /// None for an operation that has its steps in its own record.
+    pub(super) fn of(cluster: &'a Cluster, operation: &Operation) -> Option<Self> {
+        let id = operation.id.as_str();
+        let found = match operation.kind {
+            Kind::Deploy => {
+                let set = cluster.sets.get(operation.subject.as_str()).into_iter();
+                set.flat_map(|it| &it.deployments)
+                    .find(|it| *it.id == *id)
+                    .map(Source::Deployment)
+            }
+            Kind::Update | Kind::Restart | Kind::Reload => {
+                let mut own =
+                    Vec::from_iter(cluster.rollouts.iter().filter(|(_, it)| *it.id == *id));
+                own.sort_by_key(|(_, it)| it.turn);
+                (!own.is_empty()).then_some(Source::Rollouts(own))
+            }
+            Kind::Reboot => cluster
+                .reboot
+                .as_ref()
+                .filter(|it| it.id == id)
+                .map(Source::Reboot),
+            _ => return None,
+        };
+        Some(found.unwrap_or(Source::Replaced))
+    }
+
+    /// Passes a cancellation on, or ends the operation with the outcome.
+    pub(super) fn advance(
+        &self,
+        cluster: &Cluster,
+        stored: &Operation,
+        now: Duration,
+    ) -> Vec<Write> {
+        let mut operation = stored.clone();
+        if let Source::Reboot(reboot) = self {
+            operation.cancelled_by = operation.cancelled_by.or(reboot.cancelled_by.clone());
+        }
+        match (self.state(), operation.cancel_request()) {
+            (Ok(State::Running), None) => return Vec::new(),
+            (Ok(State::Running), Some(reason)) => return self.cancel(cluster, &operation, &reason),
+            (Ok(State::Failed), Some(reason)) => operation.cancel(reason, now),
+            (Ok(state), _) => (operation.state, operation.since) = (state, now),
+            (Err(reason), _) => operation.cancel(reason.to_owned(), now),
+        }
+        operation.steps = self.steps(cluster);
+        if operation.steps.len() > MAX_KEPT_STEPS {
+            operation.steps.sort_by_key(|it| it.reason.is_empty());
+            operation.steps.truncate(MAX_KEPT_STEPS);
+        }
+        operation.limit_reasons();
+        vec![Edit::default().putting(&operation).into()]
+    }
+
+    /// The state, or why the request has ended without an outcome.
+    fn state(&self) -> Result<State, &'static str> {
+        let (is_running, has_failed) = match self {
+            Source::Replaced => return Err("a later request has replaced it"),
+            Source::Deployment(deployment) => match deployment.phase {
+                Phase::Replaced => return Err("a later deployment has replaced it"),
+                Phase::Cancelled => return Err("the cluster's records were restored or damaged"),
+                phase => (phase.is_active(), phase == Phase::Failed),
+            },
+            Source::Rollouts(all) => (
+                all.iter().any(|(_, it)| it.is_active()),
+                all.iter().any(|(_, it)| it.phase == RolloutPhase::Failed),
+            ),
+            Source::Reboot(reboot) => (reboot.machine().is_some(), reboot.failure.is_some()),
+        };
+        Ok(match (is_running, has_failed) {
+            (true, _) => State::Running,
+            (false, true) => State::Failed,
+            (false, false) => State::Succeeded,
+        })
+    }
+
+    /// A cancelled request ends as a failed one does. A deployment reads its operation itself.
+    fn cancel(&self, cluster: &Cluster, operation: &Operation, reason: &str) -> Vec<Write> {
+        match self {
+            Source::Rollouts(all) => {
+                let open = all
+                    .iter()
+                    .filter(|(_, it)| it.is_active() && it.phase != RolloutPhase::Restoring);
+                open.map(|(service, it)| cancel_rollout(cluster, service, it, reason))
+                    .collect()
+            }
+            Source::Reboot(reboot) if reboot.cancelled_by.is_none() => {
+                let reboot = Some(Reboot {
+                    cancelled_by: operation.cancelled_by.clone(),
+                    ..(*reboot).clone()
+                });
+                vec![
+                    Edit {
+                        reboot,
+                        ..Edit::default()
+                    }
+                    .into(),
+                ]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    pub(super) fn steps(&self, cluster: &Cluster) -> Vec<Step> {
+        match self {
+            Source::Deployment(it) => with_failures(deployment_steps(cluster, it), &it.failures),
+            Source::Rollouts(all) => {
+                let steps = all.iter().flat_map(|(_, it)| rollout_steps(it)).collect();
+                with_failures(steps, all.iter().flat_map(|(_, it)| &it.failure))
+            }
+            Source::Reboot(it) => reboot_steps(it),
+            Source::Replaced => Vec::new(),
+        }
+    }
+}
+
+fn cancel_rollout(cluster: &Cluster, service: &UnitName, stored: &Rollout, reason: &str) -> Write {
+    let reason = format!("cancelled, because {reason}");
+    let mut units = stored.targets.keys().map(|it| &it.unit);
+    let unit = units.find(|it| !it.is_template()).unwrap_or(service);
+    let step = RolloutStep {
+        events: vec![
+            Event::new(EventKind::RolloutFailed)
+                .for_unit(service)
+                .with_reason(&reason),
+        ],
+        rollout: Some(Rollout {
+            phase: stored
+                .order
+                .map_or(RolloutPhase::Restoring, |_| RolloutPhase::Failed),
+            failure: Some(failure(unit, reason)),
+            ..stored.clone()
+        }),
+        ..RolloutStep::deletion(service, stored.revision)
+    };
+    let withdrawal = withdrawn_credentials(cluster, &step);
+    Write::Rollout(step.into(), withdrawal)
+}
+
+fn describe(rollout: &Rollout) -> (Kind, Action) {
+    match rollout.order.map(|it| it.verb) {
+        None => (Kind::Update, Action::Update),
+        Some(Verb::Reload) => (Kind::Reload, Action::Reload),
+        Some(Verb::Restart | Verb::Stop) => (Kind::Restart, Action::Restart),
+    }
+}
+
+fn deployment_steps(cluster: &Cluster, deployment: &Deployment) -> Vec<Step> {
+    use deployment::{Action as Planned, Progress as Reached};
+    let due = deployment.due_step().map(|(index, _)| index);
+    let data_steps = deployment
+        .steps
+        .iter()
+        .enumerate()
+        .filter_map(|(index, step)| {
+            let action = match step.task {
+                DataTask::Find(_) => Action::Verify,
+                DataTask::Restore(_) => Action::Replace,
+                _ => Action::BackUp,
+            };
+            let progress = match (step.has_passed(), step.problem()) {
+                _ if due == Some(index) => Progress::InProgress,
+                (true, None) => Progress::Done,
+                (true, Some(_)) => Progress::Skipped,
+                (false, Some(_)) => Progress::Failed,
+                (false, None) => Progress::Waiting,
+            };
+            Some(
+                Step::new(step.task.backup()?.unit.clone(), action)
+                    .with(progress, step.problem().unwrap_or_default()),
+            )
+        });
+    let content = cluster.deployment_content(deployment).unwrap_or_default();
+    let mut units = Vec::from_iter(content.units.iter().filter(|it| !it.name.is_template()));
+    units.sort_by_key(|it| (it.action.is_removal(), it.group));
+    let unit_steps = units.into_iter().filter_map(|unit| {
+        let action = match unit.action {
+            Planned::Add => Action::Add,
+            Planned::Start | Planned::Run | Planned::Retry => Action::Start,
+            Planned::Remove | Planned::RemoveSurplus => Action::Remove,
+            _ => Action::Update,
+        };
+        let progress = match cluster.unit_progress(deployment, unit) {
+            Reached::Unchanged => return None,
+            Reached::Waiting | Reached::Skipped => Progress::Waiting,
+            Reached::InProgress | Reached::Withdrawing | Reached::Removing => Progress::InProgress,
+            Reached::Done | Reached::Removed => Progress::Done,
+            Reached::Failed => Progress::Failed,
+            Reached::Withdrawn => Progress::RolledBack,
+        };
+        Some(Step::new(unit.name.clone(), action).with(progress, ""))
+    });
+    data_steps.chain(unit_steps).collect()
+}
+
+fn rollout_steps(rollout: &Rollout) -> impl Iterator<Item = Step> {
+    let targets = rollout
+        .targets
+        .iter()
+        .filter(|(id, _)| !id.unit.is_template());
+    targets.map(|(id, target)| {
+        let has_failed = !rollout.is_active()
+            && rollout
+                .failure
+                .iter()
+                .any(|it| it.unit == id.unit && it.machine.is_some());
+        let progress = match target.state {
+            TargetState::Waiting => Progress::Waiting,
+            TargetState::Updating if has_failed => Progress::Failed,
+            TargetState::Updating | TargetState::Restoring => Progress::InProgress,
+            TargetState::Pending => Progress::Pending,
+            TargetState::Updated => Progress::Done,
+            TargetState::Restored => Progress::RolledBack,
+            TargetState::Skipped => Progress::Superseded,
+        };
+        Step::new(id.unit.clone(), describe(rollout).1)
+            .on(id.machine.as_ref())
+            .with(progress, "")
+    })
+}
+
+fn reboot_steps(reboot: &Reboot) -> Vec<Step> {
+    let steps = reboot
+        .machines
+        .iter()
+        .enumerate()
+        .filter_map(|(index, machine)| {
+            let step = Step::new(REBOOT_JOB.parse().ok()?, Action::Reboot).on(Some(machine));
+            Some(match &reboot.failure {
+                _ if index < reboot.done => step.with(Progress::Done, ""),
+                _ if index > reboot.done => step,
+                Some(failure) => step.with(Progress::Failed, failure),
+                None => step.with(Progress::InProgress, ""),
+            })
+        });
+    steps.collect()
+}
+
+/// Gives each failure to the last step of its unit. An unchanged unit that has failed gets a step.
+fn with_failures<'a>(
+    mut steps: Vec<Step>,
+    failures: impl IntoIterator<Item = &'a RolloutFailure>,
+) -> Vec<Step> {
+    let mut seen = BTreeSet::new();
+    for RolloutFailure {
+        unit,
+        machine,
+        reason,
+    } in failures.into_iter().filter(|it| seen.insert(&it.unit))
+    {
+        let is_there =
+            |it: &Step| it.machine.is_none() || machine.is_none() || it.machine == *machine;
+        match steps
+            .iter_mut()
+            .rfind(|it| it.unit == *unit && is_there(it))
+        {
+            Some(step) => step.reason.clone_from(reason),
+            None => steps
+                .push(Step::new(unit.clone(), Action::AwaitReady).with(Progress::Failed, reason)),
+        }
+    }
+    steps
+}

@@ -51,12 +51,21 @@ pub struct Check {
     pub problems: BTreeSet<FileProblem>,
     /// Why systemd has not checked the files.
     pub unchecked: Option<String>,
+    /// The places of the warnings with which `fleetctl check` succeeds, as it did before it had them.
+    tolerated: BTreeSet<(String, usize)>,
 }
 
 impl Check {
     /// Whether the cluster or systemd would refuse a unit.
     pub fn has_errors(&self) -> bool {
         self.problems.iter().any(|problem| problem.error)
+    }
+
+    /// Whether `fleetctl check` succeeds without `--strict`.
+    pub fn is_clean(&self) -> bool {
+        self.problems
+            .iter()
+            .all(|it| !it.error && self.tolerated.contains(&(it.path.clone(), it.line)))
     }
 
     /// Adds problems whose paths are below a directory.
@@ -123,12 +132,18 @@ pub async fn check(
             }
         }
     }
-    problems.extend(templates::problems(&places, &units));
+
     problems.extend(addresses::problems(client, &places, &units).await);
     problems.extend(files::problems(client, &places, named).await);
     let (paths, mut request) = request(files);
     request.instances = instances::to_check(client, &places, &units).await;
     let mut check = Check::default();
+    check.add(directory, templates::problems(&places, &units));
+    check.tolerated = check
+        .problems
+        .iter()
+        .map(|it| (it.path.clone(), it.line))
+        .collect();
     for request in batches::split(&request) {
         match client.check(&request).await {
             Ok(result) => add_problems(&mut problems, result.problems, &paths),

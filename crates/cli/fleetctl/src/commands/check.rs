@@ -51,7 +51,7 @@ checked as its instances. What a drop-in on a machine or the name of an instance
 warning.
 
 The exit code is 0 if there is no problem, and otherwise 1. Advice that needs no change of a Quadlet
-is no problem.
+is no problem, and an invalid [X-Fleet] value in a template only with --strict.
 
 Examples:
   fleetctl check shop
@@ -76,7 +76,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let mut result = check(client, directory, &files, &named).await;
         result.add(directory, quadlets.problems(client, &files).await);
         result.apply_warning_policy();
-        is_clean &= result.problems.is_empty();
+        is_clean &= result.is_clean();
         result.add(directory, quadlets.advice().to_vec());
         output::print(&result.to_text());
         named.print_warnings(&options.variables.variable_files);

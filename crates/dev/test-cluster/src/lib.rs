@@ -369,7 +369,8 @@ impl TestCluster {
 pub fn option(pair: &str) -> UnitOption {
     let (name, value) = pair.split_once('=').unwrap();
     let section = match name {
-        "Text" | "OnFailure" | "Wants" | "Requires" | "PartOf" => "Unit",
+        "Text" | "OnFailure" | "Wants" | "Requires" | "PartOf" | "PropagatesStopTo"
+        | "StopPropagatedFrom" => "Unit",
         name if name.starts_with("Condition") => "Unit",
         "Accept" => "Socket",
         "Type" => "Service",

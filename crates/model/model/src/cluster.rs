@@ -89,6 +89,8 @@ pub struct Cluster {
     pub template_users: BTreeMap<UnitName, BTreeSet<UnitName>>,
     /// The units that systemd stops together with a unit, by that unit.
     pub dependents: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    /// For each name in a `PropagatesStopTo=`, the units that have it.
+    pub stoppers: BTreeMap<UnitName, BTreeSet<UnitName>>,
     /// Units whose unit file is missing, by the hash of the file.
     pub units_missing_file: BTreeMap<Hash, BTreeSet<UnitName>>,
 }
@@ -298,6 +300,9 @@ impl Cluster {
             for used in &old.templates {
                 remove_member(&mut self.template_users, &used.template, name);
             }
+            for stopped in &old.stops {
+                remove_member(&mut self.stoppers, stopped, name);
+            }
             for dependency in &old.stops_with {
                 remove_member(&mut self.dependents, dependency, name);
             }
@@ -306,6 +311,10 @@ impl Cluster {
             for used in &new.templates {
                 let users = self.template_users.entry(used.template.clone());
                 users.or_default().insert(name.clone());
+            }
+            for stopped in &new.stops {
+                let stoppers = self.stoppers.entry(stopped.clone());
+                stoppers.or_default().insert(name.clone());
             }
             for dependency in &new.stops_with {
                 let dependents = self.dependents.entry(dependency.clone());

@@ -122,6 +122,8 @@ pub struct Requirements {
     pub templates: Vec<TemplateReference>,
     /// The units whose stop stops this one on its machine. They need not exist.
     pub stops_with: Vec<unitfile::UnitName>,
+    /// The units that its stop stops, because of `PropagatesStopTo=`.
+    pub stops: Vec<unitfile::UnitName>,
 }
 
 impl Requirements {

@@ -1,10 +1,10 @@
-//! Which units systemd stops together, because of `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` or
-//! `RequiresMountsFor=`. These options act within one machine.
+//! Which units systemd stops together, because of `Requires=`, `PartOf=`, `PropagatesStopTo=` and the
+//! like. These options act within one machine.
 
 use std::collections::BTreeSet;
 
 use model::graph::reachable;
-use model::{Cluster, MachineId, UnitState};
+use model::{Cluster, MachineId, Requirements, UnitState};
 use unitfile::UnitName;
 
 /// These units, and those that stop with them.
@@ -16,8 +16,13 @@ pub(crate) fn with_dependents<'a>(
     let is_up =
         |unit: &UnitName| state(cluster, unit, machine).is_some_and(UnitState::occupies_machine);
     reachable(units.iter().copied(), |unit| {
-        let dependents = cluster.dependents.get(unit).filter(|_| is_up(unit));
-        dependents.into_iter().flatten().filter(|it| is_up(it))
+        let dependents = cluster.dependents.get(unit).into_iter().flatten();
+        let stopped = requirements(cluster, unit)
+            .into_iter()
+            .flat_map(|it| &it.stops);
+        dependents
+            .chain(stopped)
+            .filter(move |it| is_up(unit) && is_up(it))
     })
 }
 
@@ -28,14 +33,17 @@ pub(crate) fn dependencies<'a>(
     unit: &'a UnitName,
 ) -> impl Iterator<Item = (&'a UnitName, &'a UnitState)> {
     let all = reachable([unit], |unit| {
-        let requirements = cluster
-            .units
-            .get(unit)
-            .and_then(|it| it.requirements.as_ref());
-        requirements.into_iter().flat_map(|it| &it.stops_with)
+        let needed = requirements(cluster, unit)
+            .into_iter()
+            .flat_map(|it| &it.stops_with);
+        needed.chain(cluster.stoppers.get(unit).into_iter().flatten())
     });
     let others = all.into_iter().filter(move |it| *it != unit);
     others.filter_map(|it| Some((it, state(cluster, it, machine)?)))
+}
+
+fn requirements<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements> {
+    cluster.units.get(unit)?.requirements.as_deref()
 }
 
 pub(crate) fn state<'a>(

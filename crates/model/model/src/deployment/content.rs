@@ -215,13 +215,6 @@ impl Content {
         group.map_or(0, |group| group.stage)
     }
 
-    /// The pruned units that are stopped before a unit starts.
-    pub fn predecessors_of(&self, unit: &DeployedUnit) -> impl Iterator<Item = &DeployedUnit> {
-        let group = unit.group.filter(|_| unit.is_present());
-        let pruned = self.units.iter().filter(|it| !it.is_present());
-        pruned.filter(move |it| group.is_some() && it.group == group)
-    }
-
     /// The unit files that the deployment needs, for its end or for the way back.
     pub fn unit_files(&self) -> impl Iterator<Item = Hash> + '_ {
         let before = self.units.iter().filter_map(|it| it.before.as_ref());

@@ -62,7 +62,21 @@ pub(super) fn stops_with(section: &Section<'_>) -> Vec<UnitName> {
         .unit
         .iter()
         .flat_map(|unit| stop_dependencies(unit, section.file));
-    names.flat_map(|name| UnitName::parse(&name)).collect()
+    names
+        .flat_map(|name| UnitName::parse(&name))
+        .chain(named_units(section, "StopPropagatedFrom"))
+        .collect()
+}
+
+/// The units that an option of `[Unit]` names.
+pub(super) fn named_units(section: &Section<'_>, option: &str) -> Vec<UnitName> {
+    let words = section
+        .file
+        .values("Unit", option)
+        .flat_map(str::split_whitespace);
+    words
+        .flat_map(|word| UnitName::parse(&section.expand(word)))
+        .collect()
 }
 
 /// Returns the names of the mount units for a path and for each directory above it, escaped as

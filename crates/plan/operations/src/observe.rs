@@ -122,6 +122,23 @@ impl<'c> Observer<'c> {
         verdict
     }
 
+    /// Judges a unit that an operator has sent to another machine. `UpdateTimeoutSec=` does not apply:
+    /// its data may take hours to follow.
+    pub(crate) fn judge_arrival(&mut self, unit: &Unit) -> Verdict {
+        let id = TargetId {
+            unit: unit.name.clone(),
+            machine: None,
+        };
+        let target = TargetUpdate::new(unit.hash, unit.hash);
+        match (
+            unit.desired,
+            Condition::of(self.cluster, &id, &target, None),
+        ) {
+            (DesiredState::Launched, Condition::InProgress) => Verdict::Unsettled,
+            _ => self.judge(unit, Duration::ZERO),
+        }
+    }
+
     fn judge_pending(&mut self, unit: &Unit) -> Verdict {
         if !self.has_waited(&unit.name, Wait::Machine, PENDING_LIMIT) {
             return Verdict::Unsettled;
@@ -256,7 +273,7 @@ impl<'c> Observer<'c> {
         states.filter(move |(machine, _)| cluster.machines.contains_key(*machine))
     }
 
-    fn state_on(&self, unit: &UnitName, machine: &MachineId) -> Option<&'c UnitState> {
+    pub(crate) fn state_on(&self, unit: &UnitName, machine: &MachineId) -> Option<&'c UnitState> {
         self.cluster.unit_states.get(unit)?.get(machine)
     }
 

@@ -153,12 +153,6 @@ impl TrackedUnit {
         }
     }
 
-    /// Records a new status and the goal that follows from it: that of a unit on the move.
-    pub fn update_with_goal(&mut self, goal: Goal, status: UnitStatus, now: Duration) {
-        self.goal = goal;
-        self.update(status, now);
-    }
-
     /// The outcome, or `None` while the unit is on its way. `is_polled`: the status comes from API
     /// v1, which does not report start jobs.
     pub fn outcome(&self, is_polled: bool) -> Option<Result<(), FailureCause>> {

@@ -1,7 +1,6 @@
 //! Follows a drain. The scheduler moves the units for as long as the cordon asks for it.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use model::operation::{Action, Edit, Kind, Operation, Progress, Step, Write};
 use model::{Cluster, Cordon, Event, MachineId, Unit};
@@ -19,7 +18,7 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
         && observer
             .states(&unit.name)
             .any(|(it, _)| it.as_str() == from);
-    match observer.judge(unit, Duration::ZERO) {
+    match observer.judge_arrival(unit) {
         Verdict::Healthy if lingers => Verdict::Unsettled,
         verdict => verdict,
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use gate::{Cause, Gate};
-use model::operation::{Action, Operation, Progress, Step};
+use model::operation::{Action, Kind, Operation, Progress, Step};
 use model::requirements::UpdatePolicy;
 use model::{DesiredState, Ending, FailedAttempt, MachineId, Unit};
 
@@ -55,6 +55,7 @@ pub(super) fn judge(
         (Action::Move, _) if cluster.move_requests.contains_key(&unit.name) => return None,
         (Action::Move, Some(to)) => match missed_move(observer, unit, to, operation.since) {
             Some((progress, reason)) => return ended(progress, &reason),
+            None if operation.kind == Kind::Move => observer.judge_arrival(unit),
             None => observer.judge(unit, Duration::ZERO),
         },
         (Action::AwaitReady, _) if unit.requirements.iter().any(|it| it.is_job) => Verdict::Healthy,
@@ -70,7 +71,12 @@ pub(super) fn judge(
     let (progress, failure) = match verdict {
         Verdict::Unsettled => return None,
         _ if step.action == Action::AwaitReady && !has_lasted(REPORT_DELAY) => return None,
-        Verdict::Healthy => return ended(Progress::Done, ""),
+        Verdict::Healthy => {
+            return match skip_after_move(observer, step) {
+                Some(reason) => ended(Progress::Skipped, &reason),
+                None => ended(Progress::Done, ""),
+            };
+        }
         Verdict::Pending(_) if !has_lasted(operation.pending_timeout) => return None,
         Verdict::Pending(failure) => (Progress::Pending, failure),
         Verdict::Failed(failure) => (Progress::Failed, failure),
@@ -81,6 +87,16 @@ pub(super) fn judge(
             .as_ref()
             .filter(|_| step.action == Action::Move))),
     )
+}
+
+/// Why the requested machine does not run a unit that it has got.
+fn skip_after_move(observer: &Observer<'_>, step: &Step) -> Option<String> {
+    let to = step
+        .machine
+        .as_ref()
+        .filter(|_| step.action == Action::Move)?;
+    let ending = observer.state_on(&step.unit, to)?.ending.as_ref()?;
+    matches!(ending, Ending::Skipped(_)).then(|| ending.explanation())
 }
 
 /// The outcome of a move whose unit has not stayed on the requested machine, or never got there.

@@ -12,6 +12,10 @@ use tokio::process::Command;
 const END_WITH_INPUT: &str =
     r#"exec 3<&0 </dev/null; (read _; kill $$) <&3 >/dev/null 2>&1 & exec "$@" 3<&-"#;
 
+/// Fails a service whose program has not exited by itself. To systemd, SIGTERM and SIGINT are a success,
+/// so half a copy would pass for a whole one. It comes last, as a failure skips the later commands.
+const REQUIRE_EXIT: &str = "--property=ExecStopPost=/usr/bin/test ${EXIT_CODE} = exited";
+
 /// Describes a service that runs `line`. `options` are those of the program `systemd_run`.
 pub fn service(
     systemd_run: impl AsRef<OsStr>,
@@ -35,7 +39,7 @@ pub fn service_with_input(
     command.arg(format!("--description={description}"));
     // systemd would take `$` for a variable
     let words = line.iter().map(|word| word.replace('$', "$$"));
-    command.args(options).arg("--").args(words);
+    command.args(options).args([REQUIRE_EXIT, "--"]).args(words);
     command.stdin(Stdio::piped()).stdout(Stdio::piped());
     command
 }

@@ -156,3 +156,28 @@ fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()
         .map(drop)
     })
 }
+
+#[test]
+fn a_copy_that_is_stopped_does_not_count_as_complete() -> Result<()> {
+    // the last copy of the move stops its own service once, before it has the file `last`
+    const RSYNC: &str = r#"#!/bin/sh
+        /usr/bin/rsync "$@" || exit
+        for it in /var/lib/.fleet/db/*/last; do
+            if test -e $it && mkdir /run/stopped; then
+                rm $it
+                systemctl stop $(grep -om1 "fleet-volume-.*service" /proc/self/cgroup)
+            fi
+        done"#;
+    run_story("volume-stopped", 2, Backing::EmbeddedStore, |cluster| {
+        let options =
+            "StateDirectory=db\nExecStop=touch /var/lib/db/last\n[X-Fleet]\nVolumeMode=follow";
+        cluster.fleetctl("cordon m2")?;
+        cluster.start("db.service", &format!("{SLEEP}{options}\n"))?;
+        cluster.fleetctl("uncordon m2")?;
+        let install = format!("cd /usr/local/bin; echo '{RSYNC}' >rsync; chmod +x rsync");
+        shell(cluster, "m2", &install)?;
+        cluster.try_fleetctl("move db m2")?;
+        wait_for_files(cluster, "last")?;
+        shell(cluster, "m2", "test -d /run/stopped").map(drop)
+    })
+}

@@ -19,7 +19,7 @@ use crate::request::Files;
 use model::credentials::used_credentials;
 use model::deployment::{Action, Content, CredentialAction, DeployedUnit, Group};
 use model::graph::{Graph, component_indices};
-use model::requirements::ties;
+use model::requirements::{UpdatePolicy, ties};
 use model::{Kind, Rollout};
 
 /// Units that wait for each other.
@@ -206,6 +206,13 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         for credential in file.into_iter().flat_map(|file| used_credentials(file)) {
             if let Some(first) = first_users.get_mut(credential.name.as_str()) {
                 graph.join(group, *first.get_or_insert(group));
+                // its server may have the same password in another credential
+                let servers = file
+                    .into_iter()
+                    .flat_map(|it| UpdatePolicy::servers(&unit.name, it));
+                servers
+                    .filter_map(|it| group_of(&it))
+                    .for_each(|server| graph.join(group, server));
             }
         }
     }

@@ -1,52 +1,36 @@
 //! Finds the clients that a new password of their server has locked out.
 //!
-//! The cluster does not know what a credential means. But if a single service has restarted for a new
-//! value, the units that start after it and read the same credential have lost it for a moment in any
-//! case. At the pace of a rollout, they might fail for minutes.
+//! The cluster does not know what a credential means, so a client names its server with `LogsInTo=`.
 
 use std::collections::BTreeSet;
 
 use model::credentials::used_credentials;
-use model::graph::reachable;
-use model::requirements::SECTION;
-use model::{Cluster, DesiredState, Kind, Unit, UnitSpec};
-use unitfile::{Hash, UnitFile, UnitName};
+use model::requirements::UpdatePolicy;
+use model::{Cluster, Unit};
+use unitfile::{Hash, UnitName};
 
-/// Whether a unit needs the version `to` for a value that one of its servers has got already. A unit
-/// with `UpdateParallelism=` has chosen its pace, and a job answers no requests.
+/// Whether a unit needs the version `to` for a value that one of its servers has got already: the same
+/// one, or another one of the same deployment.
 pub(crate) fn is_locked_out(cluster: &Cluster, unit: &UnitName, from: Hash, to: Hash) -> bool {
     let needed = new_values(cluster, from, to);
     let file = cluster.files.get(&to).filter(|_| !needed.is_empty());
-    let keeps_pace = |file: &UnitFile| {
-        Kind::of(unit, file).is_job() || file.values(SECTION, "UpdateParallelism").next().is_some()
-    };
-    if file.is_none_or(|it| keeps_pace(&it.file)) {
-        return false;
-    }
-    let earlier = reachable([unit], |name| {
-        let file = cluster
-            .units
-            .get(name)
-            .and_then(|it| cluster.files.get(&it.hash));
-        let after = file
-            .into_iter()
-            .flat_map(|it| UnitSpec::new(name, &it.file).after);
-        after.filter_map(|it| Some(&cluster.units.get(&it)?.name))
-    });
-    let others = earlier.into_iter().filter(|it| *it != unit);
-    let mut servers = others
-        .filter_map(|it| cluster.units.get(it))
-        .filter(|it| is_single_service(it));
-    servers.any(|server| {
-        let previous = server.versions.as_ref().and_then(|it| it.earlier.first());
-        previous.is_some_and(|it| !new_values(cluster, it.hash, server.hash).is_disjoint(&needed))
-    })
+    let servers = file
+        .into_iter()
+        .flat_map(|it| UpdatePolicy::servers(unit, &it.file));
+    servers
+        .filter_map(|it| cluster.units.get(it.as_str()))
+        .any(|server| {
+            let since = |hash| new_values(cluster, hash, server.hash);
+            let previous = server.versions.as_ref().and_then(|it| it.earlier.first());
+            previous.is_some_and(|it| !since(it.hash).is_disjoint(&needed))
+                || version_before_deployment(cluster, server)
+                    .is_some_and(|it| !since(it).is_empty())
+        })
 }
 
-fn is_single_service(unit: &Unit) -> bool {
-    unit.desired == DesiredState::Launched
-        && unit.name.instance().is_none()
-        && unit.requirements.iter().any(|it| !it.is_job && !it.global)
+fn version_before_deployment(cluster: &Cluster, unit: &Unit) -> Option<Hash> {
+    let content = cluster.deployment_content(cluster.sets.get(unit.set.as_ref()?)?.active()?)?;
+    Some(content.unit(unit.name.as_str())?.before.as_ref()?.hash)
 }
 
 /// The credentials that both versions of a unit read with different values, each with the new one.

@@ -46,6 +46,7 @@ mod instances;
 mod misspelt;
 mod namespace;
 mod other_directory;
+mod passwords;
 mod plan;
 mod quadlets;
 mod refusal;

@@ -103,6 +103,7 @@ impl Plan {
             unused_files(directory, &plan.deployment.content, cluster),
             lost_dependencies(&plan.deployment, cluster),
             separated_units(&desired),
+            crate::passwords::locked_out_clients(&plan.deployment),
             data::warnings(&desired, &plan.deployment.content, cluster),
             manual_jobs(&desired)
                 .iter()
@@ -144,6 +145,20 @@ impl Plan {
         let warnings = unproved.into_iter();
         let warnings = warnings.chain(credentials.returning_values(&request));
         let warnings = warnings.chain(data::undo_warnings(&request, cluster));
+        let boundary = Boundary {
+            units: request
+                .units
+                .iter()
+                .map(|(name, it)| (name, &*it.file))
+                .collect(),
+            set: Some(&request.set),
+            credentials: &BTreeMap::new(),
+            cluster,
+            allow_shared: false,
+        };
+        // an undo is never refused, and repeats no doubts
+        let harms = boundary.check().refusals.into_iter();
+        let warnings = warnings.chain(harms.map(|it| WarningKind::OutsideNamespace.says(it)));
         Ok(Plan {
             warnings: warnings.collect(),
             ..Plan::new(request, cluster, credentials)?

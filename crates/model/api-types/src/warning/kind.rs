@@ -74,6 +74,8 @@ kinds! {
     MissingCredential = "missing-credential",
     /// `apply` accepts the directory only with `--prune`
     NeedsPrune = "needs-prune",
+    /// a new password may lock out a client that lacks `LogsInTo=`
+    NewPassword = "new-password",
     /// a volume has no backup to return to, or its backups cannot be listed
     NoBackup = "no-backup",
     /// a warning from a fleetd of another release, without a name that this release knows
@@ -88,7 +90,7 @@ kinds! {
     Override = "override",
     /// a unit depends on one that may run on another machine
     SeparatedUnits = "separated-units",
-    /// two sets have the same container name or volume
+    /// two sets have the same container name, alias or volume
     SharedResource = "shared-resource",
     /// a unit writes to a place that a restart or a later version deletes
     TemporaryData = "temporary-data",

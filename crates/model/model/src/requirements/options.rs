@@ -141,6 +141,10 @@ options! {
         /// `reload`: new files need only `ExecReload=`
         UPDATE_MODE "UpdateMode": UpdateMode = "restart", V1_2, [AllMachines];
     }
+    "#a-new-password-of-a-server" {
+        /// a server whose new password locks the unit out; a list
+        LOGS_IN_TO "LogsInTo": Unit, V1_4, [AllMachines, NamesUnits];
+    }
     "#the-last-ready-instance" {
         /// how many ready instances a planned stop must leave
         MIN_READY "MinReady": Count, V1_3, [AllMachines];

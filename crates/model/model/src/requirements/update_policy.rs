@@ -28,6 +28,14 @@ pub struct UpdatePolicy {
 }
 
 impl UpdatePolicy {
+    /// `LogsInTo=`: the servers whose new password locks the unit out.
+    pub fn servers(unit: &UnitName, file: &UnitFile) -> Vec<String> {
+        let unit = Some(unit);
+        Section { file, unit }
+            .values(super::options::LOGS_IN_TO)
+            .collect()
+    }
+
     /// Reads the options, and ignores invalid values.
     pub fn from_unit_file(unit: &UnitName, file: &UnitFile) -> Self {
         let section = Section {

@@ -97,6 +97,7 @@ types! {
         ["/srv/%N"], VolumeName::path;
     PodmanVersion -> quadlet::PodmanVersion: "a version such as 5.4", ["5.4"], quadlet::PodmanVersion::parse;
     Quadlet -> quadlet::QuadletName: "a name such as web.container, in a service", [], quadlet::QuadletName::parse;
+    Unit -> (): "the name of a unit, such as db.service", ["db.service"], |it| unitfile::UnitName::parse(it).ok().map(drop);
     Namespace -> namespace::Namespace: namespace::EXPECTED, [], |it| it.parse().ok();
     CredentialVersion -> (): "NAME:VERSION", [], |it| split_version(it).map(drop);
 

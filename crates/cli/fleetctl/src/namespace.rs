@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use anyhow::{Context, ensure};
+use anyhow::Context;
 use api_types::warning::WarningKind;
 use client::{Client, unit_file};
 use model::{Cluster, FileRecord, RecordChange, UnitRecord};
@@ -84,10 +84,10 @@ pub(crate) async fn scope(client: &Client) -> anyhow::Result<Option<Scope>> {
     Ok(Some(scope))
 }
 
-/// Checks single units of a namespace as `apply` checks a directory.
+/// Warns of what single units of a namespace share with units outside.
 ///
 /// # Errors
-/// A unit would harm one outside of the namespace, or the request fails.
+/// If the request fails.
 pub(crate) async fn check_boundary(
     client: &Client,
     units: BTreeMap<&UnitName, &UnitFile>,
@@ -116,9 +116,8 @@ pub(crate) async fn check_boundary(
     }
     let findings = Boundary::check_units(units, &cluster);
     findings.warnings.iter().for_each(warn);
-    ensure!(
-        findings.refusals.is_empty(),
-        Vec::from_iter(findings.refusals).join("\n")
-    );
+    for harm in findings.refusals {
+        warn(&WarningKind::OutsideNamespace.says(harm));
+    }
     Ok(())
 }

@@ -9,11 +9,12 @@ use unitfile::{UnitName, expand_specifiers};
 use crate::{Quadlet, input};
 
 /// The options that concern a machine: the long name, a second one, and the key of a Quadlet.
-const OPTIONS: [(&str, &str, &str); 12] = [
+const OPTIONS: [(&str, &str, &str); 13] = [
     ("--device", "", "AddDevice"),
     ("--hostname", "-h", "HostName"),
     ("--ip", "", "IP"),
     ("--ip6", "", "IP6"),
+    ("--label", "-l", "Label"),
     ("--mount", "", "Mount"),
     ("--network", "--net", "Network"),
     ("--network-alias", "--net-alias", "NetworkAlias"),

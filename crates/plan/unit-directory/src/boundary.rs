@@ -126,8 +126,7 @@ impl<'a> Boundary<'a> {
     /// Returns the units to be stored, and those that stay beside them.
     fn tenants(&self) -> (Vec<Tenant<'a>>, Vec<Tenant<'a>>) {
         let others = self.cluster.units.values().filter(|it| {
-            (it.desired != DesiredState::Inactive || it.name.is_template())
-                && (self.set.is_none() || it.set.as_deref() != self.set)
+            (self.set.is_none() || it.set.as_deref() != self.set)
                 && !self.units.contains_key(&it.name)
         });
         let mut others = Vec::from_iter(
@@ -178,10 +177,7 @@ impl<'a> Boundary<'a> {
     fn judge_in_namespace(&self, own: Use<'_>, other: Use<'_>) -> Option<Verdict> {
         let both = |rest| self.both(own, other) + rest;
         Some(match own.resource {
-            _ if self.set.is_none()
-                || own.unit.name.is_template()
-                || other.unit.name.is_template() =>
-            {
+            _ if self.set.is_none() || !self.are_certain(own, other) => {
                 return None;
             }
             Resource::Container(_) if self.must_share_machine(own.unit, other.unit) => {
@@ -193,6 +189,9 @@ impl<'a> Boundary<'a> {
                 "; on one machine they replace each other's container: rename one",
             )),
             Resource::Volume(_) => Verdict::Doubt(both("; on one machine they share its data")),
+            Resource::Host { network, .. } if network != NAMES_NETWORK => {
+                Verdict::Doubt(both("; on one machine they share its requests"))
+            }
             _ => return None,
         })
     }
@@ -220,13 +219,38 @@ impl<'a> Boundary<'a> {
             Resource::Port { .. } | Resource::Subnet(_) => false,
             Resource::Path(_) => is_copy && own.resource == other.resource,
             // containers join that network without asking, and few use their names in it
-            Resource::Host { network, .. } => network != NAMES_NETWORK,
+            Resource::Host { network, .. } => {
+                network != NAMES_NETWORK
+                    && (is_copy
+                        || [own, other].iter().all(|it| {
+                            it.unit
+                                .file
+                                .read_options()
+                                .iter()
+                                .any(|it| it.name == "NetworkAlias")
+                        }))
+            }
             _ => true,
         };
-        // a template may never get an instance
-        let is_certain =
-            is_certain && !own.unit.name.is_template() && !other.unit.name.is_template();
+        let is_certain = is_certain && self.are_certain(own, other);
         Some(Verdict::new(is_certain, self.unseparated(own, other)))
+    }
+
+    /// Whether both units do use the resource, and may meet on a machine.
+    fn are_certain(&self, own: Use<'_>, other: Use<'_>) -> bool {
+        let (a, b) = (own.unit.requirements(), other.unit.requirements());
+        let pins = a.machine_id.as_ref().zip(b.machine_id.as_ref());
+        let are_apart = pins.is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a))
+            || (a.selector != b.selector
+                && [a.selector, b.selector]
+                    .iter()
+                    .all(|it| *it != Default::default()));
+        let is_placed = self
+            .cluster
+            .units
+            .get(other.unit.name)
+            .is_some_and(|it| it.desired != DesiredState::Inactive);
+        own.is_certain() && other.is_certain() && is_placed && !are_apart
     }
 
     fn judge_reference(&self, own: Use<'_>, other: Use<'_>) -> Option<Verdict> {
@@ -244,7 +268,7 @@ impl<'a> Boundary<'a> {
         };
         let copy = namespace.prefixed(other.unit.written_name());
         let has_copy = self.units.keys().any(|it| it.as_str() == copy);
-        let (what, remedy, is_certain) = match other.resource {
+        let (what, remedy) = match other.resource {
             // usually the name of its program or its database
             Resource::Host { .. } if copy == name.as_str() => return None,
             Resource::Host { network, .. } if has_copy => (
@@ -252,26 +276,20 @@ impl<'a> Boundary<'a> {
                 format!(
                     "connect it to {copy} with a .network of the directory in place of {network}"
                 ),
-                network != NAMES_NETWORK && own.usage == Usage::Names,
             ),
             Resource::Unit(_) => (
                 other.resource.to_string(),
                 "apply that unit in the namespace too".to_owned(),
-                false,
             ),
             resource => (
                 format!("{resource} of {}", other.unit.name),
                 "set it with --var".to_owned(),
-                false,
             ),
         };
-        Some(Verdict::new(
-            is_certain,
-            format!(
-                "{name} {verb} {what}, which is not in the namespace {namespace}: {remedy}, {}",
-                self.way_out()
-            ),
-        ))
+        Some(Verdict::Doubt(format!(
+            "{name} {verb} {what}, which is not in the namespace {namespace}: {remedy}, {}",
+            self.way_out()
+        )))
     }
 
     fn both(&self, own: Use<'_>, other: Use<'_>) -> String {

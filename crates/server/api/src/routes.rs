@@ -104,7 +104,7 @@ fn v2() -> Vec<Route> {
         /// what `systemctl status` prints on the machine `machine=ID`; `color=1` with colors
         GET "/units/{name}/status" Viewer Named => unit_report::get;
         /// moves a unit: `{"machineID":"..."}`; with `operation=1`, its [operation](#operations)
-        PUT "/units/{name}/machine" Operator Named => v2::units::put_machine;
+        PUT "/units/{name}/machine" Operator => v2::units::put_machine;
         /// sets the number of instances of a template: `{"count":5}`; its [operation](#operations)
         POST "/units/{name}/scale" Operator Named => v2::scale::post;
         /// runs a command as the unit runs; `machine=ID` selects the machine of a global unit; both bodies are [frames](../internals/protocols.md#commands-in-units)

@@ -32,6 +32,8 @@ pub(super) struct Footprint {
     pub(super) resources: BTreeMap<Resource, Usage>,
     /// The networks in which its containers look up names.
     pub(super) networks: BTreeSet<String>,
+    /// Claims that may do no harm: they are brief, only read, or differ between machines.
+    pub(super) doubtful: BTreeSet<Resource>,
 }
 
 impl Footprint {
@@ -59,6 +61,9 @@ impl Footprint {
 
     pub(super) fn add(&mut self, usage: Usage, resources: impl IntoIterator<Item = Resource>) {
         for resource in resources {
+            if usage == Usage::Claims {
+                self.doubtful.remove(&resource);
+            }
             let known = self.resources.entry(resource).or_insert(usage);
             *known = usage.max(*known);
         }
@@ -66,6 +71,19 @@ impl Footprint {
 
     fn claim(&mut self, resources: impl IntoIterator<Item = Resource>) {
         self.add(Usage::Claims, resources);
+    }
+
+    /// Adds what `find` finds, as doubtful unless the unit has it for certain.
+    fn add_doubtful(&mut self, find: impl FnOnce(&mut Footprint)) {
+        let mut found = Footprint::default();
+        find(&mut found);
+        self.networks.extend(found.networks);
+        for (resource, usage) in found.resources {
+            if self.resources.get(&resource) < Some(&usage) {
+                self.resources.insert(resource.clone(), usage);
+                self.doubtful.insert(resource);
+            }
+        }
     }
 
     pub(super) fn claims(&self) -> impl Iterator<Item = &Resource> {
@@ -85,7 +103,16 @@ impl Footprint {
     ) {
         if name.starts_with("Exec") && section != "Container" {
             for invocation in Invocation::in_command(value) {
-                self.add_invocation(QuadletKind::Container, &invocation);
+                let add =
+                    |it: &mut Footprint| it.add_invocation(QuadletKind::Container, &invocation);
+                if name == "ExecStart" {
+                    add(self)
+                } else {
+                    self.add_doubtful(add)
+                }
+            }
+            if is_opaque(value) {
+                self.add(Usage::MayWrite, [Resource::Command(value.clone())]);
             }
         }
         for word in words(value) {
@@ -98,7 +125,7 @@ impl Footprint {
                 | "ReadWritePaths"
                 | "Symlinks" => self.claim(Resource::path(first)),
                 "StandardError" | "StandardOutput" => self.claim(Resource::path(rest)),
-                "DeviceAllow" => self.add_device(first),
+                "DeviceAllow" => self.add(Usage::MayWrite, Resource::path(first)),
                 "VolumePath" => self.add_volume_at(&word),
                 _ if name.starts_with("Listen") => {
                     self.claim(
@@ -113,10 +140,7 @@ impl Footprint {
     }
 
     fn add_invocation(&mut self, kind: QuadletKind, podman: &Invocation) {
-        let name = podman
-            .values("--name")
-            .last()
-            .filter(|it| !it.contains('$'));
+        let name = podman.values("--name").last();
         self.claim(name.map(str::to_owned).and_then(|name| match kind {
             QuadletKind::Container => Some(Resource::Container(name)),
             QuadletKind::Pod => Some(Resource::Pod(name)),
@@ -144,7 +168,19 @@ impl Footprint {
                         .rsplit_once(':')
                         .and_then(|it| Resource::port(it.0, it.1.ends_with("/udp"))),
                 ),
-                "--volume" => self.add_mount(Mount::of_volume(value)),
+                "--volume" => {
+                    let upper = value
+                        .split(',')
+                        .filter_map(|it| it.strip_prefix("upperdir="));
+                    self.add(Usage::MayWrite, upper.filter_map(Resource::path));
+                    self.add_mount(Mount::of_volume(value));
+                }
+                "--label" if value.starts_with("traefik.") && value.contains(".rule=") => {
+                    self.add(Usage::MayWrite, [Resource::Label(value.to_owned())])
+                }
+                "--device" if rest.rsplit(':').next() == Some("r") => {
+                    self.add(Usage::Names, Resource::path(first))
+                }
                 "--mount" => self.add_mount(Mount::of_mount(value)),
                 "--rootfs" if rest != "O" => self.add(Usage::MayWrite, Resource::path(first)),
                 "--device" => self.add_device(first),
@@ -179,7 +215,12 @@ impl Footprint {
         };
         match mount.source {
             MountSource::Volume(name) if !name.contains(':') => {
-                self.claim([Resource::Volume(name)])
+                let add = |it: &mut Footprint| it.claim([Resource::Volume(name)]);
+                if mount.is_writable {
+                    add(self)
+                } else {
+                    self.add_doubtful(add)
+                }
             }
             MountSource::Path(path) => self.add(usage, Resource::path(&path)),
             _ => {}
@@ -226,6 +267,13 @@ impl Footprint {
             Resource::path(path),
         );
     }
+}
+
+/// Whether a command has podman or Docker create or connect things that its words do not name.
+fn is_opaque(command: &str) -> bool {
+    let has_any = |parts: &[&str]| parts.iter().any(|it| command.contains(it));
+    has_any(&["podman", "docker"])
+        && has_any(&["kube play", "play kube", "compose ", "network connect"])
 }
 
 /// The name of a unit without the prefix of its namespace.

@@ -18,7 +18,7 @@ const ON_MACHINE: [&str; 7] = [
 ];
 
 /// Where programs keep data.
-const DATA: &str = "/data /dev /home /media /mnt /root /run /srv /tmp /var";
+const DATA: &str = "/data /dev /home /media /mnt /opt /root /run /srv /tmp /var";
 
 impl Footprint {
     pub(super) fn add_mentions(&mut self, file: &UnitFile) {

@@ -23,7 +23,7 @@ const SYNONYMS: [(&str, &str); 11] = [
 const COMMON: &str = "/ /dev /dev/shm /run /tmp /var/log /var/tmp";
 
 /// What a machine provides to any number of programs.
-const PROVIDED: &str = "/dev/dri /dev/fd /dev/fuse /dev/kvm /dev/log /dev/net /dev/null /dev/random \
+const PROVIDED: &str = "/dev/dri /dev/fd /dev/fuse /dev/kvm /dev/log /dev/loop-control /dev/net /dev/null /dev/random \
     /dev/stderr /dev/stdin /dev/stdout /dev/urandom /dev/zero /etc/localtime /etc/timezone /lib/modules \
     /proc /run/dbus /run/systemd /sys";
 
@@ -45,6 +45,10 @@ pub(super) enum Resource {
     Subnet(String),
     /// The pods and volumes of a `.kube`.
     Manifest(String),
+    /// Whatever a command of podman or Docker creates.
+    Command(String),
+    /// The rule by which a proxy sends requests to a container.
+    Label(String),
     Address(IpAddr),
     Path(PathBuf),
     /// Without an address, the port is open on all.
@@ -164,6 +168,8 @@ impl fmt::Display for Resource {
             }
             Resource::Subnet(subnet) => write!(f, "the subnet {subnet} on one machine"),
             Resource::Manifest(_) => f.write_str("the pods and volumes of one manifest"),
+            Resource::Command(line) => write!(f, "the command {line:?}"),
+            Resource::Label(label) => write!(f, "the label {label}"),
             Resource::Address(address) => write!(f, "the address {address}"),
             Resource::Path(path) => write!(f, "the path {}", path.display()),
             Resource::Port {

@@ -25,6 +25,16 @@ pub(super) struct Use<'a> {
     pub(super) usage: Usage,
 }
 
+impl Use<'_> {
+    /// A template may never get an instance, and only the machine knows a variable or its own name.
+    pub(super) fn is_certain(self) -> bool {
+        let name = self.resource.to_string().to_lowercase();
+        !self.unit.name.is_template()
+            && !self.unit.footprint.doubtful.contains(self.resource)
+            && !["$", "%h", "%l", "%m"].iter().any(|it| name.contains(it))
+    }
+}
+
 impl<'a> Tenant<'a> {
     pub(super) fn new(name: &'a UnitName, file: &'a UnitFile) -> Self {
         Tenant {

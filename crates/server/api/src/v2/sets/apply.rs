@@ -147,7 +147,10 @@ impl Submission {
         let reach = Reach::of(&caller);
         reach.check(&set)?;
         if let Source::Directory(request) = &source {
-            reach.require(namespace.is_some(), "select it with --namespace")?;
+            reach.require(
+                namespace.is_some() || request.files.is_empty(),
+                "select it with --namespace",
+            )?;
             reach.require(
                 !request.allow_shared,
                 "--allow-shared needs a user for the whole cluster",

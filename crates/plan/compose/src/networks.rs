@@ -16,7 +16,7 @@ impl Converter<'_> {
         let mut line = None;
         let has_own_ports = service
             .get("network_mode")
-            .is_none_or(|it| ["", "bridge"].contains(&it.text()));
+            .is_none_or(|it| ["", "bridge", "default"].contains(&it.text()));
         for port in service.take_items("ports") {
             let Some(text) = self.convert_port(name, port.clone()) else {
                 continue;

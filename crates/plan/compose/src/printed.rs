@@ -28,7 +28,7 @@ pub(crate) fn restore(
         .unwrap_or_default();
     let Some(name) = document
         .get("name")
-        .filter(|_| services.iter().all(|it| is_printed(it)))
+        .filter(|_| services.iter().all(|it| is_printed(it)) && has_derived_name(document))
         .cloned()
     else {
         return;
@@ -71,6 +71,17 @@ pub(crate) fn restore(
              look for secrets in the Quadlets, or convert the output of \"{PRINT_COMMAND}\""
         )));
     }
+}
+
+/// Whether a network has the name that Compose derives. A person has no reason to write that.
+fn has_derived_name(document: &Node) -> bool {
+    let project = document.get("name").map(Node::text).unwrap_or_default();
+    document.get("networks").is_some_and(|networks| {
+        networks.keys().into_iter().any(|key| {
+            let name = networks.get(key).and_then(|it| it.get("name"));
+            name.is_some_and(|it| it.text() == format!("{project}_{key}"))
+        })
+    })
 }
 
 /// Whether a service has the long syntax throughout, and its keys in Compose's order.

@@ -7,6 +7,7 @@
 //! | `services` | a deployment on a terminal: one line for each service |
 //! | `operation` | any operation, as the leader records it |
 //! | `turn` | holds a command back while a deployment has yet to change its units |
+//! | `held` | units whose restart waits at the gate |
 //! | `progress`, `failure` | messages during and after the wait |
 //!
 //! The crate `outcome` judges the units for which the cluster records no outcome.
@@ -16,6 +17,7 @@
 
 mod deployment;
 mod failure;
+mod held;
 mod operation;
 mod progress;
 mod restored;
@@ -108,6 +110,7 @@ pub(crate) struct Wait {
     /// Units without an outcome.
     units: BTreeMap<String, TrackedUnit>,
     rollouts: FollowedRollouts,
+    held: held::Held,
     progress: Progress,
     unreported: Vec<Failure>,
     /// Names of the failed units whose failures have been reported.
@@ -127,6 +130,7 @@ impl Wait {
             names: BTreeSet::new(),
             units: BTreeMap::new(),
             rollouts: FollowedRollouts::new(goal, results),
+            held: held::Held::default(),
             progress: Progress::new(),
             unreported: Vec::new(),
             failed: Vec::new(),
@@ -151,6 +155,7 @@ impl Wait {
         if self.goal == Goal::Started && before.name.ends_with(".service") {
             unit.settle_time = settle_time.unwrap_or_default();
         }
+        self.held.add(self.goal, before);
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
     }
@@ -158,6 +163,7 @@ impl Wait {
     /// Adds a unit that has got an order. `before` is its status before the request.
     pub(crate) fn add_ordered(&mut self, before: &UnitStatus, order: Order) {
         let unit = TrackedUnit::new(self.goal, before, None, now()).with_order(order);
+        self.held.add(self.goal, before);
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
     }
@@ -198,7 +204,13 @@ impl Wait {
                     self.update(status?, watch.is_polled());
                 }
                 Some(changed) = async { Some(rollouts.as_mut()?.next().await) } => self.rollouts.report(client, &changed?).await,
-                _ = ticks.tick() => self.check_time(client, watch.is_polled()),
+                _ = ticks.tick() => {
+                    if self.held.is_waiting(client, &self.units).await {
+                        self.started = Instant::now();
+                        self.progress.record_outcome();
+                    }
+                    self.check_time(client, watch.is_polled());
+                }
             }
             if self.units.is_empty() && !self.rollouts.have_ended() {
                 self.report_failures(client);

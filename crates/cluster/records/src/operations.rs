@@ -208,6 +208,19 @@ impl Leadership {
         }
         let events = EventBatch::new(registry, &self.machine, edit.events.clone());
         writes.extend(events.map(|batch| batch.put(registry)));
-        self.write_if(when, writes).await
+        // released metrics have these labels
+        let label = match edit {
+            Edit {
+                operation: Some(_), ..
+            } => "advancing an operation",
+            Edit {
+                reboot: None,
+                displaced,
+                cordons,
+                ..
+            } if displaced.is_empty() && !cordons.is_empty() => "hastening a drain",
+            _ => "advancing maintenance",
+        };
+        self.write_if(label, when, writes).await
     }
 }

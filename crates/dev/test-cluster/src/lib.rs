@@ -106,6 +106,17 @@ impl TestCluster {
             ["leaving", id] => self.leaving(id),
             ["runs", machine, name] => self.runs(machine, name),
             ["crashes", machine, name] => self.crashes(machine, name),
+            ["exits", machine, name] => {
+                let state = UnitState {
+                    crash: model::activity::CLEAN_EXIT.into(),
+                    ..self.running(name)
+                };
+                self.apply(RecordChange::UnitState(
+                    unit(name),
+                    machine_id(machine),
+                    Some(state),
+                ));
+            }
             ["runs-job", machine, name] => self.runs_job(machine, name),
             ["set-if-exists", name, state] if self.cluster.units.contains_key(*name) => {
                 self.set(name, state)

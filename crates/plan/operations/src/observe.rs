@@ -122,9 +122,9 @@ impl<'c> Observer<'c> {
         verdict
     }
 
-    /// Judges a unit that an operator has sent to another machine. `UpdateTimeoutSec=` does not apply:
-    /// its data may take hours to follow.
-    pub(crate) fn judge_arrival(&mut self, unit: &Unit) -> Verdict {
+    /// Judges a unit that has got another machine or other data. `UpdateTimeoutSec=` does not apply, as
+    /// data may take hours to follow. Only a new version is suspected for exiting without an error.
+    pub(crate) fn judge_arrival(&mut self, unit: &Unit, settle_time: Duration) -> Verdict {
         let id = TargetId {
             unit: unit.name.clone(),
             machine: None,
@@ -135,7 +135,14 @@ impl<'c> Observer<'c> {
             Condition::of(self.cluster, &id, &target, None),
         ) {
             (DesiredState::Launched, Condition::InProgress) => Verdict::Unsettled,
-            _ => self.judge(unit, Duration::ZERO),
+            (_, Condition::Failed(machine, _))
+                if self
+                    .state_on(&unit.name, &machine)
+                    .is_some_and(has_exited_cleanly) =>
+            {
+                Verdict::Healthy
+            }
+            _ => self.judge(unit, settle_time),
         }
     }
 
@@ -299,6 +306,10 @@ impl<'c> Observer<'c> {
         self.explainer
             .get_or_init(|| Explainer::new(self.cluster, self.context))
     }
+}
+
+fn has_exited_cleanly(state: &UnitState) -> bool {
+    state.crash == model::activity::CLEAN_EXIT || state.activity() == model::Activity::Exited
 }
 
 /// Whether a machine still reports how this version had ended before it was asked to start it.

@@ -21,6 +21,7 @@ use crate::wait::until_operation_ends;
 #[command(after_help = HELP)]
 pub(crate) struct Options {
     /// Operation to show, and to follow until it has ended [default: list all]
+    #[arg(value_parser = parse_name)]
     number: Option<String>,
     /// Cancel the operation
     #[arg(long, requires = "number")]
@@ -119,6 +120,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     Ok(exit_code(
         operation.state == wanted || (options.no_block && !operation.has_ended()),
     ))
+}
+
+/// While a machine runs 1.3.0, an operation has the name of its subject in place of a number.
+fn parse_name(text: &str) -> Result<String, &'static str> {
+    text.contains(char::is_alphanumeric)
+        .then(|| text.to_owned())
+        .ok_or("expected a number from \"fleetctl operations\"")
 }
 
 async fn list(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {

@@ -156,9 +156,8 @@ async fn report(client: &Client, operation: &Operation, steps: &[&OperationStep]
                     format!("Unit {unit} rolled back: {}", step.reason).trim_end_matches(": "),
                 );
             }
-            (Some(Progress::Done), action) if status.exists || action == Some(Action::Evict) => {
-                print(&success_message(status))
-            }
+            (Some(Progress::Done), _) if status.exists => print(&success_message(status)),
+            (Some(Progress::Done), Some(Action::Evict)) => print(&format!("Unit {unit} has left")),
             (Some(Progress::Done), _) => print(&format!("Unit {unit} launched")),
             (Some(Progress::Skipped), _) => {
                 let line = format!("Unit {unit} skipped on {}: {reason}", machine().await);
@@ -215,6 +214,20 @@ fn report_end(operation: &Operation) {
         }
         _ => return,
     });
+    let begun = operation.steps.iter().filter(|it| {
+        it.progress == Progress::InProgress
+            && matches!(
+                it.action.known(),
+                Some(Action::Move | Action::Evict | Action::Add | Action::Start)
+            )
+    });
+    let begun = Vec::from_iter(begun.map(|it| it.unit.as_str()));
+    if !begun.is_empty() {
+        output::eprint(&format!(
+            "Already under way, and not taken back: {}",
+            names(&begun)
+        ));
+    }
 }
 
 fn units_with(operation: &Operation, progress: Progress) -> Vec<&str> {

@@ -17,7 +17,7 @@ use super::MAX_TXN_BYTES;
 use crate::records::{self, MoveRequest, Unit};
 use crate::{EventBatch, Leadership, MAX_TXN_OPS, compare};
 
-const ADVANCING: &str = "advancing an operation";
+const ADVANCING: &str = "advancing a deployment";
 
 /// The writes in one transaction. Each takes up to three operations, and as many comparisons.
 const MAX_WRITES: usize = MAX_TXN_OPS / 3;
@@ -48,13 +48,17 @@ impl Leadership {
                 let records = registry.credential_records();
                 let changes = records.deployment_writes(&set, deployment, &step.credentials);
                 for batch in changes.await?.chunks(MAX_TXN_OPS) {
-                    self.write_if(guards(set_revision), batch.to_vec()).await?;
+                    self.write_if(ADVANCING, guards(set_revision), batch.to_vec())
+                        .await?;
                 }
             }
             let mut writes = vec![registry.keyspace.put(&set, record)];
             let events = EventBatch::new(registry, &self.machine, step.events.clone());
             writes.extend(events.map(|batch| batch.put(registry)));
-            match self.write_if(guards(set_revision), writes).await? {
+            match self
+                .write_if(ADVANCING, guards(set_revision), writes)
+                .await?
+            {
                 Some(revision) => set_revision = revision,
                 None => return Ok(None),
             }
@@ -76,7 +80,7 @@ impl Leadership {
         let records = self.registry.credential_records();
         for value in &withdrawal.values {
             if let Some((is_unchanged, put)) = records.withdrawal(value).await? {
-                self.write_if(vec![self.is_leader(), is_unchanged], vec![put])
+                self.write_if(ADVANCING, vec![self.is_leader(), is_unchanged], vec![put])
                     .await?;
             }
         }
@@ -92,7 +96,9 @@ impl Leadership {
             let mut comparisons = guards.to_vec();
             comparisons.extend(batch.iter().flat_map(|write| write.comparisons.clone()));
             let operations = batch.iter().flat_map(|write| write.operations.clone());
-            let written = self.write_if(comparisons, operations.collect()).await?;
+            let written = self
+                .write_if(ADVANCING, comparisons, operations.collect())
+                .await?;
             revision = written.or(revision);
         }
         Ok(revision)
@@ -111,17 +117,20 @@ impl Leadership {
         let sets = self.registry.keyspace.range::<SetRecord>();
         let comparisons = vec![self.is_leader(), compare::unchanged_since(sets, revision)];
         let deletion = vec![self.registry.delete_content(id)];
-        self.write_if(comparisons, deletion).await.map(drop)
+        self.write_if(ADVANCING, comparisons, deletion)
+            .await
+            .map(drop)
     }
 
     /// Returns the revision of the transaction, or `None` if a comparison has failed.
     pub(crate) async fn write_if(
         &self,
+        label: &'static str,
         when: Vec<Compare>,
         then: Vec<TxnOp>,
     ) -> Result<Option<i64>, Error> {
         let txn = Txn::new().when(when).and_then(then);
-        let response = self.registry.etcd.txn(ADVANCING, txn).await?;
+        let response = self.registry.etcd.txn(label, txn).await?;
         let revision = response.header().map_or(0, |header| header.revision());
         Ok(response.succeeded().then_some(revision))
     }

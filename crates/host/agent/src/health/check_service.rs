@@ -14,7 +14,7 @@ use crate::unit_context::{context, with_names_of};
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
 
 /// Looks for the program in the unit's `$PATH`, and then in the directories of its first argument.
-const SEARCH: &str = r#"set -f; IFS=:; for end in $$PATH $$1; do end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
+const SEARCH: &str = r#"set -f; IFS=:; for end in $$PATH $$1; do case $$2 in */*) end=$$2; break;; esac; end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
 
 /// Where systemd looks for the program of a service without `ExecSearchPath=`.
 const SEARCH_PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

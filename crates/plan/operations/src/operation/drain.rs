@@ -1,9 +1,11 @@
 //! Follows a drain. The scheduler moves the units for as long as the cordon asks for it.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use model::operation::{Action, Edit, Kind, Operation, Progress, Step, Write};
 use model::{Cluster, Cordon, Event, MachineId, Unit};
+use unitfile::UnitName;
 
 use crate::observe::{Observer, Verdict};
 
@@ -14,14 +16,17 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
     if target.is_some_and(|it| it.as_str() == from || drain_of(cluster, it).is_some()) {
         return Verdict::Unsettled;
     }
-    let lingers = !unit.is_global(false)
-        && observer
-            .states(&unit.name)
-            .any(|(it, _)| it.as_str() == from);
-    match observer.judge_arrival(unit) {
-        Verdict::Healthy if lingers => Verdict::Unsettled,
+    match observer.judge_arrival(unit, Duration::ZERO) {
+        Verdict::Healthy if !unit.is_global(false) && lingers(observer, from, &unit.name) => {
+            Verdict::Unsettled
+        }
         verdict => verdict,
     }
+}
+
+/// Whether the machine `from` has yet to remove a unit.
+pub(super) fn lingers(observer: &Observer<'_>, from: &str, unit: &UnitName) -> bool {
+    observer.states(unit).any(|(it, _)| it.as_str() == from)
 }
 
 /// Refuses the open steps of a drain if none of them can succeed. One move may make room for another,

@@ -39,6 +39,12 @@ pub(super) fn judge(
     };
     let unit = match cluster.units.get(&step.unit) {
         Some(unit) if unit.desired >= least => unit,
+        _ if step.action == Action::Evict
+            && drain::lingers(observer, &operation.subject, &step.unit)
+            && !observer.is_removed(&step.unit) =>
+        {
+            return None;
+        }
         _ if matches!(step.action, Action::Evict | Action::AwaitReady) => {
             return ended(Progress::Done, "");
         }
@@ -55,16 +61,17 @@ pub(super) fn judge(
         (Action::Move, _) if cluster.move_requests.contains_key(&unit.name) => return None,
         (Action::Move, Some(to)) => match missed_move(observer, unit, to, operation.since) {
             Some((progress, reason)) => return ended(progress, &reason),
-            None if operation.kind == Kind::Move => observer.judge_arrival(unit),
+            None if operation.kind == Kind::Move => observer.judge_arrival(unit, Duration::ZERO),
             None => observer.judge(unit, Duration::ZERO),
         },
         (Action::AwaitReady, _) if unit.requirements.iter().any(|it| it.is_job) => Verdict::Healthy,
         _ => {
             let file = &cluster.files.get(&unit.hash)?.file;
-            observer.judge(
-                unit,
-                UpdatePolicy::from_unit_file(&unit.name, file).settle_time,
-            )
+            let settle_time = UpdatePolicy::from_unit_file(&unit.name, file).settle_time;
+            match step.action {
+                Action::AwaitReady => observer.judge_arrival(unit, settle_time.min(REPORT_DELAY)),
+                _ => observer.judge(unit, settle_time),
+            }
         }
     };
     let mut has_lasted = |time| observer.has_come(operation.since.saturating_add(time));

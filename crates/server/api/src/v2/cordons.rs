@@ -65,8 +65,20 @@ pub(crate) async fn put(
 }
 
 async fn evictions(api: &Api, machine: &MachineId) -> Result<Vec<Step>, ApiError> {
-    let targets = api.read_records(&[RecordKind::Targets]).await?.targets;
-    let units = targets.iter().filter(|(_, at)| *at == machine);
+    let cluster = api
+        .read_records(&[RecordKind::Targets, RecordKind::States])
+        .await?;
+    // an earlier drain may have moved a unit that is still stopping here
+    let is_here = |unit| {
+        cluster
+            .unit_states
+            .get(unit)
+            .is_some_and(|it| it.contains_key(machine))
+    };
+    let units = cluster
+        .targets
+        .iter()
+        .filter(|(unit, at)| *at == machine || is_here(*unit));
     let steps = units.map(|(unit, _)| Step::new(unit.clone(), Action::Evict).on(Some(machine)));
     Ok(steps.map(|it| it.with(Progress::InProgress, "")).collect())
 }

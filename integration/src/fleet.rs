@@ -140,9 +140,9 @@ impl Fleet {
         ["fleetd", "fleetctl"].map(|program| self.programs.join(program))
     }
 
-    /// Installs fleet on a root file system. Adds `public_ip=` to fleet.conf if it is
+    /// Installs fleet on a root file system. Adds `address` as `public_ip=` to fleet.conf if that is
     /// missing.
-    pub(crate) fn install(&self, root: &Path, address: IpAddr) -> Result<()> {
+    pub(crate) fn install(&self, root: &Path, address: Option<IpAddr>) -> Result<()> {
         let mut script = Command::new("/bin/sh");
         script
             .arg(self.source.join("integration/setup-machine.sh"))
@@ -163,11 +163,12 @@ impl Fleet {
             .map(drop)
     }
 
-    fn lines(&self, address: IpAddr) -> Vec<String> {
+    fn lines(&self, address: Option<IpAddr>) -> Vec<String> {
         let mut lines = self.conf.clone();
-        if !lines
-            .iter()
-            .any(|line| line.trim_start().starts_with("public_ip"))
+        if let Some(address) = address
+            && !lines
+                .iter()
+                .any(|line| line.trim_start().starts_with("public_ip"))
         {
             lines.push(format!("public_ip=\"{address}\""));
         }

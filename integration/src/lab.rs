@@ -15,7 +15,7 @@ use crate::machine::{Booting, Machine};
 use crate::network::LabNetwork;
 use crate::record::{self, Record};
 use crate::release::{Release, WITH_COMPOSE, WITH_PODMAN};
-use crate::{Etcd, root};
+use crate::{Etcd, Uplink, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
 /// limits.
@@ -122,6 +122,19 @@ impl Lab {
         self.with_docker()
     }
 
+    /// Connects the machines through a router, like rented servers: `m1` with the first uplink, and so
+    /// on. The last uplink is also that of all further machines. They get no `public_ip=`.
+    ///
+    /// # Errors
+    /// The lab has machines already, or the router cannot be set up.
+    pub fn with_router(mut self, uplinks: &[Uplink]) -> Result<Lab> {
+        ensure!(self.machines.is_empty(), "only a new lab can get a router");
+        self.network().add_router()?;
+        self.record.uplinks = uplinks.to_vec();
+        self.record.write()?;
+        Ok(self)
+    }
+
     /// Opens a lab that another process has created. Dropping the result does not remove the lab.
     ///
     /// # Errors
@@ -172,8 +185,10 @@ impl Lab {
         let new: Vec<_> = (self.machines.len() + 1..=count)
             .map(|number| Machine::new(&self.record, number))
             .collect();
+        let all = self.machines.iter().chain(&new);
+        let hosts = String::from_iter(all.map(|it| format!("{} {}\n", it.address(), it.name())));
         for machine in &new {
-            machine.make_root(count)?;
+            machine.make_root(&hosts)?;
             prepare(machine).with_context(|| format!("preparing {}", machine.name()))?;
         }
         self.add(&new)?;

@@ -47,7 +47,7 @@ impl Machine {
             id: machine_id(&lab.seed, &name),
             folder: lab.folder().join(&name),
             cgroup: Cgroup::of(&lab.name, &name),
-            interface: NetworkInterface::of(&lab.name, &name, address),
+            interface: NetworkInterface::of(&lab.name, &name, address, lab.router_port(number)),
             has_docker: lab.docker,
             release: match &lab.release {
                 Some(codename) => Release::named(codename),
@@ -68,9 +68,12 @@ impl Machine {
         &self.id
     }
 
-    /// The IP address.
+    /// The IP address; behind a router, the public one.
     pub fn address(&self) -> IpAddr {
-        self.interface_address().ip
+        match self.interface.router_port {
+            Some(port) => port.public_address(),
+            None => self.interface_address().ip,
+        }
     }
 
     /// Gives the machine another address instead of its present one: at once if it runs, otherwise when
@@ -232,10 +235,7 @@ impl Machine {
         self.folder.join("console")
     }
 
-    pub(crate) fn make_root(&self, machines: usize) -> Result<()> {
-        let hosts: String = (1..=machines)
-            .map(|number| format!("{} m{number}\n", address(number)))
-            .collect();
+    pub(crate) fn make_root(&self, hosts: &str) -> Result<()> {
         // left over from an interrupted attempt
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder)
@@ -243,7 +243,7 @@ impl Machine {
         }
         root::make_usr_local_mask(&self.usr_local_mask())?;
         let root = self.root_folder();
-        root::make(&root, &self.release, &self.name, &self.id, &hosts)
+        root::make(&root, &self.release, &self.name, &self.id, hosts)
             .and_then(|()| {
                 if self.has_docker {
                     docker::configure_engine(&root)
@@ -262,7 +262,8 @@ impl Machine {
     /// The programs are not built, or the script fails.
     pub fn install(&self, fleet: &Fleet) -> Result<()> {
         // the script runs the programs on the host, so they are adapted to the machine afterwards
-        fleet.install(&self.root(), self.address())?;
+        let is_rented = self.interface.router_port.is_some();
+        fleet.install(&self.root(), (!is_rented).then(|| self.address()))?;
         let programs = fleet.program_files();
         if self.release.can_run(&programs[0]) {
             return Ok(());

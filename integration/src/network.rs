@@ -9,6 +9,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use crate::cgroup::Cgroup;
+use crate::router::{self, RouterPort, Uplink};
 use crate::shell;
 
 /// The network namespace of a lab, with the bridge and the programs that run outside of the
@@ -38,6 +39,11 @@ impl LabNetwork {
         self.ip("link add bridge address 02:99:00:00:00:01 type bridge forward_delay 0")?;
         self.ip(&format!("address add {}/16 dev bridge", Self::ADDRESS))?;
         self.ip("link set bridge up")
+    }
+
+    /// Lets the namespace route between rented machines.
+    pub(crate) fn add_router(&self) -> Result<()> {
+        router::create(&self.namespace)
     }
 
     /// Creates the port of a virtual machine on the bridge.
@@ -88,6 +94,8 @@ pub(crate) struct NetworkInterface {
     namespace: String,
     /// The MAC address.
     mac: String,
+    /// Set if the machine is behind the router instead.
+    pub(crate) router_port: Option<RouterPort>,
 }
 
 /// An IP address of a machine, and the length of its network's prefix. With 32, the machine has no
@@ -100,7 +108,12 @@ pub(crate) struct InterfaceAddress {
 
 impl NetworkInterface {
     /// The interface of a machine, which may not exist yet.
-    pub(crate) fn of(lab: &str, machine: &str, first_address: Ipv4Addr) -> NetworkInterface {
+    pub(crate) fn of(
+        lab: &str,
+        machine: &str,
+        first_address: Ipv4Addr,
+        router_port: Option<RouterPort>,
+    ) -> NetworkInterface {
         let lab = LabNetwork::of(lab);
         let namespace = format!("{}.{machine}", lab.namespace);
         let [_, _, high, low] = first_address.octets();
@@ -109,6 +122,7 @@ impl NetworkInterface {
             port: machine.to_owned(),
             namespace,
             mac: format!("02:99:00:01:{high:02x}:{low:02x}"),
+            router_port,
         }
     }
 
@@ -120,7 +134,11 @@ impl NetworkInterface {
             port,
             mac,
             lab,
+            router_port,
         } = self;
+        if let Some(port) = router_port {
+            return port.connect(&lab.namespace);
+        }
         ip(&format!("netns add {namespace}"))?;
         lab.ip(&format!(
             "link add {port} type veth peer name host0 address {mac} netns {namespace}"
@@ -152,14 +170,24 @@ impl NetworkInterface {
             return Ok(());
         }
         // the namespace exists until its last process has ended; the interface must go at once
-        let _ = self.lab.ip(&format!("link delete {}", self.port));
+        for port in self.ports() {
+            let _ = self.lab.ip(&format!("link delete {port}"));
+        }
         ip(&format!("netns delete {}", self.namespace))
     }
 
     /// Connects the interface to the bridge or disconnects it.
     pub(crate) fn connect(&self, connected: bool) -> Result<()> {
         let state = if connected { "up" } else { "down" };
-        self.lab.ip(&format!("link set {} {state}", self.port))
+        self.ports()
+            .try_for_each(|port| self.lab.ip(&format!("link set {port} {state}")))
+    }
+
+    /// The ends of the machine's cables in the lab's namespace.
+    fn ports(&self) -> impl Iterator<Item = String> {
+        let private = self.router_port.filter(|it| it.uplink == Uplink::Private);
+        let private = private.map(|_| format!("{}-private", self.port));
+        private.into_iter().chain([self.port.clone()])
     }
 
     /// Makes the first connection to or from an interface succeed that was unreachable for a while.

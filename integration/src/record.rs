@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde::{Deserialize, Serialize};
 
 use crate::Process;
+use crate::router::{RouterPort, Uplink};
 
 /// The record of a lab.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -27,6 +28,9 @@ pub(crate) struct Record {
     /// The Debian release of the machines; `None` for the host's own.
     #[serde(default)]
     pub(crate) release: Option<String>,
+    /// The uplinks of the machines, of which the last one repeats; empty without a router.
+    #[serde(default)]
+    pub(crate) uplinks: Vec<Uplink>,
 }
 
 impl Record {
@@ -47,11 +51,20 @@ impl Record {
             machines: 0,
             docker: false,
             release,
+            uplinks: Vec::new(),
         };
         fs::create_dir_all(record.folder())
             .with_context(|| format!("making {}", record.folder().display()))?;
         record.write()?;
         Ok(record)
+    }
+
+    /// Where a machine is connected to the router, if the lab has one.
+    pub(crate) fn router_port(&self, number: usize) -> Option<RouterPort> {
+        Some(RouterPort {
+            uplink: *self.uplinks.iter().take(number).next_back()?,
+            number: number.try_into().ok()?,
+        })
     }
 
     fn describe_owner(&self) -> String {

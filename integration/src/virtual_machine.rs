@@ -98,7 +98,7 @@ impl<'lab> VirtualMachine<'lab> {
                 .arg("-a")
                 .args([&release.path("/"), &root]),
         )?;
-        fleet.install(&root, self.address.into())?;
+        fleet.install(&root, Some(self.address.into()))?;
         ssh::make_key(&self.folder.join("key"))?;
         let mut script = Command::new("sh");
         script.args(["-euc", MAKE_DISKS, "make-disks", &self.name]);

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::build::{run_in_workspace, target_dir};
 
-const PACKAGES: [&str; 17] = [
+const PACKAGES: [&str; 18] = [
     // the build
     "gcc",
     "libc6-dev",
@@ -16,6 +16,7 @@ const PACKAGES: [&str; 17] = [
     "systemd-container",
     "dbus",
     "iproute2",
+    "nftables",
     "etcd-server",
     "etcd-client",
     "openssh-client",
@@ -29,14 +30,13 @@ const PACKAGES: [&str; 17] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 20] = [
+const APPLICATIONS: [&str; 19] = [
     "git",
     "bind9-dnsutils",
     "busybox-static",
     "dnsmasq-base",
     "musl-tools",
     "fence-agents",
-    "nftables",
     "prometheus",
     "jq",
     "nginx-light",

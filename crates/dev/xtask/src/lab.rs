@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand};
-use integration::{Backing, Cluster, Fleet, Lab, guard};
+use integration::{Backing, Cluster, Fleet, Lab, Uplink, guard};
 
 use crate::{build, deps};
 
@@ -31,12 +31,12 @@ enum Action {
     Up(UpOptions),
     /// Open a shell on a machine
     Shell {
-        /// Machine name, or `lab` for this host in the lab's network
+        /// Machine name, `lab` for this host in the lab's network, or `outside` beyond its router
         target: String,
     },
     /// Run a command on a machine and exit with its status
     Run {
-        /// Machine name, or `lab` for this host in the lab's network
+        /// Machine name, `lab` for this host in the lab's network, or `outside` beyond its router
         target: String,
         /// The command and its arguments
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
@@ -105,6 +105,12 @@ struct UpOptions {
     /// Add a line to fleet.conf of the new machines, such as agent_ttl=5s
     #[arg(long, value_name = "LINE", conflicts_with = "bare")]
     conf: Vec<String>,
+    /// Put the machines behind a router: public, private, one-to-one, nat or ipv6; the last repeats
+    #[arg(long, value_name = "UPLINK,...", value_delimiter = ',')]
+    rented: Vec<Uplink>,
+    /// Install fleet, but leave `fleetctl cluster init` and `join` to you
+    #[arg(long, conflicts_with_all = ["bare", "etcd"])]
+    unjoined: bool,
 }
 
 /// Runs a lab command.
@@ -130,11 +136,15 @@ pub(crate) fn run(options: Options) -> Result<()> {
 
 fn up(name: &str, options: &UpOptions) -> Result<()> {
     let exists = Lab::list()?.iter().any(|lab| lab.name() == name);
-    let lab = if exists {
+    let mut lab = if exists {
         Lab::open(name)?
     } else {
         Lab::create(name)?
     };
+    if !options.rented.is_empty() {
+        deps::ensure()?;
+        lab = lab.with_router(&options.rented)?;
+    }
     let mut booted = if options.bare {
         boot_without_fleet(lab, options)?
     } else {
@@ -154,13 +164,18 @@ fn boot_without_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
     Ok(lab)
 }
 
-fn boot_with_fleet(lab: Lab, options: &UpOptions) -> Result<Lab> {
+fn boot_with_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
     deps::ensure()?;
     build::build_fleet(build::default_profile())?;
     let fleet = options
         .conf
         .iter()
         .fold(Fleet::built()?.with_docs(), |fleet, line| fleet.conf(line));
+    if options.unjoined {
+        let fleet = fleet.disabled();
+        lab.boot_with(options.count, |machine| machine.install(&fleet))?;
+        return Ok(lab);
+    }
     let backing = if options.etcd || lab.etcd().is_running() {
         Backing::Etcd
     } else {
@@ -214,14 +229,12 @@ fn down(lab: Lab) -> Result<()> {
 /// Replaces this process with the command, so that signals and the exit status are the command's
 /// own.
 fn exec(lab: &Lab, target: &str, command_line: &[String]) -> Result<()> {
-    let mut command = if target == "lab" {
-        let mut host_command = lab.command(&command_line[0]);
-        host_command.args(&command_line[1..]);
-        host_command
-    } else {
-        lab.machine(target)?.command(command_line)?
+    let mut command = match target {
+        "lab" => lab.command(&command_line[0]),
+        "outside" => lab.outside(&command_line[0]),
+        machine => lab.machine(machine)?.command(&command_line[..1])?,
     };
-    let error = command.exec();
+    let error = command.args(&command_line[1..]).exec();
     Err(error).with_context(|| format!("running {}", command_line.join(" ")))
 }
 

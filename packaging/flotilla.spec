@@ -6,7 +6,7 @@ License: Apache-2.0
 Group: System Environment/Daemons
 Packager: @maintainer@
 Requires: systemd, dbus
-Recommends: rsync, btrfs-progs, restic
+Recommends: rsync, btrfs-progs, restic, wireguard-tools, nftables
 Conflicts: fleet
 
 # the programs are stripped already

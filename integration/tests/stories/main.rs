@@ -50,6 +50,7 @@ mod migration;
 mod monitoring;
 mod names;
 mod namespaces;
+mod network;
 mod new_addresses;
 mod packages;
 mod placement;

@@ -18,6 +18,7 @@
 //! | `subject`, `fingerprint` | to whom a certificate belongs, and what identifies it |
 //! | `join_token` | what a machine needs to become a member |
 //! | `machine_identity`, `user_file`, `private_file` | the files of a machine and of a user |
+//! | `network_key` | a machine's key for WireGuard |
 //! | `signature` | signatures with the key of a certificate |
 //! | `credential_cipher` | encryption of the credentials that units read |
 //! | `tls` | configurations for servers and clients |
@@ -30,6 +31,7 @@ mod join_token;
 mod key_pair;
 mod lineage;
 mod machine_identity;
+mod network_key;
 mod next_identity;
 mod private_file;
 mod signature;
@@ -49,6 +51,7 @@ pub use join_token::{JoinToken, secret_hash};
 pub use key_pair::KeyPair;
 pub use lineage::Lineage;
 pub use machine_identity::MachineIdentity;
+pub use network_key::NetworkKey;
 pub use next_identity::NextIdentity;
 pub use private_file::write_private_file;
 pub use signature::{SIGNATURE_LENGTH, Signer, is_signed_by};

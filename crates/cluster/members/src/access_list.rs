@@ -125,6 +125,27 @@ impl CurrentAccessList {
         self.unknown_machine.notified().await;
     }
 
+    /// Asks the other members for their lists if this machine is behind NAT. A leader that it does not
+    /// know has no tunnel through which it could connect.
+    pub(super) fn refresh_behind_nat(&self) {
+        if self
+            .list
+            .borrow()
+            .peer(&self.machine)
+            .is_some_and(|it| it.behind_nat)
+        {
+            self.unknown_machine.notify_one();
+        }
+    }
+
+    /// Whether an address is in the cluster's network.
+    pub(super) fn is_in_network(&self, ip: std::net::IpAddr) -> bool {
+        self.list
+            .borrow()
+            .network
+            .is_some_and(|it| it.range.contains(ip.to_canonical()))
+    }
+
     /// Returns the other members and their addresses.
     pub fn other_members(&self) -> Vec<(MachineId, String)> {
         let list = self.list.borrow();
@@ -212,9 +233,12 @@ fn identify(
     }
 }
 
-/// The address of a member, as `host:port`.
+/// The address of a member, as `host:port`. A member behind NAT is reached through the network.
 pub fn host_and_port(member: &MemberRecord) -> String {
-    join_port(&member.address, member.port)
+    match &member.peer {
+        Some(peer) if peer.behind_nat => join_port(&peer.address.to_string(), member.port),
+        _ => join_port(&member.address, member.port),
+    }
 }
 
 /// Adds a port to an address.
@@ -264,6 +288,7 @@ mod tests {
             certificate: String::new(),
             certificate_request: String::new(),
             renewal: None,
+            peer: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let alice = UserRecord {
@@ -284,6 +309,7 @@ mod tests {
                 .collect(),
             users: BTreeMap::from([("alice".to_owned(), alice)]),
             ca_replacement: None,
+            network: None,
         }
     }
 

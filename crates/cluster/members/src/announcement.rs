@@ -111,6 +111,7 @@ mod tests {
             certificate,
             certificate_request: String::new(),
             renewal: None,
+            peer: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let mut list = AccessList::default();

@@ -126,8 +126,14 @@ impl MemberConnector {
         };
         let published = machine.and_then(|machine| self.access_list.address(machine));
         let given = (!address.is_empty()).then(|| address.to_owned());
-        let mut candidates: Vec<String> = Vec::new();
-        for candidate in found.into_iter().chain(given).chain(published) {
+        // the store uses the cluster's network only for a member that has no other address
+        let is_tunneled = |address: &String| {
+            let address = address.parse::<std::net::SocketAddr>();
+            address.is_ok_and(|it| self.access_list.is_in_network(it.ip()))
+        };
+        let mut candidates = Vec::from_iter(published.clone().filter(is_tunneled));
+        let found = found.into_iter().filter(|it| !is_tunneled(it));
+        for candidate in found.chain(given).chain(published) {
             if !candidates.contains(&candidate) {
                 candidates.push(candidate);
             }
@@ -156,7 +162,9 @@ impl MemberConnector {
         if greeting::is_expected(stream.get_ref().1) {
             Box::pin(self.greet(&mut stream, owner.as_ref(), other_address)).await?;
         }
-        self.addresses.set_own(own_address);
+        if !self.access_list.is_in_network(own_address) {
+            self.addresses.set_own(own_address);
+        }
         if let Some(Subject::Machine(machine)) = owner.map(|owner| owner.subject) {
             self.addresses.saw(&machine, address);
         }

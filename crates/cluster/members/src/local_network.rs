@@ -23,10 +23,12 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// Maximum number of addresses that are announced.
 const MAX_ADDRESSES: usize = 16;
 
-/// The socket for announcements, with the number of the cluster's port.
+/// The socket for announcements, with the number of the cluster's port. While WireGuard has that
+/// number, all members use the next one.
 pub(super) struct LocalNetwork {
     socket: UdpSocket,
     port: u16,
+    offset: u16,
     identity: Arc<CurrentIdentity>,
 }
 
@@ -35,11 +37,17 @@ impl LocalNetwork {
     ///
     /// # Errors
     /// The port is in use.
-    pub(super) async fn open(identity: Arc<CurrentIdentity>, port: u16) -> io::Result<Self> {
-        let socket = match UdpSocket::bind((Ipv6Addr::UNSPECIFIED, port)).await {
+    pub(super) async fn open(
+        identity: Arc<CurrentIdentity>,
+        port: u16,
+        has_wireguard: bool,
+    ) -> io::Result<Self> {
+        let offset = u16::from(has_wireguard);
+        let number = port.wrapping_add(offset);
+        let socket = match UdpSocket::bind((Ipv6Addr::UNSPECIFIED, number)).await {
             Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
                 // a kernel without IPv6
-                UdpSocket::bind((Ipv4Addr::UNSPECIFIED, port)).await?
+                UdpSocket::bind((Ipv4Addr::UNSPECIFIED, number)).await?
             }
             socket => socket?,
         };
@@ -47,6 +55,7 @@ impl LocalNetwork {
         Ok(LocalNetwork {
             socket,
             port,
+            offset,
             identity,
         })
     }
@@ -72,11 +81,11 @@ impl LocalNetwork {
             let Ok(packet) = announcement.encode(sender, &signer) else {
                 return;
             };
-            for port in ports {
+            for port in ports.iter().map(|it| it.wrapping_add(self.offset)) {
                 let mut target = neighbors;
-                target.set_port(*port);
+                target.set_port(port);
                 if let (SocketAddr::V4(ipv4), true) = (target, is_ipv6) {
-                    target = (ipv4.ip().to_ipv6_mapped(), *port).into();
+                    target = (ipv4.ip().to_ipv6_mapped(), port).into();
                 }
                 if let Err(error) = self.socket.send_to(&packet, target).await {
                     tracing::debug!(%address, %error, "announcing this machine's address failed");

@@ -144,6 +144,7 @@ async fn publish(
             certificate: identity.certificate.clone(),
             certificate_request: String::new(),
             renewal: None,
+            peer: None,
             unknown_fields: UnknownFields::default(),
         };
         let created = records.create_cluster(&authority, &cluster.machine, &member);

@@ -42,6 +42,7 @@ pub(super) async fn replace_identity(
         certificate: identity.certificate.clone(),
         certificate_request: key_pair.certificate_request,
         renewal: None,
+        peer: None,
         unknown_fields: UnknownFields::default(),
     };
     // the record first: a machine without one is locked out, while this function can be repeated

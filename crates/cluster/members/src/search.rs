@@ -11,6 +11,8 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use model::MachineId;
+use model::network::INTERFACE;
+use nix::net::if_::if_nametoindex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -65,10 +67,35 @@ async fn leader_lost(leader: &mut watch::Receiver<Option<MachineId>>) {
 
 impl Search {
     /// Searches whenever it is necessary, and answers other machines that do.
-    pub(super) async fn run(self) -> Infallible {
-        tokio::select! {
-            never = self.search() => never,
-            never = self.listen() => never,
+    pub(super) async fn run(&mut self) -> Infallible {
+        let mut list = self.access_list.subscribe();
+        loop {
+            let has_wireguard = list.borrow().network.is_some();
+            let opened =
+                LocalNetwork::open(self.connector.identity.clone(), self.port, has_wireguard);
+            self.network = opened.await.inspect_err(|error| {
+                tracing::warn!(
+                    port = self.port,
+                    %error,
+                    "cannot use the UDP port: after a change of all addresses, other members on the local network \
+                     do not find this machine by themselves"
+                );
+            }).ok();
+            let switched = async {
+                _ = list
+                    .wait_for(|it| it.network.is_some() != has_wireguard)
+                    .await;
+                // the interface keeps the port until it is removed
+                while list.borrow().network.is_none() && if_nametoindex(INTERFACE).is_ok() {
+                    sleep(MIN_INTERVAL).await;
+                }
+            };
+            tokio::select! {
+                never = self.search() => return never,
+                never = self.listen() => return never,
+                () = switched => {}
+            }
+            self.network = None;
         }
     }
 
@@ -89,6 +116,7 @@ impl Search {
         let mut additions = self.connector.addresses().additions();
         let mut interval = MIN_INTERVAL;
         for round in 1_u32.. {
+            self.access_list.refresh_behind_nat();
             self.announce(true).await;
             self.ask_members().await;
             if leader.borrow().is_some() {

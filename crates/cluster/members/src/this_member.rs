@@ -13,7 +13,6 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::instances::REPORT_INTERVAL;
-use super::local_network::LocalNetwork;
 use super::refresh::refresh_when_outdated;
 use super::search::Search;
 use super::{
@@ -156,24 +155,14 @@ impl ThisMember {
     /// Finds the other members again whenever this machine has no leader, until the result is dropped.
     /// Machines on the same network announce themselves to each other on the UDP port with the number
     /// of the cluster's port.
-    pub async fn search_members(&self) -> AbortOnDropHandle<()> {
-        let port = self.port.number();
-        let network = LocalNetwork::open(self.identity.clone(), port).await;
-        let network = network.inspect_err(|error| {
-            tracing::warn!(
-                port,
-                %error,
-                "cannot use the UDP port: after a change of all addresses, other members on the local network \
-                 do not find this machine by themselves"
-            );
-        });
-        let search = Search {
+    pub fn search_members(&self) -> AbortOnDropHandle<()> {
+        let mut search = Search {
             connector: self.connector.clone(),
             access_list: self.access_list.clone(),
             seeds: self.identity.get().members.clone(),
-            port,
+            port: self.port.number(),
             own_address: self.own_address.subscribe(),
-            network: network.ok(),
+            network: None,
         };
         AbortOnDropHandle::new(tokio::spawn(async move { match search.run().await {} }))
     }

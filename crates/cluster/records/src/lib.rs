@@ -37,6 +37,7 @@ mod epoch;
 mod error;
 mod events;
 mod fencing;
+mod holders;
 mod identity;
 mod join;
 mod leadership;
@@ -72,6 +73,7 @@ pub use etcd_access::{
 };
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};
+pub use holders::HolderWatch;
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
     CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,

@@ -55,6 +55,7 @@ impl TestCluster {
             ["network", id, interface, network] => self.network(id, interface, network),
             ["disconnect", id, interface] => self.disconnect(id, interface),
             ["unusable", id, ip] => self.unusable(id, ip),
+            ["broken-network", id] => self.broken_network(id),
             ["witness", id] => {
                 let (witness, machine) = (true, self.cluster.machines[*id].clone());
                 self.apply(RecordChange::Machine(
@@ -286,6 +287,15 @@ impl TestCluster {
         let mut machine = self.cluster.machines[id].clone();
         let networks = machine.networks.as_mut().unwrap().remove_entry(interface);
         machine.disconnected_networks.extend(networks);
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+    }
+
+    /// The cluster's network does not work on a machine.
+    fn broken_network(&mut self, id: &str) {
+        let mut machine = self.cluster.machines[id].clone();
+        let state = machine.network.get_or_insert_default();
+        state.address = "10.213.0.1".parse().ok();
+        state.problem = "wg is not installed".to_owned();
         self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
     }
 

@@ -100,9 +100,11 @@ impl Interfaces {
                 .any(|it| it.network.ip == ip && !it.of_unit)
     }
 
-    /// The machine's own addresses in its networks, without temporary ones.
+    /// The machine's own addresses in its networks, without temporary ones. The store must work without
+    /// the cluster's network, so that one is left out.
     pub fn own_addresses(&self) -> BTreeSet<IpAddr> {
         let external = self.0.iter().filter(|it| it.state != LinkState::Internal);
+        let external = external.filter(|it| it.name != model::network::INTERFACE);
         let addresses = external.flat_map(Interface::own_addresses);
         let lasting = addresses.filter(|it| it.network.ip.is_ipv4() || !it.is_secondary);
         lasting.map(|address| address.network.ip).collect()

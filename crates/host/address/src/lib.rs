@@ -30,7 +30,7 @@ mod interfaces;
 mod mac;
 mod ndp;
 mod neighbours;
-mod netlink;
+pub mod netlink;
 mod network_watch;
 mod plan;
 mod readable;

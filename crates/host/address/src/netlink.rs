@@ -20,7 +20,7 @@ use nix::errno::Errno;
 
 pub(crate) use types::{Change, InterfaceAddress, Placement};
 
-pub(crate) use socket::Monitor;
+pub use socket::{Monitor, change, dump};
 
 /// The metric of the route to a unit's network. The machine's own routes have lower ones, and win.
 const ROUTE_METRIC: u32 = 1 << 20;
@@ -48,7 +48,9 @@ pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
             let gone = [Errno::EADDRNOTAVAIL, Errno::ENODEV];
             socket::change(RouteNetlinkMessage::DelAddress(message), 0, &gone)
         }
-        Change::PromoteSecondaries(interface) => promote_secondaries(*interface),
+        Change::PromoteSecondaries(interface) => {
+            enable_ipv4_option(*interface, IPV4_DEVCONF_PROMOTE_SECONDARIES)
+        }
         Change::Restore(address) => {
             // the kernel derives the route from an address whenever that is set
             let mut messages = address_messages()?.into_iter();
@@ -58,6 +60,21 @@ pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
             })
         }
     }
+}
+
+/// Makes an address the only permanent IPv4 address of an interface. Those of units stay.
+pub fn set_own_address(interface: u32, wanted: IpNetwork) -> io::Result<()> {
+    for it in addresses()? {
+        if it.interface == interface
+            && it.is_permanent
+            && it.network.ip.is_ipv4()
+            && it.network != wanted
+        {
+            apply(&Change::Delete(it), 0)?;
+        }
+    }
+    let message = RouteNetlinkMessage::NewAddress(address_message(wanted, interface));
+    socket::change(message, NLM_F_CREATE, &[Errno::EEXIST])
 }
 
 /// Deletes the route of an address that stays. An IPv6 route may serve other addresses, and expires.
@@ -95,8 +112,9 @@ fn put_route(placement: &Placement, lifetime: u32) -> io::Result<()> {
     socket::change(route, NLM_F_CREATE | NLM_F_APPEND, &[Errno::EEXIST])
 }
 
-fn promote_secondaries(interface: u32) -> io::Result<()> {
-    let option = DefaultNla::new(IPV4_DEVCONF_PROMOTE_SECONDARIES, 1_u32.to_ne_bytes().into());
+/// Switches an option of an interface on. `linux/ip.h` has the numbers.
+pub fn enable_ipv4_option(interface: u32, option: u16) -> io::Result<()> {
+    let option = DefaultNla::new(option, 1_u32.to_ne_bytes().into());
     let mut options = vec![0; option.buffer_len()];
     option.emit(&mut options);
     let options = AfSpecInet::Other(DefaultNla::new(IFLA_INET_CONF | NLA_F_NESTED, options));

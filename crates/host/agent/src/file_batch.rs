@@ -68,6 +68,7 @@ impl FileBatch {
         }));
         self.must_reload |=
             ports::replace_taken(systemd, files, &with_ports, &self.restarts, &mut results).await;
+        Box::pin(ports::close_private(agent, &self, &mut results)).await;
         let claimed = self.claim(agent, &mut results).await;
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
         let mut changed = results.changed();

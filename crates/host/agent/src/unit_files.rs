@@ -70,6 +70,8 @@ pub struct Directories {
     pub podman: Podman,
     /// The files that lead units to the cluster's names; none if the machine serves none.
     pub names: Option<NameFiles>,
+    /// The files of the cluster's network; none if the machine cannot have one.
+    pub network: Option<network::NetworkFiles>,
 }
 
 impl Directories {
@@ -85,6 +87,7 @@ impl Directories {
             files: root.join("files"),
             podman: Podman::in_directory(root),
             names: Some(NameFiles::new(root.join("names"))),
+            network: None,
         }
     }
 }
@@ -101,6 +104,7 @@ impl Default for Directories {
             files: model::files::DIRECTORY.into(),
             podman: Podman::default(),
             names: None,
+            network: None,
         }
     }
 }

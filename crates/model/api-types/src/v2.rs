@@ -20,6 +20,7 @@ mod load;
 mod machine;
 mod member_report;
 mod naming;
+mod network;
 mod operation;
 mod order;
 mod overrides;
@@ -64,6 +65,7 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use model::endpoints::Endpoint;
 pub use model::names::{NamedUnit, Resolution};
+pub use network::{NetworkMachine, NetworkRequest, NetworkStatus};
 pub use operation::{
     Operation, OperationStep, OperationWait, Rebalancing, ScaleRequest, Scaled, WaitKind,
 };

@@ -125,7 +125,10 @@ impl UnitCopy<'_> {
     /// Returns an endpoint for each `Port=`; none unless the copy is listed.
     pub fn endpoints(&self) -> Vec<Endpoint> {
         let own_address = self.requirements.addresses.first();
-        let own_address = own_address.map(|it| it.ip().to_string());
+        let own_address = own_address
+            .map(|it| it.ip())
+            .or(self.machine.network_address());
+        let own_address = own_address.map(|it| it.to_string());
         let address = own_address.as_ref().unwrap_or(&self.machine.address);
         // a machine may register any text, and clients copy endpoints into configuration files
         let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_".contains(c);

@@ -26,6 +26,7 @@
 //! | [`event`] | what `fleetctl events` shows |
 //! | [`fence`], [`handover`] | how units with `Fence=yes` and `MoveOrder=start-first` move |
 //! | [`address`] | the addresses of units (`Address=`) |
+//! | [`network`] | the cluster's private network |
 //! | [`volume`] | the directories in which units keep data, and their records |
 //! | [`endpoints`], [`names`] | where clients find the units that take requests |
 //! | [`text`], [`escape`] | phrases that the command line and the web page share |
@@ -61,6 +62,7 @@ pub mod machine;
 pub mod maintenance;
 pub mod names;
 pub mod namespace;
+pub mod network;
 pub mod operation;
 pub mod order;
 mod pending_reason;

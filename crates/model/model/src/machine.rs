@@ -13,6 +13,7 @@ use unitfile::UnitName;
 
 use crate::address::Networks;
 use crate::encoding::{epoch, is_default, millis, optional_millis, seconds};
+use crate::network::NetworkState;
 use crate::quadlet::PodmanVersion;
 use crate::{Protocols, Resources, UnknownFields};
 
@@ -158,6 +159,9 @@ pub struct Machine {
     /// The value of its metadata key `store_zone_key`; empty if it has none, and in earlier releases.
     #[serde(default, skip_serializing_if = "is_default")]
     pub zone: String,
+    /// Its part of the cluster's network, if there is one.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub network: Option<Box<NetworkState>>,
 }
 
 impl Machine {
@@ -186,6 +190,8 @@ impl Machine {
             early_expiry: false,
             witness: false,
             zone: String::new(),
+
+            network: None,
         }
     }
 }

@@ -47,6 +47,8 @@ pub enum Refusal {
     NoInterface(UnitAddress),
     /// This interface would get an address of the unit, but is down or has no carrier.
     NoCarrier(String),
+    /// The cluster's network does not work on the machine, for this reason.
+    NetworkBroken(String),
     /// The machine has a unit of its own with this name, from the given file.
     OwnUnit(UnitName, String),
     /// The machine cannot have a volume of the unit.
@@ -166,6 +168,9 @@ impl Refusal {
                     "{} no carrier on {interface} (Address=)",
                     verb("has", "have")
                 )
+            }
+            Refusal::NetworkBroken(problem) => {
+                format!("{} a broken network ({problem})", verb("has", "have"))
             }
             Refusal::OwnUnit(unit, origin) => {
                 format!(

@@ -30,6 +30,7 @@ impl Refusal {
             Refusal::NoCarrier(interface) => {
                 format!("connect {interface} of this machine, or set it up")
             }
+            Refusal::NetworkBroken(_) => "repair the network of this machine".to_owned(),
             Refusal::OwnUnit(..) => "choose another name for the unit".to_owned(),
             Refusal::Volume(refusal) => refusal.remedy(),
             Refusal::Witness => "remove witness= from the fleet.conf of this machine".to_owned(),
@@ -74,6 +75,7 @@ impl Refusal {
             | Refusal::UnitFilesUnwritable
             | Refusal::NoInterface(_)
             | Refusal::NoCarrier(_)
+            | Refusal::NetworkBroken(_)
             | Refusal::Volume(_)
             | Refusal::NoPodman(..)
             | Refusal::UnsupportedOption(_)

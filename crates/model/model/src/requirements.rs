@@ -3,6 +3,7 @@
 //! `options` is the table of all options. "Add an option" in `crates/README.md` has the steps.
 
 mod error;
+mod exposure;
 mod expression;
 mod files;
 mod health_check;
@@ -31,6 +32,7 @@ use crate::volume::{VolumeMode, VolumeName, Volumes};
 use crate::{MachineId, Namespace, Resources};
 
 pub use error::RequirementsError;
+pub use exposure::Exposure;
 pub use expression::{Expression, ExpressionError};
 pub use files::{FilesError, check_named_paths};
 pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};

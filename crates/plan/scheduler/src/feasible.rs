@@ -154,6 +154,11 @@ impl<'a> View<'a> {
         if !machine.unwritable_units.is_empty() {
             return Err(Refusal::UnitFilesUnwritable);
         }
+        if let Some(problem) = member.and_then(|it| it.network_problem.as_ref())
+            && !has_its_data
+        {
+            return Err(Refusal::NetworkBroken(problem.clone()));
+        }
         if let Some(cordon) = machine.cordon().filter(|_| !has_its_data) {
             return Err(Refusal::Cordoned(cordon.reason.clone()));
         }

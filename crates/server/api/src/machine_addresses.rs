@@ -15,7 +15,9 @@ impl Api {
         let mut addresses = MachineAddresses::new();
         if let Some(handle) = &self.cluster {
             let list = handle.access_list.subscribe();
-            for (id, member) in &list.borrow().members {
+            let list = list.borrow();
+            for (id, member) in &list.members {
+                addresses.extend(list.peer(id).map(|it| (it.address, id.clone())));
                 addresses.extend(member.address.parse().ok().map(|ip| (ip, id.clone())));
             }
         }

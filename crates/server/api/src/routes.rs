@@ -252,6 +252,12 @@ fn v2() -> Vec<Route> {
         DELETE "/cluster/tokens" Admin => cluster::tokens::delete;
         /// removes a machine and revokes its certificate; `force=1` also if it is online
         DELETE "/cluster/members/{id}" Admin => cluster::members::delete;
+        /// the network, the paths between the machines, and the ports that it closes
+        GET "/cluster/network" Viewer => cluster::network::get;
+        /// enables the network, which becomes active when all paths work: `{"range":"10.213.0.0/16"}`
+        PUT "/cluster/network" Admin => cluster::network::put;
+        /// disables the network
+        DELETE "/cluster/network" Admin => cluster::network::delete;
         /// the users and their roles
         GET "/cluster/users" Admin => cluster::users::list;
         /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](namespaces.md#limited-users) the user

@@ -34,6 +34,8 @@ pub enum Command {
         /// The address.
         ip: IpAddr,
     },
+    /// Keep this machine in the cluster's network. Only systemd runs this command.
+    RunNetwork,
     /// Answer DNS queries. Only systemd runs this command.
     ServeNames {
         /// The directory with the zone.
@@ -130,6 +132,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
             return match argument.as_str() {
                 "version" => Ok(Command::Version),
                 "volume" => Ok(Command::Volume(arguments.collect())),
+                "run-network" => Ok(Command::RunNetwork),
                 "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
                 "serve-names" => serve_names(arguments.next(), Role::Authority)
                     .ok_or(UsageError::Argument(program)),

@@ -8,6 +8,7 @@ mod contents;
 mod engine;
 mod liveness;
 mod membership;
+mod network;
 mod start;
 mod state_dump;
 mod task_group;
@@ -166,6 +167,7 @@ impl<S: Systemd> Daemon<S> {
             })
         });
         let source = contents.clone().map(|it| Arc::new(AgentContents(it)) as _);
+        let network_files = directories.network;
         let agent = Agent::new(
             registry.clone(),
             systemd,
@@ -222,7 +224,8 @@ impl<S: Systemd> Daemon<S> {
         if let Some(contents) = contents {
             daemon.start_contents(contents);
         }
-        daemon.start_membership(&config, membership);
+        let network = daemon.start_network(network_files, handle.clone());
+        daemon.start_membership(&config, membership, network);
         daemon.start_agent();
         daemon.start_volumes();
         daemon.start_engine(&config, handle);

@@ -14,6 +14,7 @@ mod kept_out;
 pub mod lock;
 pub mod log;
 pub mod machine;
+mod mesh;
 mod metrics;
 mod network_changes;
 pub mod notify;

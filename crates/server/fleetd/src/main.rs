@@ -37,6 +37,9 @@ fn main() -> ExitCode {
         Ok(args::Command::ServeNames { directory, role }) => {
             return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
         }
+        Ok(args::Command::RunNetwork) => {
+            return run_service(c"fleet-network", network::serve(network::NetworkFiles));
+        }
         Ok(args::Command::Volume(arguments)) => return volumes::task::main(&arguments),
         Ok(args::Command::LinkRelay { directory, is_up }) => {
             let files = NameFiles::new(directory);

@@ -49,6 +49,7 @@ impl Paths {
                     units: config.units_directory.clone(),
                     receipts: config.state_directory.clone(),
                     names: Some(NameFiles::new("/run/fleet/names")),
+                    network: Some(network::NetworkFiles),
                     ..Directories::default()
                 },
             });
@@ -90,6 +91,7 @@ impl Paths {
                 files: state_home.join("fleet/files"),
                 podman: Podman::in_directory(&state_home.join("fleet")),
                 names: None,
+                network: None,
             },
         })
     }

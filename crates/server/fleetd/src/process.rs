@@ -22,6 +22,7 @@ use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
+use crate::mesh;
 use crate::network_changes::{NetworkChanges, set_member_address};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
@@ -78,6 +79,8 @@ impl Process {
                 member.look_for_original(&machine_id).await;
             }
             if let Some(original) = member.connector.instances().original() {
+                // with the original's key, this machine would draw its packets
+                mesh::remove(self.paths.directories.network).await;
                 let socket = &self.paths.api_socket;
                 return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
             }
@@ -96,10 +99,12 @@ impl Process {
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
         // the store of a new member starts when it has found another one
-        let _search = match member.as_ref().filter(|_| embedded_store) {
-            Some(member) => Some(member.search_members().await),
-            None => None,
-        };
+        let _search = member
+            .as_ref()
+            .filter(|_| embedded_store)
+            .map(ThisMember::search_members);
+        let _mesh =
+            mesh::follow(self.paths.directories.network, &machine_id, member.as_ref()).await;
         let store = if embedded_store {
             tokio::select! {
                 store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),

@@ -4,6 +4,7 @@ mod backup;
 mod init;
 mod join;
 mod key_file;
+mod network;
 mod new_records;
 mod recover;
 mod releases;
@@ -39,6 +40,7 @@ pub(crate) enum ClusterCommand {
     Join(join::Options),
     Token(token::Options),
     Status(status::Options),
+    Network(network::Options),
     Remove(remove::Options),
     User(user::Options),
     ReplaceCa(replace_ca::Options),
@@ -89,6 +91,7 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Join(options) => join::run(global, options).await,
         ClusterCommand::Token(options) => token::run(&client().await?, options).await,
         ClusterCommand::Status(options) => status::run(&client().await?, options).await,
+        ClusterCommand::Network(options) => network::run(&client().await?, options).await,
         ClusterCommand::Remove(options) => remove::run(&client().await?, options).await,
         ClusterCommand::User(options) => user::run(&client().await?, options).await,
         ClusterCommand::ReplaceCa(options) => replace_ca::run(global, options).await,

@@ -107,6 +107,9 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     if !explanation.fence_problem.is_empty() {
         text += &warnings::line(&WarningKind::ClusterProblem.says(&explanation.fence_problem));
     }
+    for problem in &explanation.network_problems {
+        text += &warnings::line(&WarningKind::ClusterProblem.says(problem));
+    }
     if explanation.machines.is_empty() {
         return text;
     }

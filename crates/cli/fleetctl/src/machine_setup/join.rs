@@ -8,7 +8,7 @@ use anyhow::{anyhow, bail, ensure};
 use api_types::v2::{JoinRequest, JoinResponse, Member};
 use client::{Client, ClientError, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
-use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
+use identity::{JoinToken, KeyPair, MachineIdentity, NetworkKey, secret_hash, tls};
 use terminal::output;
 use tokio::time::{Instant, sleep};
 
@@ -65,7 +65,11 @@ pub(crate) async fn join(
         }
         machine.discard_identity().await?;
         let identity = request_identity(global, &members, token, &machine, conf.cluster_port, wait);
-        identity.await?.save(&directory)?;
+        let (identity, access_list) = identity.await?;
+        identity.save(&directory)?;
+        if let Some(list) = access_list {
+            machine.save_access_list(list.as_bytes())?;
+        }
         output::eprint(&format!("Certificate saved in {}", directory.display()));
     }
     machine
@@ -161,7 +165,18 @@ fn names(members: &[Endpoint]) -> String {
     names.join(", ")
 }
 
-/// Asks a member for a certificate.
+/// The addresses of this machine, without one that it has from an earlier membership.
+fn own_addresses() -> Vec<std::net::IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let outside = all.filter(|it| it.interface_name != model::network::INTERFACE);
+    let addresses = outside.filter_map(|it| {
+        let ipv4 = it.address?.as_sockaddr_in().map(|it| it.ip().into());
+        ipv4.or_else(|| Some(it.address?.as_sockaddr_in6()?.ip().into()))
+    });
+    addresses.take(MAX_ADDRESSES).collect()
+}
+
+/// Asks a member for a certificate. Also returns the access list, if the cluster has a network.
 async fn request_identity(
     global: &GlobalOptions,
     members: &[Endpoint],
@@ -169,7 +184,7 @@ async fn request_identity(
     machine: &ThisMachine,
     port: u16,
     wait: Duration,
-) -> anyhow::Result<MachineIdentity> {
+) -> anyhow::Result<(MachineIdentity, Option<String>)> {
     let key_pair = KeyPair::load_or_generate(&machine.join_file())?;
     // no other machine knows this text
     let text = secret_hash(&key_pair.key);
@@ -179,6 +194,8 @@ async fn request_identity(
         certificate_request: key_pair.certificate_request,
         port,
         probe: text.clone(),
+        network_key: NetworkKey::derive(&key_pair.key).public(),
+        own_addresses: own_addresses(),
     };
     let client = connect_to_members(global, members, tls::join_config(token)?)?;
     let probe = Probe::open(port, text).await?;
@@ -192,14 +209,21 @@ async fn request_identity(
         "{} returned the certificate of another CA",
         names(members)
     );
-    Ok(MachineIdentity {
+    if response.behind_nat {
+        output::eprint(&format!(
+            "This machine is behind NAT ({}); the members reach it through the network",
+            response.address
+        ));
+    }
+    let identity = MachineIdentity {
         ca: response.ca,
         certificate: response.certificate,
         key: key_pair.key,
         members: with_given(members, response.members),
         new_authority_key: None,
         is_new_member: true,
-    })
+    };
+    Ok((identity, response.access_list))
 }
 
 /// Sends the request. If no member answers, repeats it for up to `wait`: the members may start at the same

@@ -376,6 +376,8 @@ impl MemberState {
         let subject = machine_subject(&request.machine_id);
         let certificate = self.authority.sign(&request.certificate_request, &subject);
         JoinResponse {
+            access_list: None,
+            behind_nat: false,
             ca: self.authority.certificate().to_owned(),
             certificate: certificate.unwrap(),
             address: "127.0.0.1".to_owned(),

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use api_types::v2;
 use hyper::body::Bytes;
-use model::protocol::{CA_REPLACEMENT, OPERATIONS, VOLUMES};
+use model::protocol::{CA_REPLACEMENT, NETWORK, OPERATIONS, VOLUMES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request};
@@ -55,6 +55,24 @@ impl Client {
     pub fn remove_member(&self, id: &str, force: bool) -> Request<()> {
         let path = format!("/cluster/members/{}", percent_encode(id));
         self.delete(&path).flag("force", force).slow()
+    }
+
+    /// Returns the state of the cluster's network.
+    pub fn network(&self) -> Request<v2::NetworkStatus> {
+        self.get("/cluster/network").since(NETWORK).slow()
+    }
+
+    /// Begins the trial of the network.
+    pub fn enable_network(&self, request: &v2::NetworkRequest) -> Request<()> {
+        self.put("/cluster/network")
+            .since(NETWORK)
+            .json(request)
+            .slow()
+    }
+
+    /// Switches the network off.
+    pub fn disable_network(&self) -> Request<()> {
+        self.delete("/cluster/network").since(NETWORK).slow()
     }
 
     /// Lists the users of the cluster.

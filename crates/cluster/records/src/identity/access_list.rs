@@ -8,7 +8,9 @@ use etcd_client::{GetOptions, KeyValue};
 use model::MachineId;
 use serde::{Deserialize, Serialize};
 
-use super::{CaReplacementRecord, IdentityRecords, MemberRecord, REPLACEMENT, UserRecord, decode};
+use super::{
+    CaReplacementRecord, IdentityRecords, MemberRecord, NETWORK, REPLACEMENT, UserRecord, decode,
+};
 
 /// The members and the users of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -24,6 +26,9 @@ pub struct AccessList {
     /// The latest replacement of the CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ca_replacement: Option<CaReplacementRecord>,
+    /// The cluster's network, if it has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub network: Option<model::network::Network>,
 }
 
 /// Follows the access list.
@@ -117,6 +122,9 @@ impl AccessList {
             Some(("user", name)) => set(&mut self.users, name.to_owned(), written.and_then(decode)),
             None if key.strip_prefix(prefix) == Some(REPLACEMENT) => {
                 self.ca_replacement = written.and_then(decode);
+            }
+            None if key.strip_prefix(prefix) == Some(NETWORK) => {
+                self.network = written.and_then(decode);
             }
             _ => {}
         }

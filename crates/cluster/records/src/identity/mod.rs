@@ -6,6 +6,7 @@
 //! | `ca` | certificate and private key of the CA | the cluster is created; the CA is replaced |
 //! | `replacement` | certificate of the new CA, phase | the CA is replaced |
 //! | `member/<machine>` | certificate and address of a machine | it joins, or changes its address or key |
+//! | `network` | range of the cluster's network; whether it is active | an admin enables it; a machine finds all paths working |
 //! | `user/<name>` | fingerprint of the user's certificate, role, expiry, browsers | an admin adds the user; a browser signs in or out |
 //! | `token/<hash>` | when the join token expires | an admin makes a token |
 //! | `credential/<name>` | version, time and author of a credential | it is set, or a deployment ends |
@@ -18,6 +19,7 @@ mod access_list;
 mod ca_replacement;
 mod credentials;
 mod members;
+mod network;
 mod tokens;
 mod users;
 mod values;
@@ -49,6 +51,9 @@ const HIDDEN_PREFIX: &str = "\0fleet/";
 /// The key of the latest replacement of the CA. It sorts between the members and the users, so that one
 /// watch follows all three.
 const REPLACEMENT: &str = "replacement";
+
+/// The key of the network, which the same watch follows.
+const NETWORK: &str = "network";
 
 /// The records of the cluster's identity. Cheap to clone.
 #[derive(Clone)]

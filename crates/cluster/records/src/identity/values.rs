@@ -83,6 +83,9 @@ pub struct MemberRecord {
     /// Set while the machine changes to a new CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewal: Option<Renewal>,
+    /// Its place in the cluster's network. It stays while the network is off.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<model::network::Peer>,
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,

@@ -36,6 +36,7 @@ fn member(name: &str) -> MemberRecord {
         certificate: format!("certificate of {name}"),
         certificate_request: format!("request of {name}"),
         renewal: None,
+        peer: None,
         unknown_fields: model::UnknownFields::default(),
     }
 }

@@ -25,11 +25,7 @@ const MAX_DATAGRAM: usize = 32 * 1024;
 const DUMP_ATTEMPTS: usize = 10;
 
 /// Changes something. The errors in `harmless` count as success.
-pub(super) fn change(
-    message: RouteNetlinkMessage,
-    flags: u16,
-    harmless: &[Errno],
-) -> io::Result<()> {
+pub fn change(message: RouteNetlinkMessage, flags: u16, harmless: &[Errno]) -> io::Result<()> {
     match request(message, NLM_F_ACK | flags) {
         Err(error)
             if harmless
@@ -43,7 +39,7 @@ pub(super) fn change(
 }
 
 /// Reads a list that has not changed meanwhile.
-pub(super) fn dump(message: &RouteNetlinkMessage) -> io::Result<Vec<RouteNetlinkMessage>> {
+pub fn dump(message: &RouteNetlinkMessage) -> io::Result<Vec<RouteNetlinkMessage>> {
     for _ in 1..DUMP_ATTEMPTS {
         match request(message.clone(), NLM_F_DUMP) {
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -61,7 +57,7 @@ fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetl
     let mut buffer = vec![0; MAX_DATAGRAM];
     let bytes = &mut buffer[..message.buffer_len()];
     message.serialize(bytes);
-    let socket = open(SockFlag::SOCK_CLOEXEC, 0)?;
+    let socket = open(SockProtocol::NetlinkRoute, SockFlag::SOCK_CLOEXEC, 0)?;
     send(socket.as_raw_fd(), bytes, MsgFlags::empty())?;
     let mut answers = Vec::new();
     loop {
@@ -85,27 +81,32 @@ fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetl
     }
 }
 
-fn open(flags: SockFlag, groups: u32) -> io::Result<OwnedFd> {
-    let socket = socket(
-        AddressFamily::Netlink,
-        SockType::Raw,
-        flags,
-        SockProtocol::NetlinkRoute,
-    )?;
+fn open(protocol: SockProtocol, flags: SockFlag, groups: u32) -> io::Result<OwnedFd> {
+    let socket = socket(AddressFamily::Netlink, SockType::Raw, flags, protocol)?;
     bind(socket.as_raw_fd(), &NetlinkAddr::new(0, groups))?;
     Ok(socket)
 }
 
-/// Notices changes of addresses and links.
-pub(crate) struct Monitor {
+/// Notices changes in the kernel.
+pub struct Monitor {
     socket: OwnedFd,
     readable: Readable,
 }
 
 impl Monitor {
+    /// Follows addresses and links.
     pub(crate) fn start() -> io::Result<Monitor> {
-        let groups = u32::try_from(GROUPS).unwrap_or(0);
-        let socket = open(SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK, groups)?;
+        Monitor::of(SockProtocol::NetlinkRoute, GROUPS)
+    }
+
+    /// Follows the multicast groups in a bit mask.
+    pub fn of(protocol: SockProtocol, groups: i32) -> io::Result<Monitor> {
+        let groups = u32::try_from(groups).unwrap_or(0);
+        let socket = open(
+            protocol,
+            SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK,
+            groups,
+        )?;
         Ok(Monitor {
             readable: Readable::new(&socket)?,
             socket,
@@ -113,7 +114,7 @@ impl Monitor {
     }
 
     /// Waits for the next change. Several changes at a time count as one.
-    pub(crate) async fn changed(&self) -> io::Result<()> {
+    pub async fn changed(&self) -> io::Result<()> {
         let mut buffer = [0; 8192];
         let mut receive = || recv(self.socket.as_raw_fd(), &mut buffer, MsgFlags::empty());
         let first = self.readable.read(|| match receive() {

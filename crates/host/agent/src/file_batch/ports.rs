@@ -1,14 +1,18 @@
-//! Replaces the automatic ports that other programs have taken while their units were down.
+//! Prepares the ports of units: replaces automatic ones that other programs have taken, and closes
+//! private ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use agent_plan::{Outcome, Version};
+use agent_plan::{Failure, Outcome, Version};
 use model::ActiveState;
+use model::requirements::Exposure;
 use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::results::Results;
+use crate::Agent;
+use crate::blocking::run_blocking;
 use crate::failure::systemd_failure;
 use crate::unit_files::UnitFiles;
 
@@ -45,4 +49,45 @@ pub(super) async fn replace_taken(
         }
     }
     must_reload
+}
+
+/// Keeps units with private ports from starting until these are closed.
+pub(super) async fn close_private<S: Systemd>(
+    agent: &Agent<S>,
+    batch: &super::FileBatch,
+    results: &mut Results,
+) {
+    let Err(error) = agent.close_ports().await else {
+        return;
+    };
+    for version in batch.writes.iter().chain(&batch.checks) {
+        let name = &version.spec.names.record;
+        let ports = Exposure::of(name, &version.file, &agent.files.ports(name));
+        if results.continues(name) && ports.private().next().is_some() {
+            results.revoke(
+                name,
+                Failure::transient(format!("cannot close its ports: {error}")),
+            );
+        }
+    }
+}
+
+impl<S: Systemd> Agent<S> {
+    /// Closes the private ports of this machine's units, if the cluster has a network.
+    ///
+    /// # Errors
+    /// The service of the network cannot close them.
+    pub async fn close_ports(&self) -> std::io::Result<()> {
+        let Some(network) = self
+            .files
+            .directories
+            .network
+            .filter(|it| it.mesh().exists())
+        else {
+            return Ok(());
+        };
+        let files = Arc::clone(&self.files);
+        run_blocking(move || files.publish_ports(network)).await??;
+        network.ports_closed().await
+    }
 }

@@ -10,12 +10,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
 use std::ops::Range;
 
 use model::UnitSpec;
-use model::requirements::{AutoPorts, port_variable};
-use unitfile::{Hash, UnitName};
+use model::requirements::{AutoPorts, Exposure, port_variable};
+use unitfile::{Hash, UnitFile, UnitName};
 
 use super::drop_in::DropIn;
 use super::error::OrFileError as _;
-use super::{FileError, UnitFiles};
+use super::{FileError, UnitFiles, read_stored_text, receipts};
 
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-ports.conf");
 
@@ -34,6 +34,22 @@ impl UnitFiles {
     /// Whether any program listens on a port of a unit.
     pub(crate) fn has_port_in_use(&self, name: &UnitName) -> bool {
         self.ports(name).into_values().any(is_in_use)
+    }
+
+    /// Tells the service of the cluster's network the ports of all units on this machine.
+    pub(crate) fn publish_ports(&self, network: network::NetworkFiles) -> io::Result<()> {
+        let _lock = self.unit_file_lock.lock();
+        let mut all = Exposure::default();
+        for name in receipts::names_in(&self.directories.receipts).map_err(io::Error::other)? {
+            if !name.is_template()
+                && let Ok(text) = read_stored_text(&self.path(&name))
+                && let Ok(file) =
+                    UnitFile::from_canonical(&text).or_else(|_| UnitFile::parse(text.as_bytes()))
+            {
+                all.add(Exposure::of(&name, &file, &self.ports(&name)));
+            }
+        }
+        network.ports().write(&all)
     }
 
     /// Reads the choices of an earlier agent.

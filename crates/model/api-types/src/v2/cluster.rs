@@ -42,6 +42,12 @@ pub struct JoinRequest {
     /// without TLS, and closes the connection. The member connects and compares it, so that a
     /// blocked port is noticed before the machine joins.
     pub probe: String,
+    /// The machine's public key for WireGuard; empty in earlier releases.
+    #[serde(default)]
+    pub network_key: String,
+    /// The addresses of its interfaces. If the request comes from another one, it has passed a NAT.
+    #[serde(default)]
+    pub own_addresses: Vec<std::net::IpAddr>,
 }
 
 /// The identity of a new member.
@@ -56,6 +62,12 @@ pub struct JoinResponse {
     pub address: String,
     /// Addresses of members, as `host:port`.
     pub members: Vec<String>,
+    /// The access list as JSON, if the cluster has a network: the machine needs it for its tunnels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access_list: Option<String>,
+    /// Whether the members can connect to the machine only through the network.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub behind_nat: bool,
 }
 
 /// Asks for a join token.
@@ -159,6 +171,9 @@ pub struct ClusterStatus {
     /// The servers of an external etcd. Empty if the members store the records themselves.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub etcd_servers: Vec<String>,
+    /// The cluster's network, if it has one and the records can be read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub network: Option<super::NetworkStatus>,
     /// The members, by machine ID.
     pub members: Vec<Member>,
     /// Whether the store has a leader, and most voters can save writes.

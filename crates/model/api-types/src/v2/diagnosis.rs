@@ -48,6 +48,7 @@ impl ClusterStatus {
                 "The automatic backup on {machine} has failed: {error}."
             ))
         }));
+        problems.extend(self.network.iter().flat_map(|it| it.problems(None, &name)));
         problems.extend(self.clock_problems(&name));
         problems.extend(describe_missing_copies(&self.missing_copies, &name));
         problems.extend(

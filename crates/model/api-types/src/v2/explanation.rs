@@ -39,6 +39,9 @@ pub struct Explanation {
     /// unit has none.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fence_problem: String,
+    /// Why other machines may not reach the unit.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub network_problems: Vec<String>,
     /// The units whose data a move of this one leaves behind: itself, and those that move with it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sticky_units: Vec<StickyUnit>,

@@ -98,6 +98,8 @@ options! {
     "#ports" {
         /// a port on which the unit listens
         PORT "Port": Port, V1_1, [];
+        /// ports that the cluster's network leaves open to everyone; a list
+        PUBLIC_PORT "PublicPort": PublicPorts, V1_4, [AllMachines, Resets];
     }
     "#when-the-machine-is-lost" {
         /// how long the unit waits for its lost machine

@@ -12,7 +12,7 @@ use super::parse::MAX_EXPRESSIONS;
 use super::section::{Section, quoted_list};
 use super::update_action::{can_reload, reloads};
 use super::values::split_weight;
-use super::{Expression, Peer, Requirements, health_check, port};
+use super::{Expression, Peer, Requirements, exposure, health_check, port};
 use crate::fence::max_stop_time;
 use crate::glob::Pattern;
 use crate::{Release, limits};
@@ -171,6 +171,11 @@ fn check_values(section: &Section<'_>, option: &FleetOption) -> Result<(), Requi
     let is_valid = |value: &str| {
         (value.is_empty() && option.is(Property::Resets)) || (option.syntax.accepts)(value)
     };
+    if option.name == typed::PUBLIC_PORT.option.name
+        && let Some(word) = exposure::unknown_public_port(section)
+    {
+        return Err(invalid(option, word));
+    }
     let mut values = section.texts(option).into_iter();
     let wrong = values.find(|value| is_final(value) && !is_valid(value));
     wrong.map_or(Ok(()), |value| Err(invalid(option, value)))

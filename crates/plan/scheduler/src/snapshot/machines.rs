@@ -50,6 +50,8 @@ pub(crate) struct Member {
     pub(crate) podman: Option<model::quadlet::PodmanVersion>,
     /// Addresses of its units for which the machine has lost the interface or its carrier.
     pub(crate) unusable_addresses: BTreeSet<IpAddr>,
+    /// Why the cluster's network does not work on it.
+    pub(crate) network_problem: Option<String>,
 }
 
 impl Machine {

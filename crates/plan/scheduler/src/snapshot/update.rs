@@ -51,6 +51,7 @@ impl Snapshot {
             networks: machine.networks.clone(),
             disconnected_networks: machine.disconnected_networks.clone(),
             unusable_addresses: machine.unusable_addresses.clone(),
+            network_problem: machine.network_problem().map(str::to_owned),
         });
         let machine = self.machines.get_mut(key);
         let mut changed = machine.member != member;

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use api_types::v2::{ManifestCopies, Volume};
+use api_types::v2::{ManifestCopies, NetworkMachine, Volume};
 use model::run::{Run, RunResult};
 use model::{Activity, Cluster, DesiredState, MachineId, Unit, UnitState};
 use unitfile::UnitName;
@@ -15,6 +15,7 @@ use crate::clock;
 use crate::error::ApiError;
 use crate::jobs::{self, JobHistory};
 use crate::selection::Selection;
+use crate::v2::cluster::network;
 
 /// What the records say about the cluster.
 pub(super) struct ClusterMetrics {
@@ -27,12 +28,14 @@ pub(super) struct ClusterMetrics {
     manifests: Vec<ManifestCopies>,
     sets: SetMetrics,
     volumes: Vec<Volume>,
+    network: Vec<NetworkMachine>,
 }
 
 impl ClusterMetrics {
     pub(super) async fn read(api: &Api) -> Result<Self, ApiError> {
         let jobs = jobs::histories(api, Selection::default()).await?;
         let manifests = api.manifest_copies().await?;
+        let members = api.network_members();
         api.query(|snapshot| {
             let cluster = snapshot.cluster();
             let down = cluster.units.values().filter(|unit| is_down(cluster, unit));
@@ -47,6 +50,8 @@ impl ClusterMetrics {
                 down_units: down.map(|unit| unit.name.clone()).collect(),
                 jobs,
                 manifests,
+                network: members
+                    .map_or_else(Vec::new, |it| network::describe(&it, cluster).machines),
                 sets: SetMetrics::new(cluster),
                 volumes: Volume::all(cluster, clock::unix_time()),
             }
@@ -86,6 +91,24 @@ impl ClusterMetrics {
             "fleet_cluster_files_unavailable",
             "Versions whose files are on no machine that is online",
             manifests.filter(|it| it.machines.is_empty()).count() as f64,
+        );
+        page.gauges(
+            "fleet_network_machine_broken",
+            "1 if the cluster's network does not work on a machine",
+            &["machine"],
+            self.network
+                .iter()
+                .map(|it| ([it.machine_id.as_str()], (!it.problem.is_empty()).into())),
+        );
+        page.gauges(
+            "fleet_network_path_broken",
+            "1 for each machine that does not answer another one through the network",
+            &["from", "to"],
+            self.network.iter().flat_map(|from| {
+                from.unreachable
+                    .iter()
+                    .map(|to| ([from.machine_id.as_str(), to.as_str()], 1.0))
+            }),
         );
         self.sets.write(page);
         super::volumes::write(&self.volumes, page);

@@ -3,6 +3,7 @@
 pub(crate) mod ca;
 pub(crate) mod join;
 pub(crate) mod members;
+pub(crate) mod network;
 pub(crate) mod reports;
 pub(crate) mod status;
 pub(crate) mod store;

@@ -11,6 +11,7 @@ use model::{Cluster, MachineId, Refusal, Rollout, requirements};
 use records::Registry;
 use unitfile::UnitName;
 
+use super::cluster::network::problems_of_unit;
 use super::machines::address;
 use super::unit_status::unit_status;
 use crate::Api;
@@ -25,11 +26,14 @@ pub(crate) async fn get(
 ) -> Result<Response, ApiError> {
     let name = UnitName::parse(&name).map_err(|_| ApiError::no_such_unit())?;
     let fence_problem = api.etcd_problems.borrow().fencing.clone();
+    let network = api.network_members();
     let members = api.members();
     // machines without certificates are no members of anything
     let is_member = move |id: &MachineId| members.is_empty() || members.contains_key(id);
     let explanation = api.query(move |snapshot| {
         let mut explanation = explain(snapshot, &name, is_member)?;
+        explanation.network_problems =
+            problems_of_unit(network.as_ref(), snapshot.cluster(), &name);
         let unit = snapshot.cluster().units.get(&name);
         let requirements = unit.and_then(|unit| unit.requirements.as_ref());
         if requirements.is_some_and(|requirements| requirements.fence) {
@@ -80,6 +84,7 @@ fn explain(
         drain_blocked: drain_blocked.unwrap_or_default(),
         stop_wait: super::stop_wait::of_unit(cluster, explainer, name),
         fence_problem: String::new(),
+        network_problems: Vec::new(),
         sticky_units: group
             .filter_map(|it| StickyUnit::find(cluster, it))
             .collect(),

@@ -72,6 +72,8 @@ pub(crate) struct MembershipKeeper {
     pub(crate) own_units: watch::Receiver<OwnUnits>,
     /// The version of podman.
     pub(crate) podman: watch::Receiver<Option<String>>,
+    /// The machine's part of the cluster's network.
+    pub(crate) network: watch::Receiver<Option<model::network::NetworkState>>,
     pub(crate) membership: watch::Sender<Option<Membership>>,
 }
 
@@ -105,6 +107,7 @@ impl MembershipKeeper {
                     );
                 }
                 Ok(()) = self.registration.changed() => still_valid = Some(membership.clone()),
+                Ok(()) = self.network.changed() => still_valid = Some(membership.clone()),
                 Ok(()) = self.podman.changed() => still_valid = Some(membership.clone()),
                 Ok(()) = self.own_units.changed() => still_valid = Some(membership.clone()),
             }
@@ -117,6 +120,7 @@ impl MembershipKeeper {
         loop {
             let mut registration = self.registration.borrow_and_update().clone();
             registration.machine.own_units = self.own_units.borrow_and_update().clone();
+            registration.machine.network = self.network.borrow_and_update().clone().map(Box::new);
             let podman = self.podman.borrow_and_update().clone();
             registration.machine.podman = podman
                 .as_deref()

@@ -7,6 +7,8 @@ use file_store::Contents;
 use futures_util::FutureExt;
 use members::fencing::{FenceAgent, Fencer};
 use members::{ClusterHandle, detect_failures, follow_ca_replacements, follow_identity_records};
+use model::network::NetworkState;
+use network::NetworkFiles;
 use records::Membership;
 use systemd::{Systemd, Tools};
 use tokio::sync::watch;
@@ -14,6 +16,7 @@ use tokio::sync::watch;
 use super::agent::run_agent;
 use super::engine::EngineRunner;
 use super::membership::MembershipKeeper;
+use super::network::NetworkMember;
 use super::{ClusterParts, Daemon};
 use crate::config::Config;
 use crate::external_etcd::EtcdMonitor;
@@ -122,10 +125,34 @@ impl<S: Systemd> Daemon<S> {
         self.components.membership.spawn_supervised("identity", run);
     }
 
+    /// Returns what the machine registers about the network. The first registration has it already, so
+    /// that a restart of fleetd changes no name.
+    pub(super) fn start_network(
+        &self,
+        files: Option<NetworkFiles>,
+        cluster: Option<ClusterHandle>,
+    ) -> watch::Receiver<Option<NetworkState>> {
+        let (state, receiver) = watch::channel(files.and_then(NetworkFiles::state));
+        if let Some((files, cluster)) = files.zip(cluster) {
+            let member = Arc::new(NetworkMember {
+                files,
+                cluster,
+                registry: self.registry.clone(),
+                agent: self.agent.clone(),
+                state,
+            });
+            self.components
+                .membership
+                .spawn_supervised("network", move || Box::pin(member.clone().run()));
+        }
+        receiver
+    }
+
     pub(super) fn start_membership(
         &self,
         config: &Config,
         membership: watch::Sender<Option<Membership>>,
+        network: watch::Receiver<Option<NetworkState>>,
     ) {
         let (servers, remedy) = if config.embedded_store {
             (
@@ -146,6 +173,7 @@ impl<S: Systemd> Daemon<S> {
             registration: self.registration.subscribe(),
             own_units: self.agent.own_units(),
             podman: self.agent.containers().version(),
+            network,
             membership,
         };
         self.components

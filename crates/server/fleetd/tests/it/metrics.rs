@@ -112,6 +112,8 @@ fn assert_documented(page: &str) {
         "| `fleet_job_last_run_failed` | gauge |",
         "| `fleet_job_last_run_timestamp_seconds` | gauge |",
         "| `fleet_job_last_success_timestamp_seconds` | gauge |",
+        "| `fleet_network_machine_broken` | gauge |",
+        "| `fleet_network_path_broken` | gauge |",
         "| `fleet_registry_operation_failed_count_total` | counter |",
         "| `fleet_set_deploying` | gauge |",
         "| `fleet_set_last_deployment_failed` | gauge |",

@@ -272,6 +272,8 @@ pub(crate) async fn join_request(
         }
     });
     let request = JoinRequest {
+        network_key: String::new(),
+        own_addresses: Vec::new(),
         secret: token.secret.clone(),
         machine_id: id.to_owned(),
         certificate_request: key_pair.certificate_request.clone(),

@@ -4,9 +4,11 @@ use anyhow::{Context, bail};
 use clap::Args;
 use client::Client;
 use identity::{JoinToken, MachineIdentity};
+use model::address::IpNetwork;
+use model::network::parse_range;
 use terminal::output;
 
-use super::token;
+use super::{network, token};
 use crate::machine_setup::{FleetConf, LocalPaths, ThisMachine, installation};
 
 /// Create a cluster with this machine as its first member
@@ -16,6 +18,12 @@ pub(crate) struct Options {
     /// Join token that the other machines have already, from `openssl rand -hex 32`
     #[arg(long, value_parser = chosen_token)]
     token: Option<JoinToken>,
+    /// Connect the machines with WireGuard, and close the ports of units
+    #[arg(long)]
+    network: bool,
+    /// Private IPv4 addresses for the network [default: 10.213.0.0/16]
+    #[arg(long, requires = "network", value_parser = parse_range)]
+    range: Option<IpNetwork>,
     /// Where fleetd keeps its files.
     #[command(flatten)]
     paths: LocalPaths,
@@ -71,5 +79,14 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         ));
     }
     output::eprint(&format!("Cluster created with machine {}", machine.name()));
+    if options.network {
+        let remedy =
+            "The cluster has no network yet (\"fleetctl cluster network enable\" tries again)";
+        output::eprint(
+            &network::enable(client, options.range)
+                .await
+                .context(remedy)?,
+        );
+    }
     token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

@@ -12,15 +12,17 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::Response;
-use identity::{Fingerprint, Subject, secret_hash};
+use identity::{Fingerprint, NetworkKey, Subject, secret_hash};
 use members::{ClusterHandle, ConnectionAddresses, is_left_out};
+use model::network::Network;
 use model::{MachineId, UnknownFields};
-use records::{JoinCheck, MemberRecord};
+use records::{AccessList, JoinCheck, MemberRecord};
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
+use super::network::read_list;
 use super::{read_authority, read_authority_record, read_replacement, sign};
 use crate::Api;
 use crate::clock;
@@ -49,6 +51,7 @@ pub(crate) async fn post(
     };
     let request: JoinRequest = read_small_json(body).await?;
     let id = MachineId::parse(&request.machine_id).map_err(ApiError::bad_request)?;
+    let mut behind_nat = false;
     let member = match check(cluster, &request, &id).await? {
         JoinCheck::InvalidToken => {
             let message = "the join token is unknown or has expired: \"fleetctl cluster token\" makes a new one";
@@ -65,12 +68,16 @@ pub(crate) async fn post(
         JoinCheck::AlreadyMember(member) => {
             let replacement = read_replacement(cluster).await?;
             if replacement.is_some_and(|it| is_left_out(&member, &it)) {
-                let new = new_member(cluster, &id, addresses.client, request).await?;
+                behind_nat = check_path(&api, &id, addresses.client, &request).await?;
+                let new = new_member(cluster, &id, addresses.client, &request).await?;
                 let replace =
                     |it: &MemberRecord| (*it == *member || *it == new).then(|| new.clone());
                 let replaced = cluster.records.update_member(&id, replace).await;
                 joined(replaced, &id, new)?
             } else if member.certificate_request == request.certificate_request {
+                if member.peer.is_none() && api.network_members().is_some() {
+                    behind_nat = check_path(&api, &id, addresses.client, &request).await?;
+                }
                 *member
             } else {
                 return Err(ApiError::conflict(format!(
@@ -80,12 +87,16 @@ pub(crate) async fn post(
             }
         }
         JoinCheck::Permitted(permit) => {
-            let new = new_member(cluster, &id, addresses.client, request).await?;
+            behind_nat = check_path(&api, &id, addresses.client, &request).await?;
+            let new = new_member(cluster, &id, addresses.client, &request).await?;
             let added = cluster.records.add_member(&permit, &id, &new).await;
             joined(added, &id, new)?
         }
     };
+    let list = add_to_network(&api, &id, &request, behind_nat).await?;
     Ok(json::response(&JoinResponse {
+        behind_nat,
+        access_list: list.and_then(|it| serde_json::to_string(&it).ok()),
         ca: read_authority_record(cluster).await?.certificate,
         certificate: member.certificate,
         address: member.address,
@@ -108,8 +119,83 @@ async fn check(
         .map_err(|error| ApiError::registry("checking a join token", &error))
 }
 
+/// Checks that the members can reach the machine. Returns whether they need the network for that.
+async fn check_path(
+    api: &Api,
+    id: &MachineId,
+    address: IpAddr,
+    request: &JoinRequest,
+) -> Result<bool, ApiError> {
+    let list = read_list(api).await?;
+    if let Some(network) = list.network {
+        check_place(&list, network, id, request).map_err(ApiError::conflict)?;
+    }
+    let own = &request.own_addresses;
+    let is_translated =
+        !own.is_empty() && !own.contains(&address.to_canonical()) && !address.is_loopback();
+    if !is_translated {
+        return check_port(address, request, "").await.map(|()| false);
+    }
+    let remedy = "; a machine behind NAT can also join after \"fleetctl cluster network enable\"";
+    match check_port(address, request, remedy).await {
+        Err(_) if list.network.is_some_and(|it| it.active) => Ok(true),
+        checked => checked.map(|()| false),
+    }
+}
+
+/// Checks that the machine can have a place in the network.
+fn check_place(
+    list: &AccessList,
+    network: Network,
+    id: &MachineId,
+    request: &JoinRequest,
+) -> Result<(), String> {
+    let others = list.members.keys().filter(|it| *it != id);
+    let peers = Vec::from_iter(others.filter_map(|it| list.peer(it)));
+    let (range, key) = (network.range, &request.network_key);
+    if !NetworkKey::is_valid(key) || peers.iter().any(|it| it.key == *key) {
+        Err(
+            "the cluster has a network, and this machine has no key for it; install 1.4.0 or later"
+                .to_owned(),
+        )
+    } else if let Some(ip) = request.own_addresses.iter().find(|it| range.contains(**it)) {
+        Err(format!(
+            "this machine's address {ip} collides with the cluster's network {range}; change one of them"
+        ))
+    } else if network
+        .free_address(&peers.iter().map(|it| it.address).collect())
+        .is_none()
+    {
+        Err(format!(
+            "the cluster's network {range} is full; remove a member, or choose a larger range"
+        ))
+    } else {
+        Ok(())
+    }
+}
+
+/// Returns the access list with the machine's place, if the cluster has a network.
+async fn add_to_network(
+    api: &Api,
+    id: &MachineId,
+    request: &JoinRequest,
+    behind_nat: bool,
+) -> Result<Option<AccessList>, ApiError> {
+    if !NetworkKey::is_valid(&request.network_key) || read_list(api).await?.network.is_none() {
+        return Ok(None);
+    }
+    let added =
+        api.cluster()?
+            .records
+            .add_peer(&api.registry, id, &request.network_key, behind_nat);
+    added
+        .await
+        .map(Some)
+        .map_err(|error| ApiError::registry("adding a member", &error))
+}
+
 /// Checks that this member can connect to the machine's port.
-async fn check_port(address: IpAddr, request: &JoinRequest) -> Result<(), ApiError> {
+async fn check_port(address: IpAddr, request: &JoinRequest, remedy: &str) -> Result<(), ApiError> {
     let (port, probe) = (request.port, request.probe.as_bytes());
     if !PROBE_BYTES.contains(&probe.len()) {
         let (min, max) = (PROBE_BYTES.start(), PROBE_BYTES.end());
@@ -125,7 +211,7 @@ async fn check_port(address: IpAddr, request: &JoinRequest) -> Result<(), ApiErr
     };
     Err(ApiError::bad_request(format!(
         "the members cannot connect to port {port} of {address}: {problem}; open the port (TCP) in the \
-         firewall, or set another cluster_port in fleet.conf"
+         firewall, or set another cluster_port in fleet.conf{remedy}"
     )))
 }
 
@@ -138,16 +224,15 @@ async fn read_probe(address: IpAddr, port: u16, length: usize) -> io::Result<Vec
     }
 }
 
-/// Signs a certificate for a machine whose port is open.
+/// Signs a certificate for a machine.
 async fn new_member(
     cluster: &ClusterHandle,
     id: &MachineId,
     address: IpAddr,
-    request: JoinRequest,
+    request: &JoinRequest,
 ) -> Result<MemberRecord, ApiError> {
-    check_port(address, &request).await?;
     let authority = read_authority(cluster).await?;
-    let certificate_request = request.certificate_request;
+    let certificate_request = request.certificate_request.clone();
     let subject = Subject::Machine(id.clone());
     let certificate = sign(authority, certificate_request.clone(), subject, None).await?;
     let fingerprint = Fingerprint::of_pem(&certificate).map_err(ApiError::bad_request)?;
@@ -160,6 +245,7 @@ async fn new_member(
         certificate,
         certificate_request,
         renewal: None,
+        peer: None,
         unknown_fields: UnknownFields::default(),
     })
 }

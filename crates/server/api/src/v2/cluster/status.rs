@@ -177,6 +177,9 @@ async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
     else {
         return;
     };
+    status.network = api
+        .network_members()
+        .map(|it| super::network::describe(&it, &records));
     for member in &mut status.members {
         let machine = records.machines.get(member.machine_id.as_str());
         if member.store_client {

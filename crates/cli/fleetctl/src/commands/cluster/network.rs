@@ -1,0 +1,228 @@
+//! `fleetctl cluster network`: shows, enables and disables the cluster's network.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use anyhow::{Context, bail, ensure};
+use api_types::v2::{Member, NetworkMachine, NetworkRequest, NetworkStatus};
+use api_types::warning::WarningKind;
+use clap::{Args, Subcommand};
+use client::Client;
+use model::address::IpNetwork;
+use model::network::parse_range;
+use terminal::{confirm, format, output, table, warnings};
+use tokio::time::{Instant, sleep};
+
+use crate::args::OutputFormat;
+
+/// How long the machines may take to follow a change.
+const TIMEOUT: Duration = Duration::from_secs(60);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Connect the machines with WireGuard, and close the ports of units
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl shows the status.
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the addresses of the machines, broken paths and closed ports
+    Status {
+        /// Output format
+        #[arg(short = 'o', long, value_enum, default_value = "text")]
+        output: OutputFormat,
+    },
+    /// Switch the network on; the units keep running
+    Enable {
+        /// Private IPv4 addresses for the machines [default: 10.213.0.0/16]
+        #[arg(long, value_parser = parse_range)]
+        range: Option<IpNetwork>,
+        /// Do not ask before ports close
+        #[arg(short = 'y', long)]
+        yes: bool,
+    },
+    /// Switch the network off; the ports of units open again
+    Disable {
+        /// Do not ask before ports open
+        #[arg(short = 'y', long)]
+        yes: bool,
+    },
+}
+
+const HELP: &str = "\
+Each machine gets a private address, which names and endpoints use. Ports from Port= and
+PublishPort= are closed to everything but the cluster, unless a unit lists them in PublicPort=.
+The machines need wireguard-tools and nftables, and UDP on the number of the cluster's port.
+
+Examples:
+  fleetctl cluster network enable
+  fleetctl cluster network status";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let status = client
+        .network()
+        .await
+        .context("Unable to get the state of the network")?;
+    let members = client.cluster_status().await?.members;
+    format::use_machine_names(&Vec::from_iter(members.iter().map(Member::summary)));
+    match options.command {
+        Some(Command::Status {
+            output: OutputFormat::Json,
+        }) => output::print(&serde_json::to_string_pretty(&status)?),
+        Some(Command::Status { .. }) | None => output::print(&describe(&status)),
+        Some(Command::Enable { range, yes }) => {
+            if !is_active(&status) {
+                let title = "These ports close to everything but the cluster; PublicPort= keeps a port open:";
+                confirm_ports(&status, title, yes)?;
+            }
+            output::print(&enable(client, range).await?);
+        }
+        Some(Command::Disable { yes }) => {
+            if is_active(&status) {
+                confirm_ports(&status, "These ports open on all addresses:", yes)?;
+            }
+            disable(client).await?;
+            output::print("Network disabled");
+        }
+    }
+    Ok(())
+}
+
+/// Waits until the network is active, and returns a line that says so. Withdraws a network whose trial
+/// fails.
+pub(super) async fn enable(client: &Client, range: Option<IpNetwork>) -> anyhow::Result<String> {
+    let request = NetworkRequest { range };
+    client
+        .enable_network(&request)
+        .await
+        .context("Unable to enable the network")?;
+    let has_result =
+        |it: &NetworkStatus| it.network.is_none_or(|it| it.active) || !problems(it).is_empty();
+    let status = wait(client, has_result).await?;
+    let Some(network) = status.network.filter(|it| it.active) else {
+        disable(client).await?;
+        bail!(
+            "Unable to enable the network; names and ports are unchanged\n{}",
+            problems(&status).join("\n")
+        );
+    };
+    for problem in problems(&status) {
+        warnings::warn(&WarningKind::ClusterProblem.says(problem));
+    }
+    Ok(format!("Network {} enabled", network.range))
+}
+
+async fn disable(client: &Client) -> anyhow::Result<()> {
+    client
+        .disable_network()
+        .await
+        .context("Unable to disable the network")?;
+    for machine in wait(client, |_| true).await?.machines {
+        let name = format::short_id(&machine.machine_id);
+        ensure!(
+            !machine.changing,
+            "{name} has not left the network yet; see \"journalctl -u fleet\" there"
+        );
+    }
+    Ok(())
+}
+
+/// Returns the status when all machines have followed the change and it `is_final`, or the time is up.
+async fn wait(
+    client: &Client,
+    is_final: impl Fn(&NetworkStatus) -> bool,
+) -> anyhow::Result<NetworkStatus> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let status = client.network().await?;
+        let changing = status.machines.iter().filter(|it| it.changing).count();
+        if (changing == 0 && is_final(&status)) || Instant::now() > deadline {
+            output::set_status_line("");
+            return Ok(status);
+        }
+        output::set_status_line(&format!(
+            "Waiting for {changing} of {} machines",
+            status.machines.len()
+        ));
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn is_active(status: &NetworkStatus) -> bool {
+    status.network.is_some_and(|it| it.active)
+}
+
+fn problems(status: &NetworkStatus) -> Vec<String> {
+    status.problems(None, |id| format::short_id(id).to_owned())
+}
+
+fn confirm_ports(status: &NetworkStatus, title: &str, yes: bool) -> anyhow::Result<()> {
+    if status.private_ports.is_empty() {
+        return Ok(());
+    }
+    output::print(&format!("{title}\n{}", port_table(status)));
+    if yes {
+        Ok(())
+    } else {
+        confirm::ask("Continue?")
+    }
+}
+
+fn describe(status: &NetworkStatus) -> String {
+    let Some(network) = status.network else {
+        return "The cluster has no network; \"fleetctl cluster network enable\" creates one"
+            .to_owned();
+    };
+    let row = |it: &NetworkMachine| {
+        [
+            format::machine_id(&it.machine_id, false),
+            it.address
+                .map_or_else(|| "-".to_owned(), |it| it.to_string()),
+            if it.behind_nat { "yes" } else { "no" }.to_owned(),
+        ]
+    };
+    let state = if network.active {
+        "is active"
+    } else {
+        "becomes active when all machines reach each other"
+    };
+    let machines = table::with_header(
+        ["MACHINE", "ADDRESS", "NAT"],
+        status.machines.iter().map(row),
+    );
+    let mut text = format!("Network {} {state}\n{machines}", network.range);
+    if network.active && !status.private_ports.is_empty() {
+        text += &format!(
+            "\nClosed to everything but the cluster:\n{}",
+            port_table(status)
+        );
+    }
+    text.extend(
+        problems(status)
+            .iter()
+            .map(|it| warnings::line(&WarningKind::ClusterProblem.says(it))),
+    );
+    text
+}
+
+fn port_table(status: &NetworkStatus) -> String {
+    let rows = status
+        .private_ports
+        .iter()
+        .map(|(unit, ports)| [unit.clone(), ranges(ports)]);
+    table::with_header(["UNIT", "PORTS"], rows)
+}
+
+/// Formats ports as `80 8000-8010`.
+fn ranges(ports: &BTreeSet<u16>) -> String {
+    let ports = Vec::from_iter(ports);
+    let runs = ports.chunk_by(|a, b| *b - *a == 1).map(|run| match run {
+        [first, .., last] => format!("{first}-{last}"),
+        _ => run[0].to_string(),
+    });
+    Vec::from_iter(runs).join(" ")
+}

@@ -1,0 +1,169 @@
+//! What fleetd and the service tell each other. Each file has one writer.
+
+use std::marker::PhantomData;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+use address::Readable;
+use model::network::NetworkState;
+use model::requirements::Exposure;
+use network_plan::{Holders, Mesh, Paths};
+use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tokio::time::{Instant, timeout_at};
+
+/// Has what the machine needs at boot.
+pub(crate) const LASTING: &str = "/var/lib/fleet/network";
+pub(crate) const RUNTIME: &str = "/run/fleet/network";
+
+/// How long the start of a unit waits for its ports to close.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The files of this machine. A machine has one network, so their paths are fixed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NetworkFiles;
+
+/// What the service has done and seen.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) state: NetworkState,
+    /// The ports from which the present table was made.
+    pub(crate) ports: Option<Exposure>,
+}
+
+impl NetworkFiles {
+    /// The private key. It is deleted with the machine's identity.
+    pub fn key(self) -> &'static Path {
+        Path::new("/var/lib/fleet/identity/wireguard.key")
+    }
+
+    /// The members. The file exists while the machine is in a network.
+    pub fn mesh(self) -> JsonFile<Mesh> {
+        JsonFile::new(LASTING, "mesh.json")
+    }
+
+    /// The ports of the machine's units.
+    pub fn ports(self) -> JsonFile<Exposure> {
+        JsonFile::new(LASTING, "ports.json")
+    }
+
+    /// The claims of addresses, which are outdated after a boot.
+    pub fn holders(self) -> JsonFile<Holders> {
+        JsonFile::new(RUNTIME, "holders.json")
+    }
+
+    pub(crate) fn report(self) -> JsonFile<Report> {
+        JsonFile::new(RUNTIME, "report.json")
+    }
+
+    /// What the machine registers; none without a network.
+    pub fn state(self) -> Option<NetworkState> {
+        let mesh = self.mesh().read().ok()??;
+        if let Ok(Some(report)) = self.report().read() {
+            return Some(report.state);
+        }
+        let problem =
+            "fleet:network.service is not running; see \"systemctl status fleet:network\"";
+        Some(NetworkState {
+            connecting: !mesh.network.active,
+            ..Paths::default().state(&mesh, problem.to_owned())
+        })
+    }
+
+    /// Waits until the service has closed the [ports](Self::ports), if the network is active.
+    ///
+    /// # Errors
+    /// The service has a problem, or does not answer.
+    pub async fn ports_closed(self) -> io::Result<()> {
+        let (watch, deadline) = (self.watch()?, Instant::now() + CLOSE_TIMEOUT);
+        while let Some(state) = self.state().filter(|it| it.address.is_some()) {
+            match self.report().read()?.and_then(|it| it.ports) {
+                None => return Err(io::Error::other(state.problem)),
+                applied if applied == self.ports().read()? => break,
+                Some(_) => {}
+            }
+            let silent = |_| io::Error::other("fleet:network.service does not answer");
+            timeout_at(deadline, watch.changed())
+                .await
+                .map_err(silent)??;
+        }
+        Ok(())
+    }
+
+    /// Follows all files.
+    ///
+    /// # Errors
+    /// Their directories cannot be created or watched.
+    pub fn watch(self) -> io::Result<FileWatch> {
+        let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        for directory in [LASTING, RUNTIME] {
+            fs::create_dir_all(directory)?;
+            inotify.add_watch(
+                directory,
+                AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
+            )?;
+        }
+        Ok(FileWatch {
+            readable: Readable::new(&inotify)?,
+            inotify,
+        })
+    }
+}
+
+/// Notices changes of the files.
+pub struct FileWatch {
+    inotify: Inotify,
+    readable: Readable,
+}
+
+impl FileWatch {
+    /// Waits until a file was replaced or removed.
+    pub async fn changed(&self) -> io::Result<()> {
+        self.readable
+            .read(|| Ok(self.inotify.read_events().map(drop)?))
+            .await
+    }
+}
+
+/// A file with one value. Errors name its path.
+pub struct JsonFile<T> {
+    pub(crate) path: PathBuf,
+    value: PhantomData<T>,
+}
+
+impl<T: Serialize + DeserializeOwned> JsonFile<T> {
+    fn new(directory: &str, name: &str) -> Self {
+        JsonFile {
+            path: Path::new(directory).join(name),
+            value: PhantomData,
+        }
+    }
+
+    /// Whether the file exists.
+    pub fn exists(&self) -> bool {
+        self.path.exists()
+    }
+
+    /// Returns the value; none if the file does not exist.
+    pub fn read(&self) -> io::Result<Option<T>> {
+        let value = fs::read(&self.path).and_then(|it| Ok(serde_json::from_slice(&it)?));
+        os::file::if_exists(value).map_err(|error| self.error("read", &error))
+    }
+
+    /// Replaces the file, unless it has this value.
+    pub fn write(&self, value: &T) -> io::Result<()> {
+        let content = serde_json::to_vec(value)?;
+        if fs::read(&self.path).is_ok_and(|it| it == content) {
+            return Ok(());
+        }
+        let created = self.path.parent().map_or(Ok(()), fs::create_dir_all);
+        let written = created.and_then(|()| os::file::replace_durably(&self.path, content, 0o600));
+        written.map_err(|error| self.error("write", &error))
+    }
+
+    fn error(&self, verb: &str, error: &io::Error) -> io::Error {
+        io::Error::other(format!("cannot {verb} {}: {error}", self.path.display()))
+    }
+}

@@ -1,0 +1,154 @@
+//! The interface, its address and the routes.
+
+use std::io;
+
+use address::netlink::{change, dump, enable_ipv4_option, set_own_address};
+use model::address::IpNetwork;
+use model::network::INTERFACE;
+use netlink_packet_core::NLM_F_CREATE;
+use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
+use netlink_packet_route::route::{
+    RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType,
+};
+use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
+use network_plan::Mesh;
+use nix::errno::Errno;
+use nix::net::if_::if_nametoindex;
+
+use crate::units::{USERSPACE_SERVICE, systemctl};
+
+/// With WireGuard's default of 1,420, large answers hang on a path that silently drops large packets.
+const MTU: u32 = 1280;
+
+/// The metric of the guard, by which it is recognized. The route of the interface has a lower one.
+const GUARD_METRIC: u32 = 7_443_000;
+
+/// From `linux/ip.h`.
+const IPV4_DEVCONF_FORWARDING: u16 = 1;
+
+/// The index of the interface, if it exists.
+pub(crate) fn index() -> Option<u32> {
+    if_nametoindex(INTERFACE).ok()
+}
+
+/// Returns a route of the machine that collides with the range.
+pub(crate) fn collision(mesh: &Mesh) -> io::Result<Option<IpNetwork>> {
+    // the interface may vanish in between, so its index is read first
+    let own = index().map(RouteAttribute::Oif);
+    let mut routes = routes()?;
+    routes.retain(|it| {
+        it.header.kind != RouteType::Unreachable
+            && own.as_ref().is_none_or(|own| !it.attributes.contains(own))
+    });
+    Ok(routes
+        .iter()
+        .filter_map(destination)
+        .find(|it| mesh.collides_with(it)))
+}
+
+/// Makes `range` the only range with a guard: an `unreachable` route, without which packets would
+/// follow the default route in clear text while the interface is missing.
+pub(crate) fn guard(range: Option<IpNetwork>) -> io::Result<()> {
+    let metric = RouteAttribute::Priority(GUARD_METRIC);
+    for route in routes()? {
+        if route.attributes.contains(&metric) && destination(&route) != range {
+            change(RouteNetlinkMessage::DelRoute(route), 0, &[Errno::ESRCH])?;
+        }
+    }
+    let Some(range) = range else { return Ok(()) };
+    let mut route = RouteMessage::default();
+    route.header.address_family = AddressFamily::Inet;
+    route.header.destination_prefix_length = range.prefix;
+    route.header.table = RouteHeader::RT_TABLE_MAIN;
+    // network managers leave the kernel's routes alone
+    route.header.protocol = RouteProtocol::Kernel;
+    route.header.kind = RouteType::Unreachable;
+    route.attributes = vec![RouteAttribute::Destination(range.ip.into()), metric];
+    change(
+        RouteNetlinkMessage::NewRoute(route),
+        NLM_F_CREATE,
+        &[Errno::EEXIST],
+    )
+}
+
+/// Creates the interface if it is missing, and gives it its address. Returns its index.
+pub(crate) async fn set_up(mesh: &Mesh) -> io::Result<u32> {
+    if index().is_none() {
+        create().await?;
+    }
+    let index = if_nametoindex(INTERFACE)?;
+    let mut link = link();
+    (link.header.flags, link.header.change_mask) = (LinkFlags::Up, LinkFlags::Up);
+    link.attributes.push(LinkAttribute::Mtu(MTU));
+    change(RouteNetlinkMessage::SetLink(link), 0, &[])?;
+    set_own_address(
+        index,
+        IpNetwork {
+            ip: mesh.own.address,
+            ..mesh.network.range
+        },
+    )?;
+    // each such request is announced as a change, which would start the next round
+    let forwarding = format!("/proc/sys/net/ipv4/conf/{INTERFACE}/forwarding");
+    if mesh.may_relay() && std::fs::read(forwarding)?.starts_with(b"0") {
+        enable_ipv4_option(index, IPV4_DEVCONF_FORWARDING)?;
+    }
+    Ok(index)
+}
+
+/// Removes the interface and the guard.
+pub(crate) fn remove() -> io::Result<()> {
+    change(RouteNetlinkMessage::DelLink(link()), 0, &[Errno::ENODEV])?;
+    guard(None)
+}
+
+async fn create() -> io::Result<()> {
+    let mut link = link();
+    link.attributes
+        .push(LinkAttribute::LinkInfo(vec![LinkInfo::Kind(
+            InfoKind::Wireguard,
+        )]));
+    change(
+        RouteNetlinkMessage::NewLink(link),
+        NLM_F_CREATE,
+        &[Errno::EOPNOTSUPP],
+    )?;
+    if index().is_some() {
+        return Ok(());
+    }
+    let missing = |_| io::Error::other("the kernel has no WireGuard; install wireguard-go");
+    os::program::find("wireguard-go").map_err(missing)?;
+    systemctl(&["restart", USERSPACE_SERVICE]).await
+}
+
+fn link() -> LinkMessage {
+    let mut link = LinkMessage::default();
+    link.attributes
+        .push(LinkAttribute::IfName(INTERFACE.to_owned()));
+    link
+}
+
+/// The IPv4 routes of all tables.
+fn routes() -> io::Result<Vec<RouteMessage>> {
+    let mut request = RouteMessage::default();
+    request.header.address_family = AddressFamily::Inet;
+    let answers = dump(&RouteNetlinkMessage::GetRoute(request))?;
+    let routes = answers.into_iter().filter_map(|answer| match answer {
+        RouteNetlinkMessage::NewRoute(route) => Some(route),
+        _ => None,
+    });
+    Ok(routes.collect())
+}
+
+fn destination(route: &RouteMessage) -> Option<IpNetwork> {
+    route
+        .attributes
+        .iter()
+        .find_map(|attribute| match attribute {
+            RouteAttribute::Destination(RouteAddress::Inet(ip)) => Some(IpNetwork {
+                ip: (*ip).into(),
+                prefix: route.header.destination_prefix_length,
+            }),
+            _ => None,
+        })
+}

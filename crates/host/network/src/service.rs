@@ -1,0 +1,175 @@
+//! The loop of `fleet:network.service`: compares the machine with the files, and probes the paths.
+
+use std::io;
+use std::time::Duration;
+
+use address::netlink::Monitor;
+use model::network::{INTERFACE, NetworkState};
+use model::requirements::Exposure;
+use network_plan::{Holders, Mesh, PathState, Paths, Tunnels, filter, tunnel_changes};
+use nix::libc;
+use nix::sys::socket::SockProtocol;
+use sd_notify::NotifyState;
+use tokio::time::{Instant, sleep_until};
+
+use crate::echo::Echo;
+use crate::files::Report;
+use crate::nftables::{self, Table};
+use crate::{NetworkFiles, link, wireguard};
+
+/// WireGuard announces no changes. While all paths work, its peers are compared this often.
+const TUNNEL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Keeps this machine in the network that the files describe, until the process is ended.
+///
+/// # Errors
+/// The files are unusable, or the kernel refuses a socket.
+pub async fn serve(files: NetworkFiles) -> io::Result<()> {
+    let watch = files.watch()?;
+    let routes = Monitor::of(
+        SockProtocol::NetlinkRoute,
+        libc::RTMGRP_LINK | libc::RTMGRP_IPV4_ROUTE,
+    )?;
+    let tables = Monitor::of(
+        SockProtocol::NetlinkNetFilter,
+        1 << (libc::NFNLGRP_NFTABLES - 1),
+    )?;
+    let (mut service, mut next_probe) = (Service::default(), Instant::now());
+    loop {
+        let Some(mesh) = files.mesh().read()? else {
+            link::remove()?;
+            nftables::remove().await?;
+            service = Service::default();
+            _ = sd_notify::notify(&[NotifyState::Ready]);
+            watch.changed().await?;
+            continue;
+        };
+        service.reconcile(files, &mesh).await?;
+        _ = sd_notify::notify(&[NotifyState::Ready]);
+        tokio::select! {
+            changed = watch.changed() => changed?,
+            changed = routes.changed() => changed?,
+            changed = tables.changed() => {
+                changed?;
+                service.table.may_differ = true;
+            }
+            found = service.new_path(&mesh) => found?,
+            () = sleep_until(next_probe) => {
+                next_probe = Instant::now() + Paths::interval(&mesh);
+                service.paths.probed(&mesh);
+                service.probe(&mesh, |_| true);
+            }
+        }
+    }
+}
+
+#[derive(Default)]
+struct Service {
+    table: Table,
+    paths: Paths,
+    /// The index of the interface, and the socket on it.
+    echo: Option<(u32, Echo)>,
+    /// WireGuard's peers when they were last read.
+    tunnels: Tunnels,
+    /// With what and when they were compared.
+    compared: Option<(TunnelInputs, Instant)>,
+    reported: NetworkState,
+}
+
+type TunnelInputs = (u32, Mesh, Holders, Vec<PathState>);
+
+impl Service {
+    async fn reconcile(&mut self, files: NetworkFiles, mesh: &Mesh) -> io::Result<()> {
+        let ports: Exposure = files.ports().read()?.unwrap_or_default();
+        let collision = link::collision(mesh)?;
+        // a route that appears later does not end a network that works
+        let owns_range = collision.is_none() || link::index().is_some();
+        // the administrator may come by the colliding route, so its packets are not filtered
+        let table = filter(mesh, &ports, &nftables::ssh_ports(), collision.is_none());
+        let filtered = self.table.ensure(table).await;
+        let ports = filtered.is_ok().then_some(ports);
+        let connected = if owns_range {
+            self.connect(files, mesh).await
+        } else {
+            Ok(())
+        };
+        let problem = match (filtered.and(connected), collision) {
+            (Err(error), _) => error.to_string(),
+            (_, Some(route)) => format!(
+                "its route to {route} collides with the range {}; remove the route, or choose another range",
+                mesh.network.range
+            ),
+            _ => String::new(),
+        };
+        let state = self.paths.state(mesh, problem);
+        self.log(&state);
+        files.report().write(&Report { state, ports })
+    }
+
+    async fn connect(&mut self, files: NetworkFiles, mesh: &Mesh) -> io::Result<()> {
+        let named = |error| io::Error::other(format!("cannot set up {INTERFACE}: {error}"));
+        link::guard(Some(mesh.network.range)).map_err(named)?;
+        let index = link::set_up(mesh).await.map_err(named)?;
+        let is_new = self.echo.as_ref().is_none_or(|it| it.0 != index);
+        if is_new {
+            self.echo = Some((index, Echo::open(index)?));
+        }
+        let holders = files.holders().read()?.unwrap_or_default();
+        let states = Vec::from_iter(mesh.others.keys().map(|it| self.paths.to(it)));
+        let inputs = (index, mesh.clone(), holders.clone(), states);
+        if matches!(&self.compared, Some((known, at)) if *known == inputs && at.elapsed() < TUNNEL_CHECK_INTERVAL)
+        {
+            return Ok(());
+        }
+        let present = wireguard::open(mesh, files.key()).await?;
+        let changes = tunnel_changes(mesh, &holders, &self.paths, &present, &self.tunnels);
+        if !changes.is_empty() {
+            wireguard::apply(mesh, &changes).await?;
+            // the handshake tells the others that their sessions with an earlier interface have ended
+            self.probe(mesh, |path| is_new || path != PathState::Working);
+        }
+        if !present.is_empty() {
+            self.tunnels = present;
+        }
+        self.compared = Some((inputs, Instant::now()));
+        Ok(())
+    }
+
+    fn probe(&self, mesh: &Mesh, is_due: impl Fn(PathState) -> bool) {
+        let Some((_, echo)) = &self.echo else { return };
+        for (_, remote) in mesh
+            .others
+            .iter()
+            .filter(|(id, _)| is_due(self.paths.to(id)))
+        {
+            echo.send(remote.peer.address);
+        }
+    }
+
+    /// Notes the answers to probes, until one shows that a further path works.
+    async fn new_path(&mut self, mesh: &Mesh) -> io::Result<()> {
+        let Some((_, echo)) = &self.echo else {
+            return std::future::pending().await;
+        };
+        loop {
+            let sender = echo.reply().await?;
+            if let Some((id, _)) = mesh.others.iter().find(|(_, it)| it.peer.address == sender) {
+                let before = self.paths.to(id);
+                self.paths.answered(id);
+                if before != PathState::Working {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn log(&mut self, state: &NetworkState) {
+        let before = std::mem::replace(&mut self.reported, state.clone());
+        if state.problem != before.problem && !state.problem.is_empty() {
+            eprintln!("<3>{}", state.problem);
+        }
+        for machine in state.unreachable.difference(&before.unreachable) {
+            eprintln!("<4>no answer through the network machine={machine}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! The cluster's network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use model::address::IpNetwork;
+use model::network::{INTERFACE, Network};
+use serde::{Deserialize, Serialize};
+
+/// Enables the network.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct NetworkRequest {
+    /// By default the present range, or 10.213.0.0/16.
+    pub range: Option<IpNetwork>,
+}
+
+/// The network, and the machines that are online.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NetworkStatus {
+    /// None if the cluster has no network.
+    pub network: Option<Network>,
+    /// Ordered by ID.
+    pub machines: Vec<NetworkMachine>,
+    /// The ports that an active network closes, by unit.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub private_ports: BTreeMap<String, BTreeSet<u16>>,
+}
+
+/// A machine in the network.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct NetworkMachine {
+    /// The ID of the machine.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// Its address in the network.
+    pub address: Option<IpAddr>,
+    /// Its UDP port.
+    pub port: u16,
+    /// Whether other machines can connect to it only through the network.
+    pub behind_nat: bool,
+    /// Whether it has not finished the latest change of the network.
+    pub changing: bool,
+    /// Why the network does not work on it; empty if it does.
+    pub problem: String,
+    /// The IDs of the machines that are online, and do not answer it through the network.
+    pub unreachable: Vec<String>,
+}
+
+impl NetworkStatus {
+    /// Describes the broken machines, and the broken paths between the others. With `only`, those that
+    /// concern one of these machines.
+    pub fn problems(&self, only: Option<&[&str]>, name: impl Fn(&str) -> String) -> Vec<String> {
+        let is_asked =
+            |it: &NetworkMachine| only.is_none_or(|ids| ids.contains(&it.machine_id.as_str()));
+        let (sound, broken): (Vec<_>, Vec<_>) =
+            self.machines.iter().partition(|it| it.problem.is_empty());
+        let mut problems = Vec::from_iter(broken.into_iter().filter(|it| is_asked(it)).map(|it| {
+            format!(
+                "The network does not work on {}: {}.",
+                name(&it.machine_id),
+                it.problem
+            )
+        }));
+        for (index, a) in sound.iter().enumerate() {
+            for b in &sound[index + 1..] {
+                let is_broken =
+                    a.unreachable.contains(&b.machine_id) || b.unreachable.contains(&a.machine_id);
+                if is_broken && (is_asked(a) || is_asked(b)) {
+                    let (from, to) = (name(&a.machine_id), name(&b.machine_id));
+                    problems.push(format!(
+                        "{from} and {to} do not reach each other through the network. {}.",
+                        needs(a, b)
+                    ));
+                }
+            }
+        }
+        problems
+    }
+}
+
+fn needs(a: &NetworkMachine, b: &NetworkMachine) -> String {
+    if a.behind_nat && b.behind_nat {
+        format!("Both are behind NAT, so the other machines must allow forwarding on {INTERFACE}")
+    } else if a.port == b.port {
+        format!("They need UDP port {}, and ICMP on {INTERFACE}", a.port)
+    } else {
+        format!(
+            "They need the UDP ports {} and {}, and ICMP on {INTERFACE}",
+            a.port, b.port
+        )
+    }
+}

@@ -1,0 +1,144 @@
+//! The cluster's network: WireGuard gives each machine one private address.
+//!
+//! A new network is on trial: the machines connect, and nothing uses their tunnels. It becomes active
+//! when all machines reach each other. Then names lead to its addresses, and the ports of units close.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+
+use serde::{Deserialize, Serialize};
+
+use crate::address::IpNetwork;
+use crate::encoding::is_default;
+use crate::{Cluster, Machine, MachineId};
+
+/// The interface of the network on each machine.
+pub const INTERFACE: &str = "fleet0";
+
+/// The range of a network for which none is chosen.
+pub const DEFAULT_RANGE: IpNetwork = IpNetwork {
+    ip: IpAddr::V4(Ipv4Addr::new(10, 213, 0, 0)),
+    prefix: 16,
+};
+
+/// The default port of SSH, which never closes.
+pub const SSH_PORT: u16 = 22;
+
+/// The record `network`, which exists while the cluster has a network.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Network {
+    /// The addresses of the machines and of `Address=`.
+    pub range: IpNetwork,
+    /// Whether the trial is over.
+    pub active: bool,
+}
+
+/// The place of a member in the network. It is a part of the member's record, and is removed with it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct Peer {
+    /// Its address in the network.
+    pub address: IpAddr,
+    /// Its public key, as wg(8) prints it.
+    pub key: String,
+    /// Whether other machines can connect to it only through the network.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub behind_nat: bool,
+}
+
+/// What a machine registers about its part of the network.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NetworkState {
+    /// The address for names and endpoints; none during the trial.
+    pub address: Option<IpAddr>,
+    /// Whether its trial has no result yet.
+    pub connecting: bool,
+    /// Why the network does not work on the machine; empty if it does.
+    pub problem: String,
+    /// The members that do not answer through the network, including those that are off.
+    pub unreachable: BTreeSet<MachineId>,
+}
+
+/// Parses the range of a network.
+///
+/// # Errors
+/// The text is no private IPv4 network, or the network is too small.
+pub fn parse_range(text: &str) -> Result<IpNetwork, String> {
+    let is_private = |ip| match ip {
+        // the second range is the shared one of RFC 6598
+        IpAddr::V4(ip) => ip.is_private() || matches!(ip.octets(), [100, 64..128, ..]),
+        IpAddr::V6(_) => false,
+    };
+    let range = text.parse().ok().filter(|it: &IpNetwork| {
+        it.prefix <= 28
+            && it.ip == it.first_address()
+            && is_private(it.ip)
+            && is_private(it.last_address())
+    });
+    range.ok_or_else(|| {
+        format!("expected a private IPv4 network of 16 or more addresses, such as {DEFAULT_RANGE}")
+    })
+}
+
+impl Network {
+    /// Returns the lowest address that a machine can get.
+    pub fn free_address(&self, taken: &BTreeSet<IpAddr>) -> Option<IpAddr> {
+        let (IpAddr::V4(first), IpAddr::V4(last)) = (self.range.ip, self.range.last_address())
+        else {
+            return None;
+        };
+        (first..last)
+            .skip(1)
+            .map(IpAddr::V4)
+            .find(|it| !taken.contains(it))
+    }
+}
+
+impl Machine {
+    /// Its address in an active network. Names keep it while the network is broken: with another
+    /// address, clients would talk in clear text.
+    pub fn network_address(&self) -> Option<IpAddr> {
+        self.network.as_ref()?.address
+    }
+
+    /// Why an active network does not work on the machine.
+    pub fn network_problem(&self) -> Option<&str> {
+        let state = self.network.as_ref().filter(|it| it.address.is_some())?;
+        (!state.problem.is_empty()).then_some(&state.problem)
+    }
+
+    fn reaches(&self, other: &Machine) -> bool {
+        self.network.as_ref().is_some_and(|it| {
+            it.problem.is_empty() && !it.connecting && !it.unreachable.contains(&other.id)
+        })
+    }
+}
+
+impl Cluster {
+    /// Whether all registered machines reach each other through the network.
+    pub fn is_fully_connected(&self) -> bool {
+        let all = || self.machines.values();
+        all().next().is_some() && all().all(|from| all().all(|to| from.reaches(to)))
+    }
+
+    /// Whether the fault is with a machine that does not reach `unreachable`: these are all other
+    /// registered machines, and two of them reach each other.
+    pub fn is_cut_off(&self, machine: &MachineId, unreachable: &BTreeSet<MachineId>) -> bool {
+        let others = || self.machines.values().filter(|it| it.id != *machine);
+        others().all(|it| unreachable.contains(&it.id))
+            && others().any(|a| others().any(|b| a.id != b.id && a.reaches(b) && b.reaches(a)))
+    }
+
+    /// The values of `Address=` in all units.
+    pub fn unit_addresses(&self) -> BTreeSet<IpAddr> {
+        let requirements = self
+            .units
+            .values()
+            .filter_map(|it| it.requirements.as_ref());
+        requirements
+            .flat_map(|it| &it.addresses)
+            .map(|it| it.ip())
+            .collect()
+    }
+}

@@ -1,0 +1,99 @@
+//! Which ports of a unit the cluster's network closes: `Port=`, `PublishPort=` and `PublicPort=`.
+
+use std::collections::BTreeSet;
+use std::ops::RangeInclusive;
+
+use serde::{Deserialize, Serialize};
+use unitfile::{UnitFile, UnitName};
+
+use super::options::{PORT, PUBLIC_PORT};
+use super::port::{AutoPorts, Port};
+use super::section::Section;
+
+/// The ports of one unit, or of all units of a machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+pub struct Exposure {
+    declared: BTreeSet<u16>,
+    public: BTreeSet<u16>,
+}
+
+impl Exposure {
+    /// Reads the ports of a unit whose machine has `chosen` the automatic ones.
+    pub fn of(unit: &UnitName, file: &UnitFile, chosen: &AutoPorts) -> Exposure {
+        let section = Section {
+            file,
+            unit: Some(unit),
+        };
+        let mut ports = Vec::from_iter(section.values(PORT).filter_map(|it| Port::parse(&it)));
+        ports.extend(chosen.iter().map(|(name, &number)| Port {
+            number,
+            name: auto_name(name).to_owned(),
+        }));
+        let mut exposure = Exposure::default();
+        exposure.declared.extend(ports.iter().map(|it| it.number));
+        for kind in ["Container", "Pod", "Kube"] {
+            let values = file.values(kind, "PublishPort");
+            exposure.declared.extend(
+                values
+                    .filter_map(|it| published(&section.expand(it)))
+                    .flatten(),
+            );
+        }
+        for word in public_words(&section) {
+            let named = ports.iter().filter(|it| it.name == word);
+            exposure.public.extend(named.map(|it| it.number));
+            exposure.public.extend(numbers(&word).into_iter().flatten());
+        }
+        exposure
+    }
+
+    /// Adds the ports of another unit. A port is public if one of the units says so.
+    pub fn add(&mut self, other: Exposure) {
+        self.declared.extend(other.declared);
+        self.public.extend(other.public);
+    }
+
+    /// The ports that only the cluster may use.
+    pub fn private(&self) -> impl Iterator<Item = u16> {
+        self.declared.difference(&self.public).copied()
+    }
+}
+
+/// Returns a word of `PublicPort=` that is neither a number nor the name of a port.
+pub(super) fn unknown_public_port(section: &Section<'_>) -> Option<String> {
+    let name = |port: String| port.split(':').next().map(str::to_owned);
+    let names = BTreeSet::from_iter(section.values(PORT).filter_map(name));
+    let mut words = public_words(section).into_iter();
+    words.find(|it| !it.contains('%') && numbers(it).is_none() && !names.contains(it))
+}
+
+fn auto_name(name: &str) -> &str {
+    if name.is_empty() { "auto" } else { name }
+}
+
+/// An empty line discards the earlier ones.
+fn public_words(section: &Section<'_>) -> Vec<String> {
+    let lines = Vec::from_iter(section.values(PUBLIC_PORT));
+    let valid = lines.iter().rev().take_while(|it| !it.is_empty());
+    valid
+        .flat_map(|it| it.split_whitespace())
+        .map(str::to_owned)
+        .collect()
+}
+
+/// The machine's ports in `[[ADDRESS:]PORTS:]PORTS`, unless the address is a loopback address.
+fn published(value: &str) -> Option<RangeInclusive<u16>> {
+    let mut fields = value.trim_matches(['"', ' ']).rsplitn(3, ':').skip(1);
+    let ports = numbers(fields.next()?)?;
+    let is_local = fields
+        .next()
+        .is_some_and(|it| it.starts_with("127.") || it == "[::1]");
+    (!is_local).then_some(ports)
+}
+
+/// Parses `80` or `8000-8010`.
+fn numbers(text: &str) -> Option<RangeInclusive<u16>> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let (first, last) = (first.parse().ok()?, last.parse().ok()?);
+    (0 < first && first <= last).then_some(first..=last)
+}

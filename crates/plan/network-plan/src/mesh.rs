@@ -1,0 +1,52 @@
+//! What one machine knows of the network.
+
+use std::collections::BTreeMap;
+use std::net::{IpAddr, SocketAddr};
+
+use model::MachineId;
+use model::address::IpNetwork;
+use model::network::{Network, Peer};
+use serde::{Deserialize, Serialize};
+
+/// Wider routes stand for the default route, such as the two halves that a VPN adds.
+const WIDEST_ROUTE: u8 = 8;
+
+/// The network and its members, from the point of view of one of them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mesh {
+    /// The record of the network.
+    pub network: Network,
+    /// This machine.
+    pub own: Peer,
+    /// The number of its cluster port, which WireGuard uses for UDP.
+    pub port: u16,
+    /// The other members.
+    pub others: BTreeMap<MachineId, Remote>,
+    /// The members that have no key yet.
+    pub awaited: Vec<MachineId>,
+}
+
+/// Another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remote {
+    /// Its place in the network.
+    pub peer: Peer,
+    /// Its address outside of the network; none behind NAT, or if its name does not resolve.
+    pub endpoint: Option<SocketAddr>,
+}
+
+/// The machine that has claimed each address of a unit.
+pub type Holders = BTreeMap<IpAddr, MachineId>;
+
+impl Mesh {
+    /// Whether the range would hide a route of the machine, or be hidden by it.
+    pub fn collides_with(&self, route: &IpNetwork) -> bool {
+        route.prefix >= WIDEST_ROUTE && route.overlaps(&self.network.range)
+    }
+
+    /// Whether machines behind NAT may send their packets for each other through this one.
+    pub fn may_relay(&self) -> bool {
+        let hidden = self.others.values().filter(|it| it.peer.behind_nat);
+        !self.own.behind_nat && hidden.count() > 1
+    }
+}

@@ -1,0 +1,155 @@
+//! Exchanges with the records what the cluster's network needs: this machine's key and state, and the
+//! claims of addresses.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent::Agent;
+use identity::NetworkKey;
+use members::ClusterHandle;
+use model::network::{Network, NetworkState};
+use network::NetworkFiles;
+use records::{RecordKind, Registry};
+use systemd::Systemd;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// How often the registrations are read during the trial, and while no member answers.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// This machine as a part of the network.
+pub(super) struct NetworkMember<S> {
+    pub(super) files: NetworkFiles,
+    pub(super) cluster: ClusterHandle,
+    pub(super) registry: Registry,
+    pub(super) agent: Arc<Agent<S>>,
+    /// What the machine registers.
+    pub(super) state: watch::Sender<Option<NetworkState>>,
+}
+
+impl<S: Systemd> NetworkMember<S> {
+    /// Reads and watches nothing while the cluster has no network.
+    pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
+        let mut list = self.cluster.access_list.subscribe();
+        loop {
+            _ = list
+                .wait_for(|it| it.network.is_some() || self.state.borrow().is_some())
+                .await;
+            tokio::select! {
+                ended = self.publish_state() => ended?,
+                failed = self.publish_key() => failed?,
+                failed = self.follow_holders() => failed?,
+            }
+        }
+    }
+
+    async fn publish_key(&self) -> io::Result<()> {
+        let ClusterHandle {
+            machine,
+            identity,
+            records,
+            access_list,
+            ..
+        } = &self.cluster;
+        let key = NetworkKey::load_or_derive(self.files.key(), &identity.get().key);
+        let (key, mut list) = (
+            key.map_err(io::Error::other)?.public(),
+            access_list.subscribe(),
+        );
+        loop {
+            _ = list
+                .wait_for(|it| {
+                    it.network.is_some() && it.peer(machine).is_none_or(|it| it.key != key)
+                })
+                .await;
+            match records.add_peer(&self.registry, machine, &key, false).await {
+                Ok(_) => _ = list.changed().await,
+                Err(_) => sleep(POLL_INTERVAL).await,
+            }
+        }
+    }
+
+    async fn follow_holders(&self) -> io::Result<()> {
+        let mut claims = self.registry.watch_holders();
+        loop {
+            self.files.holders().write(claims.changed().await)?;
+        }
+    }
+
+    /// Returns when the network has been removed from this machine.
+    async fn publish_state(&self) -> io::Result<()> {
+        let (watch, list) = (self.files.watch()?, self.cluster.access_list.subscribe());
+        let mut has_ports = false;
+        loop {
+            let (network, mut state) = (list.borrow().network, self.files.state());
+            if let Some(state) = &mut state {
+                if !has_ports || !self.files.ports().exists() {
+                    // the service reports its own failures
+                    _ = self.agent.close_ports().await;
+                    has_ports = true;
+                }
+                if state.problem.is_empty() && self.is_cut_off(state).await {
+                    state.problem = "no other machine answers; allow UDP on the cluster's port, and ICMP on fleet0".to_owned();
+                }
+            }
+            if *self.state.borrow() != state {
+                self.state.send_replace(state.clone());
+            }
+            match network {
+                None if state.is_none() => return Ok(()),
+                Some(network) if !network.active => _ = self.end_trial(network).await,
+                _ => {}
+            }
+            let is_settled = network.is_some_and(|it| it.active)
+                && state.is_some_and(|it| it.unreachable.is_empty());
+            let pause = if is_settled {
+                Duration::MAX
+            } else {
+                POLL_INTERVAL
+            };
+            timeout(pause, watch.changed()).await.unwrap_or(Ok(()))?;
+        }
+    }
+
+    async fn is_cut_off(&self, state: &NetworkState) -> bool {
+        // a few machines are evidence enough, in a cluster of any size
+        const SAMPLE: usize = 16;
+        let mesh = self.files.mesh().read().ok().flatten();
+        if state.unreachable.len() < 2
+            || mesh.is_none_or(|it| it.others.keys().any(|id| !state.unreachable.contains(id)))
+        {
+            return false;
+        }
+        let mut cluster = model::Cluster::default();
+        for machine in self
+            .registry
+            .first_machines(SAMPLE)
+            .await
+            .unwrap_or_default()
+        {
+            cluster.machines.insert(machine.id.clone(), machine);
+        }
+        cluster.is_cut_off(&self.cluster.machine, &state.unreachable)
+    }
+
+    /// Any machine may activate the network.
+    async fn end_trial(&self, network: Network) -> Result<(), records::Error> {
+        if self
+            .registry
+            .snapshot(&[RecordKind::Machines])
+            .await?
+            .is_fully_connected()
+        {
+            let active = Network {
+                active: true,
+                ..network
+            };
+            self.cluster
+                .records
+                .put_network(Some(network), active)
+                .await?;
+        }
+        Ok(())
+    }
+}

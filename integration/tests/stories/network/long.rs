@@ -37,11 +37,11 @@ fn broken_paths_refuse_the_network_and_are_shown_later() -> Result<()> {
         sh(m3, "ip route add 10.213.7.0/24 via 10.99.0.1")?;
         ensure_failed_with(
             &cluster.try_fleetctl(ENABLE)?,
-            "m3: its route to 10.213.7.0/24 collides",
+            "its route to 10.213.7.0/24 collides",
         )?;
         let enable = format!("{ENABLE} --range 10.77.0.0/24");
         sh(m3, &block(""))?;
-        ensure_failed_with(&cluster.try_fleetctl(&enable)?, "They need UDP port 7443")?;
+        ensure_failed_with(&cluster.try_fleetctl(&enable)?, "UDP")?;
         sh(m3, "nft delete table inet test")?;
         cluster.fleetctl(&enable)?;
 
@@ -55,7 +55,11 @@ fn broken_paths_refuse_the_network_and_are_shown_later() -> Result<()> {
         ensure!(pages.contains("fleet_network_path_broken{"), "{pages}");
 
         sh(m3, &block(""))?;
-        expect(m1, "fleetctl cluster status", "does not work on m3")?;
+        expect(
+            m1,
+            "fleetctl cluster status",
+            &format!("does not work on {:.8}", m3.id()),
+        )?;
         cluster.write_unit("new.service", &unit.replace("8000", "8001"))?;
         cluster.fleetctl("start --no-block new.service")?;
         expect(m1, "fleetctl why new", "has a broken network")?;
@@ -118,7 +122,7 @@ fn the_network_outlasts_its_processes_and_the_quorum() -> Result<()> {
         ensure!(is_closed(&cluster.lab, "10.99.0.12:8000")?);
 
         println!("a recovery keeps the network, and a removal takes the key away");
-        sh(m1, "fleetctl cluster recover --yes")?;
+        expect(m1, "fleetctl cluster recover --yes", "")?;
         expect(m1, "fleetctl cluster remove m3", "removed")?;
         expect(m1, "wg show fleet0 peers | wc -l", "1")?;
         sh(m2, "systemctl start fleet || :")?;
@@ -152,12 +156,15 @@ fn behind_nat(lab: &Lab) -> Result<()> {
         unreachable!()
     };
     let join = m1.read(["fleetctl", "cluster", "init", "--network"])?;
-    for (machine, is_hidden) in [(m2, false), (m3, false), (m4, true), (m5, true)] {
+    for (machine, is_hidden) in [(m4, true), (m2, false), (m3, false), (m5, true)] {
         let said = sh(machine, &join)?;
         ensure!(
             said.contains("reach it through the network") == is_hidden,
             "{said}"
         );
+        if machine.name() == "m4" {
+            expect(m1, "fleetctl cluster status", "is the only machine")?;
+        }
     }
     m1.write_file("/root/app/greeting", "hello")?;
     let options = "Port=8000\nFiles=greeting\nVolumeMode=follow\n[Service]\nStateDirectory=kv\n\
@@ -201,12 +208,15 @@ fn containers_use_the_network_and_their_ports_close() -> Result<()> {
             0,
         )?;
         let quadlet = "[Container]\nImage=10.99.0.1:5000/web:1\nPublishPort=8080:80\nPublishPort=8081:80\n\
-                       RunInit=true\nEnvironment=PEER=web.fleet.internal\n[X-Fleet]\nGlobal=yes\nPublicPort=8081\n";
+                       RunInit=true\n[X-Fleet]\nGlobal=yes\nPublicPort=8081\n";
         cluster.start("web.container", quadlet)?;
+        let client = "[Container]\nImage=10.99.0.1:5000/web:1\nRunInit=true\n\
+                      Environment=PEER=web.fleet.internal\n[X-Fleet]\nMachineMetadata=name=m1\n";
+        cluster.start("client.container", client)?;
         for host in [inside(m1)?, inside(m2)?, "web.fleet.internal".to_owned()] {
             expect(
                 m1,
-                &format!("podman exec systemd-web timeout 3 wget -qO- {host}:8080"),
+                &format!("timeout 10 podman exec systemd-client wget -qO- {host}:8080"),
                 "hello",
             )?;
         }

@@ -48,7 +48,10 @@ impl ClusterStatus {
                 "The automatic backup on {machine} has failed: {error}."
             ))
         }));
-        problems.extend(self.network.iter().flat_map(|it| it.problems(None, &name)));
+        if let Some(network) = &self.network {
+            problems.extend(network.problems(None, &name));
+            problems.extend(network.describe_only_relay(&name));
+        }
         problems.extend(self.clock_problems(&name));
         problems.extend(describe_missing_copies(&self.missing_copies, &name));
         problems.extend(

@@ -50,6 +50,18 @@ pub struct NetworkMachine {
 }
 
 impl NetworkStatus {
+    /// Names the machine without which all others would be cut off, whatever their votes.
+    pub(super) fn describe_only_relay(&self, name: impl Fn(&str) -> String) -> Option<String> {
+        match Vec::from_iter(self.machines.iter().filter(|it| !it.behind_nat))[..] {
+            [relay] if self.machines.len() > 1 => Some(format!(
+                "{} is the only machine that is not behind NAT, so the cluster does not survive its failure. \
+                 Add another one with open ports.",
+                name(&relay.machine_id)
+            )),
+            _ => None,
+        }
+    }
+
     /// Describes the broken machines, and the broken paths between the others. With `only`, those that
     /// concern one of these machines.
     pub fn problems(&self, only: Option<&[&str]>, name: impl Fn(&str) -> String) -> Vec<String> {

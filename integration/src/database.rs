@@ -74,7 +74,7 @@ impl<'a> Database<'a> {
         cluster.fleetctl_machine()?.read(["sh", "-ec", select])?;
         cluster.write_unit(
             "db/db.service.d/lab.conf",
-            &format!("[X-Fleet]\nVolumeBackup=\n{options}\n"),
+            &format!("[Service]\nEnvironment=OTHER_CLIENTS=samenet\n[X-Fleet]\nVolumeBackup=\n{options}\n"),
         )?;
         cluster.fleetctl("apply --var password=lab db")?;
         Database::open(cluster, "shop", "15432")

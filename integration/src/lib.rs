@@ -32,6 +32,7 @@ mod database;
 mod disk;
 mod docker;
 mod etcd;
+mod examples;
 mod faults;
 mod fleet;
 pub mod guard;

@@ -8,7 +8,7 @@ use integration::{Backing, Lab, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::reboots::reboot_all;
-use crate::support::{copy_unit_files, run_story};
+use crate::support::run_story;
 
 /// Serves its own directory, in which it has noted its credential and the path that its file names.
 const WEB: &str = "[Service]\nStateDirectory=web\nLoadCredential=stage\nDynamicUser=yes\n\
@@ -87,7 +87,7 @@ const MARK: &str = "Prototype";
 
 fn the_shop_and_its_staging_never_get_each_others_requests() -> Result<()> {
     run_story("two-shops-s", 3, Backing::EmbeddedStore, |cluster| {
-        copy_unit_files(cluster, "shop")?;
+        cluster.fleetctl_machine()?.copy_shop_with_address()?;
         // one password, so that nothing but the names keeps the web servers from the other database
         for (options, address) in [("", PRODUCTION), ("--namespace staging", STAGING)] {
             let variables = format!("--var address={address}/16 --var password=correct-horse");

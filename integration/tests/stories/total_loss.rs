@@ -4,11 +4,11 @@ use anyhow::{Result, ensure};
 use integration::Backing;
 
 use crate::eventually::{wait_for_output, wait_for_text};
-use crate::support::{self, copy_shared_storage, copy_unit_files, guide, stderr_of};
+use crate::support::{self, copy_shared_storage, guide, stderr_of};
 
 fn the_shop_returns_on_new_machines() -> Result<()> {
     let old = support::cluster("shop-old", 1, Backing::EmbeddedStore)?;
-    copy_unit_files(&old, "shop")?;
+    old.fleetctl_machine()?.copy_shop_with_address()?;
     old.write_unit(
         "prod.env",
         "address=10.99.200.50/16\npassword=correct-horse-battery\n",
@@ -49,7 +49,7 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
 fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
     let boot = |name| {
         let cluster = support::cluster(name, 3, Backing::EmbeddedStore)?;
-        copy_unit_files(&cluster, "shop")?;
+        cluster.fleetctl_machine()?.copy_shop_with_address()?;
         cluster.write_unit(
             "prod.env",
             "address=10.99.0.50/16\npassword=correct-horse-battery\n",

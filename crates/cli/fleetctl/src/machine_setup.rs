@@ -3,6 +3,7 @@
 //! `init` and `join` install what a package would have brought, save the machine's identity, and
 //! start fleetd.
 
+pub(crate) mod address_notes;
 mod fleet_conf;
 
 pub(crate) mod installation;

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use identity::{CertificateOwner, Subject};
 use model::MachineId;
+use model::address::IpNetwork;
 use os::time::unix_time;
 use records::{AccessList, MemberRecord};
 use tokio::sync::{Notify, watch};
@@ -100,6 +101,15 @@ impl CurrentAccessList {
     pub fn host(&self, id: &MachineId) -> Option<String> {
         let list = self.list.borrow();
         list.members.get(id).map(|member| member.address.clone())
+    }
+
+    /// The network in which this machine chooses its address.
+    pub fn preferred_network(&self) -> Option<IpNetwork> {
+        self.list
+            .borrow()
+            .members
+            .get(&self.machine)?
+            .preferred_network
     }
 
     /// Returns the address of a member, as `host:port`.
@@ -289,6 +299,7 @@ mod tests {
             certificate_request: String::new(),
             renewal: None,
             peer: None,
+            preferred_network: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let alice = UserRecord {

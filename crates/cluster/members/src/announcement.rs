@@ -112,6 +112,7 @@ mod tests {
             certificate_request: String::new(),
             renewal: None,
             peer: None,
+            preferred_network: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let mut list = AccessList::default();

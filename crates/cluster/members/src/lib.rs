@@ -17,6 +17,7 @@
 //! | `port` | the TLS port: accepts connections and closes those that lose access |
 //! | `connection` | one connection: HTTP, and which service answers a request |
 //! | `connector` | connections to the ports of other members |
+//! | `path_test` | this machine's part of `fleetctl cluster check` |
 //! | `dialer` | their TCP connections, and which of them a firewall has prohibited |
 //! | `greeting` | how a connection between two members begins |
 //! | `instances` | which fleetd is the member, if a copy of its machine runs too |
@@ -58,6 +59,7 @@ mod local_network;
 mod member_request;
 pub mod memory;
 mod own_address;
+mod path_test;
 mod pending;
 mod port;
 mod probe;
@@ -86,7 +88,8 @@ pub use failure_detector::detect_failures;
 pub use instances::Instances;
 pub use local_network::first_address;
 pub use own_address::OwnAddress;
-pub use port::{ClusterPort, listen};
+pub use path_test::open_test_port;
+pub use port::ClusterPort;
 pub use publish::{PublishError, follow_identity_records};
 pub use repair::repair_identity;
 pub use report::TimedReport;

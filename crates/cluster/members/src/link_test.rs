@@ -31,7 +31,7 @@ const SMALL_DELAY: Duration = Duration::from_millis(200);
 /// If small packets take longer, a slow link or a busy machine may explain the large ones.
 const PROMPT: Duration = Duration::from_millis(300);
 /// Fills a packet of any size, including a jumbo frame.
-const LARGE_BYTES: usize = 10_000;
+pub(super) const LARGE_BYTES: usize = 10_000;
 
 /// Tests the link to a member that has published `address`. Takes up to twice [`LIMIT`].
 pub(super) async fn test(

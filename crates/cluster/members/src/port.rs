@@ -1,5 +1,6 @@
 //! The port for the other members and the cluster's users. It accepts only TLS.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
@@ -68,43 +69,54 @@ struct Port {
     user_slots: Semaphore,
 }
 
+/// Listens on a port of all addresses, or of one and of the loopback interface, where units reach
+/// their own machine.
+pub(super) fn listen(only: Option<IpAddr>, port: u16) -> io::Result<Vec<TcpListener>> {
+    let Some(only) = only else {
+        return Ok(vec![listen_on_all(port)?]);
+    };
+    let addresses = BTreeSet::from([only, Ipv4Addr::LOCALHOST.into()]);
+    addresses
+        .into_iter()
+        .map(|ip| listen_on((ip, port).into()))
+        .collect()
+}
+
 /// Listens on a port of all IPv6 and IPv4 addresses.
-///
-/// # Errors
-/// The port is in use.
-pub fn listen(port: u16) -> io::Result<TcpListener> {
-    match listen_on(TcpSocket::new_v6, (Ipv6Addr::UNSPECIFIED, port).into()) {
+pub(super) fn listen_on_all(port: u16) -> io::Result<TcpListener> {
+    match listen_on((Ipv6Addr::UNSPECIFIED, port).into()) {
         Err(error) if error.kind() != io::ErrorKind::AddrInUse => {
             // a kernel without IPv6
-            listen_on(TcpSocket::new_v4, (Ipv4Addr::UNSPECIFIED, port).into())
+            listen_on((Ipv4Addr::UNSPECIFIED, port).into())
         }
         result => result,
     }
 }
 
-fn listen_on(
-    new_socket: fn() -> io::Result<TcpSocket>,
-    address: SocketAddr,
-) -> io::Result<TcpListener> {
-    let socket = new_socket()?;
-    if address.is_ipv6() {
+fn listen_on(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv6() {
+        let socket = TcpSocket::new_v6()?;
         setsockopt(&socket, sockopt::Ipv6V6Only, &false)?;
-    }
+        socket
+    } else {
+        TcpSocket::new_v4()?
+    };
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
     socket.listen(BACKLOG)
 }
 
 impl ClusterPort {
-    /// Accepts connections on `listener`. Requests fail with "unavailable" until
+    /// Accepts connections on `listeners`. Requests fail with "unavailable" until
     /// [`serve_api`](Self::serve_api) and [`serve_store`](Self::serve_store) are called.
     pub fn start(
-        listener: TcpListener,
+        number: u16,
+        listeners: Vec<TcpListener>,
         access_list: Arc<CurrentAccessList>,
         connector: MemberConnector,
     ) -> Self {
         let port = ClusterPort {
-            number: listener.local_addr().map_or(0, |address| address.port()),
+            number,
             port: Arc::new(Port {
                 access_list,
                 connector,
@@ -119,8 +131,9 @@ impl ClusterPort {
             aborting: CancellationToken::new(),
         };
         // tracked, so that the port is free when it has stopped
-        let accept = port.accept_connections(listener);
-        port.connections.spawn(accept);
+        for listener in listeners {
+            port.connections.spawn(port.accept_connections(listener));
+        }
         port
     }
 
@@ -331,7 +344,7 @@ mod tests {
 
     #[tokio::test]
     async fn port_is_open_for_ipv4_and_ipv6() {
-        let listener = listen(0).unwrap();
+        let listener = listen_on_all(0).unwrap();
         let address = listener.local_addr().unwrap();
         TcpStream::connect((Ipv4Addr::LOCALHOST, address.port()))
             .await
@@ -342,7 +355,7 @@ mod tests {
                 .await
                 .unwrap();
         }
-        let in_use = listen(address.port()).unwrap_err();
+        let in_use = listen_on_all(address.port()).unwrap_err();
         assert_eq!(in_use.kind(), io::ErrorKind::AddrInUse);
     }
 }

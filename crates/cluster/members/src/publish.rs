@@ -145,6 +145,7 @@ async fn publish(
             certificate_request: String::new(),
             renewal: None,
             peer: None,
+            preferred_network: None,
             unknown_fields: UnknownFields::default(),
         };
         let created = records.create_cluster(&authority, &cluster.machine, &member);

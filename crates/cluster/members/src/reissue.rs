@@ -43,6 +43,7 @@ pub(super) async fn replace_identity(
         certificate_request: key_pair.certificate_request,
         renewal: None,
         peer: None,
+        preferred_network: None,
         unknown_fields: UnknownFields::default(),
     };
     // the record first: a machine without one is locked out, while this function can be repeated

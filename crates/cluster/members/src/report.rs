@@ -76,7 +76,7 @@ impl ClusterHandle {
     }
 
     /// The request names machines and no addresses, so only members are connected to.
-    async fn test_link(&self, id: &str) -> Option<Link> {
+    pub(super) async fn test_link(&self, id: &str) -> Option<Link> {
         let id = MachineId::parse(id).ok().filter(|id| *id != self.machine)?;
         let (address, began) = (self.access_list.address(&id)?, Instant::now());
         let state = link_test::test(&self.connector, &id, &address).await;

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::io;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,10 +14,11 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::instances::REPORT_INTERVAL;
+use super::port::listen;
 use super::refresh::refresh_when_outdated;
 use super::search::Search;
 use super::{
-    ClusterPort, CurrentAccessList, CurrentIdentity, Instances, MemberConnector, OwnAddress, listen,
+    ClusterPort, CurrentAccessList, CurrentIdentity, Instances, MemberConnector, OwnAddress,
 };
 
 /// The number of members to which a copy reports itself at the same time.
@@ -65,7 +67,7 @@ pub enum OpenError {
         machine: MachineId,
     },
     /// The port cannot be opened.
-    #[error("listening on port {port} for the cluster (option cluster_port)")]
+    #[error("listening on port {port} for the cluster (options cluster_port and cluster_listen)")]
     Listen {
         /// The port.
         port: u16,
@@ -75,14 +77,15 @@ pub enum OpenError {
 }
 
 impl ThisMember {
-    /// Reads the identity from a directory and opens the cluster's port. Returns `None` if the
-    /// machine has no identity.
+    /// Reads the identity from a directory and opens the cluster's port, on all addresses or `only` on
+    /// one. Returns `None` if the machine has no identity.
     ///
     /// # Errors
     /// The identity is unusable, or the port is in use.
     pub fn open(
         directory: &Path,
         machine: &MachineId,
+        only: Option<IpAddr>,
         port: u16,
     ) -> Result<Option<Self>, OpenError> {
         let unusable = |source| OpenError::Identity {
@@ -102,13 +105,14 @@ impl ThisMember {
         }
         let identity = Arc::new(CurrentIdentity::new(identity, directory).map_err(unusable)?);
         let access_list = Arc::new(CurrentAccessList::load(machine.clone(), directory));
-        let listener = listen(port).map_err(|source| OpenError::Listen { port, source })?;
-        let port = listener.local_addr().map_or(port, |address| address.port());
+        let listeners = listen(only, port).map_err(|source| OpenError::Listen { port, source })?;
+        let bound = listeners.iter().find_map(|it| it.local_addr().ok());
+        let port = bound.map_or(port, |address| address.port());
         let instances = Instances::new(directory, port);
         let connector = MemberConnector::new(identity.clone(), access_list.clone(), instances);
         let (outdated, refresher) = (access_list.clone(), connector.clone());
         let refresh = async move { refresh_when_outdated(&outdated, &refresher).await };
-        let port = ClusterPort::start(listener, access_list.clone(), connector.clone());
+        let port = ClusterPort::start(port, listeners, access_list.clone(), connector.clone());
         Ok(Some(ThisMember {
             port: Arc::new(port),
             identity,

@@ -55,8 +55,16 @@ const APPLICATIONS: [&str; 19] = [
 /// What the example `shop` runs.
 const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
-/// What only the long stories run: a second database for power cuts, and a cache of names.
-const LONG_STORIES: [&str; 3] = ["mariadb-server-core", "mariadb-client-core", "nscd"];
+/// What only the long stories run: a second database for power cuts, a cache of names, and what
+/// watches and measures a network.
+const LONG_STORIES: [&str; 6] = [
+    "mariadb-server-core",
+    "mariadb-client-core",
+    "nscd",
+    "nmap",
+    "tcpdump",
+    "iperf3",
+];
 
 /// The browser in which the web page is tested.
 const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];

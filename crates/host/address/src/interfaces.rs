@@ -128,6 +128,15 @@ impl Interfaces {
         self.networks(LinkState::Disconnected)
     }
 
+    /// The names of the connected interfaces that have no neighbors.
+    pub fn tunnels(&self) -> BTreeSet<String> {
+        let connected = self.0.iter().filter(|it| it.state == LinkState::Connected);
+        connected
+            .filter(|it| it.mac().is_none())
+            .map(|it| it.name.clone())
+            .collect()
+    }
+
     /// Whether the machine cannot reach other machines from `source`, or from any address.
     pub fn is_cut_off(&self, source: Option<IpAddr>) -> bool {
         let own_in = |state| {

@@ -24,6 +24,7 @@ mod network;
 mod operation;
 mod order;
 mod overrides;
+mod paths;
 mod quadlet;
 mod reboot;
 mod rollout;
@@ -71,6 +72,7 @@ pub use operation::{
 };
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use paths::{OpenPort, PathCheck, PathProblem, PreferredNetwork};
 pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};
 pub use reboot::{Reboot, RebootRequest};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};

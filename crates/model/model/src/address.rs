@@ -99,6 +99,20 @@ impl IpNetwork {
     }
 }
 
+/// Whether an address is outside of all ranges for private and local use.
+pub fn is_public(ip: IpAddr) -> bool {
+    let is_private = match ip {
+        // providers and VPNs use 100.64.0.0/10 internally: RFC 6598
+        IpAddr::V4(v4) => {
+            v4.is_private()
+                || v4.is_link_local()
+                || first_address(ip, 10) == Ipv4Addr::new(100, 64, 0, 0)
+        }
+        IpAddr::V6(v6) => v6.is_unique_local() || v6.is_unicast_link_local(),
+    };
+    !is_private && !ip.is_loopback() && !ip.is_unspecified()
+}
+
 fn first_address(ip: IpAddr, prefix: u8) -> IpAddr {
     match ip {
         IpAddr::V4(ip) => Ipv4Addr::from_bits(ip.to_bits() & v4_mask(prefix)).into(),

@@ -11,7 +11,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize};
 use unitfile::UnitName;
 
-use crate::address::Networks;
+use crate::address::{IpNetwork, Networks, UnitAddress};
 use crate::encoding::{epoch, is_default, millis, optional_millis, seconds};
 use crate::network::NetworkState;
 use crate::quadlet::PodmanVersion;
@@ -140,6 +140,9 @@ pub struct Machine {
     /// The networks of the other interfaces.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disconnected_networks: Networks,
+    /// The interfaces without neighbors, such as WireGuard's. They cannot announce an address.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub tunnels: BTreeSet<String>,
     /// The addresses of the machine's interfaces, without those of units.
     #[serde(default, skip_serializing_if = "is_default")]
     pub own_addresses: BTreeSet<IpAddr>,
@@ -165,6 +168,20 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The machine's first own address in a network.
+    pub fn address_in(&self, network: IpNetwork) -> Option<IpAddr> {
+        self.own_addresses
+            .iter()
+            .copied()
+            .find(|ip| network.contains(*ip))
+    }
+
+    /// The interface that gets the address of a unit, if it is a tunnel.
+    pub fn tunnel_of<'a>(&'a self, address: &'a UnitAddress) -> Option<&'a String> {
+        let interface = address.interface_in(self.networks.as_ref()?, &self.disconnected_networks);
+        self.tunnels.get(interface.ok()?)
+    }
+
     /// Creates a machine of this release about which nothing else is known.
     pub fn new(id: MachineId) -> Self {
         Machine {
@@ -184,6 +201,7 @@ impl Machine {
             own_units: BTreeMap::new(),
             networks: None,
             disconnected_networks: Networks::new(),
+            tunnels: BTreeSet::new(),
             own_addresses: BTreeSet::new(),
             unusable_addresses: BTreeSet::new(),
             podman: None,

@@ -39,7 +39,7 @@ pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{instance_file, instances, with_instances};
 pub use option::{FleetOption, Property, Syntax};
 pub use options::*;
-pub use port::{AutoPorts, Port, port_variable};
+pub use port::{AUTO_PORT_RANGE, AutoPorts, Port, port_variable};
 pub use references::TemplateReference;
 pub use selector::MachineSelector;
 pub use ties::{stop_dependencies, ties};

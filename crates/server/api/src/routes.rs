@@ -242,6 +242,14 @@ fn v2() -> Vec<Route> {
         GET "/cluster" Viewer Filtered => cluster::status::get;
         /// tests this machine's disk and its links to members: `{"members":["ID"]}`
         POST "/cluster/reports" Admin => cluster::reports::post;
+        /// has the machines try the paths between them: `problems` with their remedies, and the `publicPorts` of units
+        POST "/cluster/check" Admin => cluster::paths::check;
+        /// makes the machines give each other their addresses in a network: `{"network":"10.0.0.0/24"}`, or `null`
+        PUT "/cluster/preferred-network" Admin => cluster::preferred_network::put;
+        /// opens a port of this machine for a check, and names its firewall
+        POST "/cluster/check/listen" Admin => cluster::paths::listen;
+        /// makes this machine's connections of a check
+        POST "/cluster/check/connect" Admin => cluster::paths::connect;
         /// makes a machine with a join token a member; needs no certificate
         POST "/cluster/join" Viewer => cluster::join::post;
         /// the certificates that count, for members that were off; also without a leader

@@ -130,6 +130,7 @@ impl MachineFacts {
 pub(crate) fn set_networks(machine: &mut Machine, interfaces: &Interfaces) {
     machine.networks = Some(interfaces.connected_networks());
     machine.disconnected_networks = interfaces.disconnected_networks();
+    machine.tunnels = interfaces.tunnels();
     let addresses = interfaces.own_addresses().into_iter();
     machine.own_addresses = addresses.take(MAX_ADDRESSES).collect();
 }

@@ -1,6 +1,7 @@
 //! Notices when this machine's address or networks differ from what it has registered.
 
 use std::io;
+use std::net::Ipv6Addr;
 use std::time::Duration;
 
 use address::{Interfaces, NetworkWatch};
@@ -55,16 +56,21 @@ impl NetworkChanges {
     }
 
     fn check_address(&self, config: &Config, machine: &mut Machine, member: Option<&ThisMember>) {
-        // without a network, the machine has no address for a while
-        if let Ok(found) = self
+        let Ok(mut found) = self
             .facts
             .describe(&config.public_ip, config.metadata.clone())
-            && !found.address.is_empty()
-        {
-            machine.address = found.address;
+        else {
+            return;
+        };
+        // without a network, the machine has no address for a while; an IPv6 one is chosen again
+        if found.address.is_empty() && machine.address.parse::<Ipv6Addr>().is_err() {
+            found.address.clone_from(&machine.address);
         }
         if let Some(member) = member {
-            set_member_address(member, config, machine, &self.facts);
+            choose_addresses(member, config, &mut found, &self.facts);
+        }
+        if !found.address.is_empty() {
+            machine.address = found.address;
         }
     }
 
@@ -82,15 +88,34 @@ impl NetworkChanges {
     }
 }
 
-/// Tells the member at which address the others reach it, if that has changed.
-pub(crate) fn set_member_address(
+/// The address that the administrator has selected, for members and units alike.
+fn selected_address(member: &ThisMember, config: &Config, machine: &Machine) -> Option<String> {
+    if !config.public_ip.is_empty() {
+        return Some(config.public_ip.clone());
+    }
+    let preferred = || {
+        let network = member.access_list.preferred_network()?;
+        // while the interface is missing, a public address would expose the traffic
+        let published = member.access_list.host(&machine.id)?.parse().ok();
+        machine
+            .address_in(network)
+            .or(published.filter(|ip| network.contains(*ip)))
+    };
+    config
+        .cluster_listen
+        .or_else(preferred)
+        .map(|it| it.to_string())
+}
+
+/// Sets the address at which the others reach the member, and that of the newly described `machine`.
+pub(crate) fn choose_addresses(
     member: &ThisMember,
     config: &Config,
-    machine: &Machine,
+    machine: &mut Machine,
     facts: &MachineFacts,
 ) {
     let mut address = OwnAddress {
-        configured: config.public_ip.clone(),
+        configured: selected_address(member, config, machine).unwrap_or_default(),
         detected: String::new(),
         port: member.port.number(),
         hostname: machine.hostname.clone(),
@@ -108,6 +133,11 @@ pub(crate) fn set_member_address(
         address => Some(address.to_owned()),
     });
     address.detected = detected.unwrap_or_default();
+    let chosen = address.choose(&member.access_list.host(&machine.id).unwrap_or_default());
+    let is_ipv6_only = machine.address.is_empty() && chosen.parse::<Ipv6Addr>().is_ok();
+    if is_ipv6_only || !address.configured.is_empty() {
+        machine.address = chosen;
+    }
     if *member.own_address.borrow() != address {
         member.own_address.send_replace(address);
     }

@@ -23,7 +23,7 @@ use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
 use crate::mesh;
-use crate::network_changes::{NetworkChanges, set_member_address};
+use crate::network_changes::{NetworkChanges, choose_addresses};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
 use crate::{dns, kept_out, notify, registry_connection, sockets};
@@ -64,7 +64,7 @@ impl Process {
         let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
         let mut network =
             NetworkChanges::start(self.facts()).context("following the interfaces")?;
-        let machine = self
+        let mut machine = self
             .describe_machine(&config)
             .context("unable to determine local machine ID")?;
         let machine_id = machine.id.clone();
@@ -72,9 +72,14 @@ impl Process {
         repair_identity(identity, store_dir, &machine_id)
             .await
             .context("using the machine's identity")?;
-        let member = ThisMember::open(&self.paths.identity, &machine_id, config.cluster_port)?;
+        let member = ThisMember::open(
+            &self.paths.identity,
+            &machine_id,
+            config.cluster_listen,
+            config.cluster_port,
+        )?;
         if let Some(member) = &member {
-            set_member_address(member, &config, &machine, &self.facts());
+            choose_addresses(member, &config, &mut machine, &self.facts());
             if self.is_first_start() {
                 member.look_for_original(&machine_id).await;
             }
@@ -267,10 +272,10 @@ impl Process {
                 Signal::Reload => {
                     if let Some(reloaded) = self.reload(config) {
                         machine = reloaded;
-                        daemon.reload(machine.clone(), config.agent_ttl);
                         if let Some(member) = member {
-                            set_member_address(member, config, &machine, &self.facts());
+                            choose_addresses(member, config, &mut machine, &self.facts());
                         }
+                        daemon.reload(machine.clone(), config.agent_ttl);
                     }
                 }
                 Signal::DumpState => {

@@ -1,11 +1,13 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod backup;
+mod check;
 mod init;
 mod join;
 mod key_file;
 mod network;
 mod new_records;
+mod prefer;
 mod recover;
 mod releases;
 mod remove;
@@ -41,6 +43,8 @@ pub(crate) enum ClusterCommand {
     Token(token::Options),
     Status(status::Options),
     Network(network::Options),
+    Check(check::Options),
+    Prefer(prefer::Options),
     Remove(remove::Options),
     User(user::Options),
     ReplaceCa(replace_ca::Options),
@@ -92,6 +96,8 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Token(options) => token::run(&client().await?, options).await,
         ClusterCommand::Status(options) => status::run(&client().await?, options).await,
         ClusterCommand::Network(options) => network::run(&client().await?, options).await,
+        ClusterCommand::Check(options) => check::run(&client().await?, options).await,
+        ClusterCommand::Prefer(options) => prefer::run(&client().await?, options).await,
         ClusterCommand::Remove(options) => remove::run(&client().await?, options).await,
         ClusterCommand::User(options) => user::run(&client().await?, options).await,
         ClusterCommand::ReplaceCa(options) => replace_ca::run(global, options).await,

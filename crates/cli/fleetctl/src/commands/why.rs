@@ -235,6 +235,7 @@ pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full:
         address,
         machine_id,
         other_unit,
+        tunnel,
     } = address;
     if !other_unit.is_empty() && *machine_id == status.machine_id {
         return format!("It shares its address {address} with {other_unit} on this machine.\n");
@@ -255,7 +256,14 @@ pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full:
     };
     let state = status.states.iter().find(|it| it.machine_id == *machine_id);
     if state.is_some_and(|it| it.problem.is_empty() && it.active_state().is_up()) {
-        format!("{machine} has its address {address}.\n")
+        match tunnel {
+            None => format!("{machine} has its address {address}.\n"),
+            Some(tunnel) => format!(
+                "{machine} has its address {address} on {tunnel}, a tunnel without ARP. Other machines \
+                 reach it only if you route it there, as with WireGuard's AllowedIPs; the cluster's own \
+                 network does that by itself.\n"
+            ),
+        }
     } else {
         format!("{machine} has reserved its address {address}.\n")
     }

@@ -11,6 +11,8 @@ use api_types::v2::DEFAULT_CLUSTER_PORT;
 pub(crate) struct FleetConf {
     /// The port on which the machine accepts the other members.
     pub(crate) cluster_port: u16,
+    /// Whether `public_ip` is set.
+    pub(crate) has_public_ip: bool,
     /// The servers of an external etcd, as in the file. Empty if the members store the records.
     pub(crate) etcd_servers: String,
 }
@@ -38,6 +40,7 @@ impl FleetConf {
         };
         Ok(FleetConf {
             cluster_port,
+            has_public_ip: !value(text, "public_ip").is_empty(),
             etcd_servers: value(text, "etcd_servers").to_owned(),
         })
     }

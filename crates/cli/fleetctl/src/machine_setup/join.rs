@@ -13,9 +13,9 @@ use terminal::output;
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
-use super::installation;
 use super::probe::Probe;
 use super::this_machine::{LocalPaths, ThisMachine};
+use super::{address_notes, installation};
 use crate::args::GlobalOptions;
 use crate::connect::{connect_to_members, connect_to_this_machine};
 
@@ -64,7 +64,7 @@ pub(crate) async fn join(
             _ = std::fs::remove_file(machine.join_file());
         }
         machine.discard_identity().await?;
-        let identity = request_identity(global, &members, token, &machine, conf.cluster_port, wait);
+        let identity = request_identity(global, &members, token, &machine, &conf, wait);
         let (identity, access_list) = identity.await?;
         identity.save(&directory)?;
         if let Some(list) = access_list {
@@ -182,9 +182,10 @@ async fn request_identity(
     members: &[Endpoint],
     token: &JoinToken,
     machine: &ThisMachine,
-    port: u16,
+    conf: &FleetConf,
     wait: Duration,
 ) -> anyhow::Result<(MachineIdentity, Option<String>)> {
+    let port = conf.cluster_port;
     let key_pair = KeyPair::load_or_generate(&machine.join_file())?;
     // no other machine knows this text
     let text = secret_hash(&key_pair.key);
@@ -209,12 +210,9 @@ async fn request_identity(
         "{} returned the certificate of another CA",
         names(members)
     );
-    if response.behind_nat {
-        output::eprint(&format!(
-            "This machine is behind NAT ({}); the members reach it through the network",
-            response.address
-        ));
-    }
+    let own = address_notes::about_this_machine(&response, conf);
+    let other = address_notes::about_member(members, &response);
+    own.iter().chain(&other).for_each(|it| output::eprint(it));
     let identity = MachineIdentity {
         ca: response.ca,
         certificate: response.certificate,

@@ -11,6 +11,8 @@ use crate::{Client, ClientError, Request};
 
 /// How long the members may take to test their disks, links and clocks.
 const TEST_TIME: Duration = Duration::from_secs(6);
+/// How long they may take to try all paths.
+const CHECK_TIME: Duration = Duration::from_secs(60);
 
 impl Client {
     /// Returns the members and their health.
@@ -26,6 +28,21 @@ impl Client {
     /// Returns the members and their health, with the results of recent tests.
     pub fn recent_diagnosis(&self) -> Request<v2::ClusterStatus> {
         self.get("/cluster?diagnose=recent")
+    }
+
+    /// Has the machines try the paths between them.
+    pub fn check_paths(&self) -> Request<v2::PathCheck> {
+        self.post("/cluster/check")
+            .since(NETWORK)
+            .taking(CHECK_TIME)
+    }
+
+    /// Sets the network whose addresses the machines give each other.
+    pub fn prefer_network(&self, network: v2::PreferredNetwork) -> Request<()> {
+        self.put("/cluster/preferred-network")
+            .since(NETWORK)
+            .json(&network)
+            .slow()
     }
 
     /// Returns the certificates that count and the addresses of the members: for machines only.

@@ -3,6 +3,7 @@
 use std::fmt;
 
 use api_types::v2::Role;
+use model::address::IpNetwork;
 use model::ca_replacement::Phase;
 use model::{Namespace, UnknownFields};
 use serde::{Deserialize, Serialize};
@@ -86,6 +87,9 @@ pub struct MemberRecord {
     /// Its place in the cluster's network. It stays while the network is off.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<model::network::Peer>,
+    /// The network in which the machine chooses its address (`fleetctl cluster prefer`).
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub preferred_network: Option<IpNetwork>,
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,

@@ -37,6 +37,7 @@ fn member(name: &str) -> MemberRecord {
         certificate_request: format!("request of {name}"),
         renewal: None,
         peer: None,
+        preferred_network: None,
         unknown_fields: model::UnknownFields::default(),
     }
 }

@@ -7,10 +7,9 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, TcpListener, UdpSocket};
-use std::ops::Range;
 
 use model::UnitSpec;
-use model::requirements::{AutoPorts, Exposure, port_variable};
+use model::requirements::{AUTO_PORT_RANGE, AutoPorts, Exposure, port_variable};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use super::drop_in::DropIn;
@@ -21,9 +20,6 @@ const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-ports.conf");
 
 /// Begins the line of the drop-in that has the name and the number of a port.
 const RECORD: &str = "X-Port=";
-
-/// Below the ports that Linux gives to outgoing connections, and those of Kubernetes' services.
-const RANGE: Range<u16> = 20_000..30_000;
 
 impl UnitFiles {
     /// Returns the ports that this machine has chosen for a unit.
@@ -126,14 +122,17 @@ impl UnitFiles {
 /// to another unit, which would get the requests of clients that still have it.
 fn choose(unit: &UnitName, name: &str, taken: &[u16]) -> io::Result<u16> {
     let hash = Hash::of(&format!("{unit} {name}")).to_string();
-    let first = usize::from_str_radix(&hash[..6], 16).unwrap_or_default() % RANGE.len();
-    let mut ports = RANGE.cycle().skip(first).take(RANGE.len());
+    let first = usize::from_str_radix(&hash[..6], 16).unwrap_or_default() % AUTO_PORT_RANGE.len();
+    let mut ports = AUTO_PORT_RANGE
+        .cycle()
+        .skip(first)
+        .take(AUTO_PORT_RANGE.len());
     let free = ports.find(|port| !taken.contains(port) && !is_in_use(*port));
     free.ok_or_else(|| {
         io::Error::other(format!(
             "all from {} to {} are in use",
-            RANGE.start,
-            RANGE.end - 1
+            AUTO_PORT_RANGE.start,
+            AUTO_PORT_RANGE.end - 1
         ))
     })
 }

@@ -217,6 +217,9 @@ pub struct UnitAddress {
     /// Another unit on that machine with the same address; empty if none is known.
     #[serde(rename = "otherUnit", skip_serializing_if = "String::is_empty")]
     pub other_unit: String,
+    /// The interface that has the address, if it is a tunnel: no other machine learns of it there.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub tunnel: Option<String>,
 }
 
 /// The state of a unit on one machine.

@@ -15,6 +15,10 @@ pub struct Port {
     pub name: String,
 }
 
+/// The numbers of `Port=NAME:auto`: below the ports that Linux gives to outgoing connections, and
+/// those of Kubernetes' services.
+pub const AUTO_PORT_RANGE: std::ops::Range<u16> = 20_000..30_000;
+
 /// The numbers that a machine has chosen for `Port=NAME:auto`, by name.
 pub type AutoPorts = BTreeMap<String, u16>;
 

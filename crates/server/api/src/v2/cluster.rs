@@ -4,6 +4,8 @@ pub(crate) mod ca;
 pub(crate) mod join;
 pub(crate) mod members;
 pub(crate) mod network;
+pub(crate) mod paths;
+pub(crate) mod preferred_network;
 pub(crate) mod reports;
 pub(crate) mod status;
 pub(crate) mod store;

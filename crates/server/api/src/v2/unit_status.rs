@@ -135,7 +135,9 @@ fn unit_addresses(cluster: &Cluster, unit: &Unit) -> Vec<UnitAddress> {
                 .flatten()
                 .filter_map(|(name, _)| cluster.units.get(name))
                 .find(has_address);
+            let machine = claim.and_then(|claim| cluster.machines.get(&claim.machine));
             UnitAddress {
+                tunnel: machine.and_then(|it| it.tunnel_of(address)).cloned(),
                 other_unit: other.map_or_else(String::new, |other| other.name.to_string()),
                 address: address.to_string(),
                 machine_id: claim.map_or_else(String::new, |claim| claim.machine.to_string()),

@@ -143,6 +143,10 @@ options! {
     /// [finding members](../guides/install.md#when-addresses-change).
     cluster_port: u16 = port("7443"), V1_0, RESTART;
 
+    /// The only address, beside 127.0.0.1, at which the TCP port `cluster_port` is open. It is also
+    /// the default of `public_ip`. Empty for all addresses.
+    cluster_listen: Option<IpAddr> = own_address(""), V1_4, RESTART;
+
     /// IP address or DNS name at which others reach this machine, for members, lists and `fleetctl
     /// ssh`. Empty to find the address, also after it has changed.
     public_ip: String = text(""), V1_0, RELOAD, public_ip;

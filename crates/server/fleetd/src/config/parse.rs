@@ -200,6 +200,21 @@ pub(super) fn socket_address(text: &str) -> Result<Option<SocketAddr>, String> {
     })
 }
 
+/// One address of this machine; none if the text is empty.
+pub(super) fn own_address(text: &str) -> Result<Option<IpAddr>, String> {
+    match (!text.is_empty())
+        .then(|| text.parse::<IpAddr>())
+        .transpose()
+    {
+        Ok(address) if !address.is_some_and(|it| it.is_unspecified() || it.is_multicast()) => {
+            Ok(address)
+        }
+        _ => {
+            Err("expected one address of this machine without a port, such as 10.0.0.1".to_owned())
+        }
+    }
+}
+
 /// The address of a site, as browsers write it in `Origin`; none if the text is empty.
 pub(super) fn origin(text: &str) -> Result<Option<String>, String> {
     let parse = |url: String| {

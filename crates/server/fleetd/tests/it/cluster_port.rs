@@ -377,7 +377,7 @@ async fn members_are_accepted_and_listed_while_the_store_is_down() {
     let this_member = member.machine.member.take().unwrap();
     let directory = this_member.directory.clone();
     let id = &member.machine.id;
-    let restarted = ThisMember::open(&directory, id, 0);
+    let restarted = ThisMember::open(&directory, id, None, 0);
     let restarted = restarted.unwrap().unwrap();
     let port = restarted.port.number();
     let answer = call_at(port, &member, Some(&machine), ETCD_STATUS).await;
@@ -409,7 +409,7 @@ async fn machine_with_an_outdated_list_accepts_new_members() {
     let list = member.saved_access_list("m2").await;
     std::fs::copy(&list, directory.join(list.file_name().unwrap())).unwrap();
     let id = MachineId::parse("m2").unwrap();
-    let m2 = ThisMember::open(&directory, &id, 0).unwrap().unwrap();
+    let m2 = ThisMember::open(&directory, &id, None, 0).unwrap().unwrap();
 
     let new = member.add_machine("m3").await;
     let removed = member.add_machine("m4").await;

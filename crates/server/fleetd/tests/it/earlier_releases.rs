@@ -163,7 +163,7 @@ async fn check_content(release: &Release, store_dir: &Path) {
             assert!(copy.status().unwrap().success());
         }
     }
-    let member = ThisMember::open(&machine.identity_directory(), &machine.id, 0);
+    let member = ThisMember::open(&machine.identity_directory(), &machine.id, None, 0);
     machine.member = member.unwrap();
     machine.start(&store).await;
     machine.daemon.as_ref().unwrap().joined().await;

@@ -60,7 +60,7 @@ impl TestMember {
         };
         let directory = machine.identity_directory();
         identity.save(&directory).unwrap();
-        let member = ThisMember::open(&directory, &machine.id, 0)
+        let member = ThisMember::open(&directory, &machine.id, None, 0)
             .unwrap()
             .unwrap();
         let store = Store::in_memory().await.unwrap();
@@ -182,7 +182,7 @@ impl TestMember {
         };
         let directory = machine.identity_directory();
         let member = loop {
-            match ThisMember::open(&directory, &machine.id, port) {
+            match ThisMember::open(&directory, &machine.id, None, port) {
                 // a connection of another process uses the port at the moment
                 Err(OpenError::Listen { .. }) => sleep(Duration::from_millis(50)).await,
                 opened => break opened.unwrap().unwrap(),

@@ -9,7 +9,7 @@ use model::network::parse_range;
 use terminal::output;
 
 use super::{network, token};
-use crate::machine_setup::{FleetConf, LocalPaths, ThisMachine, installation};
+use crate::machine_setup::{FleetConf, LocalPaths, ThisMachine, address_notes, installation};
 
 /// Create a cluster with this machine as its first member
 #[derive(Debug, Args)]
@@ -87,6 +87,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
                 .await
                 .context(remedy)?,
         );
+    } else if let Ok(status) = client.cluster_status().await
+        && let Some(note) = address_notes::after_init(&status)
+    {
+        output::eprint(&note);
     }
     token::print_join_command(client, token::DEFAULT_VALIDITY, chosen).await
 }

@@ -246,6 +246,7 @@ async fn new_member(
         certificate_request,
         renewal: None,
         peer: None,
+        preferred_network: cluster.access_list.preferred_network(),
         unknown_fields: UnknownFields::default(),
     })
 }

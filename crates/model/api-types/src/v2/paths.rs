@@ -1,0 +1,46 @@
+//! The paths between the machines: which addresses they use, and what is blocked.
+
+use std::net::SocketAddr;
+
+use model::address::IpNetwork;
+use serde::{Deserialize, Serialize};
+
+/// The network whose addresses the machines give each other.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PreferredNetwork {
+    /// `None` for that of each machine's default route.
+    pub network: Option<IpNetwork>,
+}
+
+/// What the machines have found when they connected to each other.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct PathCheck {
+    /// The number of paths from one machine to another that were tried.
+    pub paths: usize,
+    /// What is blocked, or could not be tried.
+    pub problems: Vec<PathProblem>,
+    /// The ports of units that answer on a public address.
+    pub public_ports: Vec<OpenPort>,
+}
+
+/// Something that keeps machines from reaching one machine.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PathProblem {
+    /// What does not work.
+    pub message: String,
+    /// What to do about it.
+    pub remedy: String,
+}
+
+/// A TCP port of a unit.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct OpenPort {
+    /// The unit.
+    pub unit: String,
+    /// The name of its machine.
+    pub machine: String,
+    /// Where it answers.
+    pub address: SocketAddr,
+}

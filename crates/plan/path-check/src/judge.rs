@@ -1,0 +1,157 @@
+//! Turns the outcomes of all attempts into problems and remedies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use api_types::v2::{LinkState, OpenPort, PathCheck, PathProblem};
+use model::address::is_public;
+use model::text::names;
+
+use crate::{Firewall, Host, ip_of, on_loopback};
+
+/// What is wrong with the path from one machine to another.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fault {
+    /// These ports do not answer.
+    Blocked(Vec<String>),
+    /// The machine answers only at this address, which it does not know.
+    Translated(IpAddr),
+    LargePacketsLost,
+}
+
+/// Returns what is blocked, and what is open on a public address.
+pub fn judge(hosts: &[Host]) -> PathCheck {
+    let mut check = PathCheck::default();
+    for target in hosts {
+        let sources = Vec::from_iter(
+            hosts
+                .iter()
+                .filter(|it| it.outcomes.members.contains_key(&target.id)),
+        );
+        check.paths += sources.len();
+        let mut faults = BTreeMap::<Fault, Vec<&Host>>::new();
+        for source in &sources {
+            if let Some(fault) = fault(source, target) {
+                faults.entry(fault).or_default().push(source);
+            }
+        }
+        check.problems.extend(absence(target));
+        check.problems.extend(
+            faults
+                .iter()
+                .map(|(fault, from)| describe(fault, from, target)),
+        );
+        check.problems.extend(local_listeners(target));
+        check.public_ports.extend(public_ports(&sources, target));
+    }
+    check.public_ports.sort();
+    check.public_ports.dedup();
+    check
+}
+
+fn fault(source: &Host, target: &Host) -> Option<Fault> {
+    let seen = &source.outcomes;
+    let member = (
+        format!("the cluster's port at {}", target.member),
+        seen.members.get(&target.id),
+    );
+    let echo = target.echo().map(|it| {
+        (
+            format!("the ports for units at {}", it.ip()),
+            seen.ports.get(&it),
+        )
+    });
+    let units = target.units.iter().filter(|(it, _)| target.reaches(**it));
+    let units = units.map(|(it, unit)| (format!("{unit} at {it}"), seen.ports.get(it)));
+    let (mut blocked, mut loses_large) = (Vec::new(), false);
+    for (port, state) in [member].into_iter().chain(echo).chain(units) {
+        match state {
+            None | Some(LinkState::Works) => {}
+            Some(LinkState::LargePacketsLost) => loses_large = true,
+            Some(_) => blocked.push(port),
+        }
+    }
+    if blocked.is_empty() {
+        return loses_large.then_some(Fault::LargePacketsLost);
+    }
+    let found = seen.found.get(&target.id).and_then(|it| ip_of(it));
+    let is_hidden = target.member_ip().is_some_and(|ip| !is_public(ip));
+    let translated =
+        found.filter(|ip| is_hidden && is_public(*ip) && !target.addresses.contains(ip));
+    Some(translated.map_or(Fault::Blocked(blocked), Fault::Translated))
+}
+
+fn describe(fault: &Fault, sources: &[&Host], target: &Host) -> PathProblem {
+    let from = names(&Vec::from_iter(sources.iter().map(|it| it.name.as_str())));
+    let to = &target.name;
+    let (message, remedy) = match fault {
+        Fault::Blocked(ports) => {
+            let ports = names(&Vec::from_iter(ports.iter().map(String::as_str)));
+            let addresses = sources.iter().flat_map(|it| [it.address, it.member_ip()]);
+            let firewall = target.test_port.map_or(Firewall::Unknown, |it| it.firewall);
+            (
+                format!("{from} cannot reach {to}: {ports}"),
+                firewall.remedy(to, &BTreeSet::from_iter(addresses.flatten())),
+            )
+        }
+        Fault::Translated(ip) => (
+            format!("{from} cannot reach {to} at its own address, but through NAT at {ip}"),
+            format!(
+                "On {to}, run: echo public_ip={ip} >>/etc/fleet/fleet.conf && systemctl reload fleet"
+            ),
+        ),
+        Fault::LargePacketsLost => (
+            format!("Large packets are lost on the way from {from} to {to}, or back"),
+            "Let ICMP pass, or lower the MTU on these machines: ip link set INTERFACE mtu 1400"
+                .to_owned(),
+        ),
+    };
+    PathProblem { message, remedy }
+}
+
+/// Says so if some paths of a machine were not tried.
+fn absence(host: &Host) -> Option<PathProblem> {
+    let unregistered = host
+        .address
+        .is_none()
+        .then_some("it is not registered, or the store does not answer");
+    let cause = host.error.as_deref().or(unregistered)?;
+    Some(PathProblem {
+        message: format!("{} was not checked completely: {cause}", host.name),
+        remedy: "See whether it is online and up to date: fleetctl cluster status".to_owned(),
+    })
+}
+
+/// The units that pass a health check on localhost, and take no requests.
+fn local_listeners(host: &Host) -> impl Iterator<Item = PathProblem> {
+    let refusing = host
+        .units
+        .iter()
+        .filter(|(it, _)| host.outcomes.ports.get(it) == Some(&LinkState::Refused));
+    refusing
+        .filter(|(it, _)| host.reaches(on_loopback(**it)))
+        .map(|(endpoint, unit)| PathProblem {
+            message: format!(
+                "{unit} on {} answers at 127.0.0.1, but its name leads to {endpoint}",
+                host.name
+            ),
+            remedy: "Let its program listen on all addresses, of IPv4 and IPv6".to_owned(),
+        })
+}
+
+fn public_ports(sources: &[&Host], host: &Host) -> Vec<OpenPort> {
+    let mut open = Vec::new();
+    for (endpoint, unit) in &host.units {
+        let answering = host.public(*endpoint).filter(|address| match sources {
+            // a connection to itself passes the rules of the cluster's network
+            [] => address == endpoint && host.reaches(*address),
+            _ => sources.iter().any(|it| it.reaches(*address)),
+        });
+        open.extend(answering.map(|address| OpenPort {
+            unit: unit.clone(),
+            machine: host.name.clone(),
+            address,
+        }));
+    }
+    open
+}

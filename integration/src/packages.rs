@@ -8,6 +8,32 @@ use anyhow::{Context, Result};
 use crate::{Machine, shell};
 
 impl Machine {
+    /// Unpacks packages of the host's release on this machine alone, with the dependencies that the
+    /// host lacks, and without their scripts. A firewall must not be installed on the host.
+    ///
+    /// # Errors
+    /// The download fails.
+    pub fn unpack(&self, package: &str) -> Result<()> {
+        let archives = self.shared_storage().join(package);
+        fs::create_dir_all(archives.join("partial"))?;
+        let mut download = Command::new("apt-get");
+        download.args([
+            "install",
+            "--download-only",
+            "--reinstall",
+            "--yes",
+            "--no-install-recommends",
+            "-oDebug::NoLocking=1",
+            package,
+        ]);
+        shell::read(download.arg(format!("-oDir::Cache::archives={}", archives.display())))?;
+        // the excluded directories are the host's
+        let unpack = "for file in /mnt/shared/$0/*.deb; do dpkg-deb --fsys-tarfile $file | tar -xC / \
+                      --keep-directory-symlink --exclude=./etc/dbus-1 --exclude=./etc/polkit-1 \
+                      --exclude=./etc/pam.d; done; ldconfig; systemctl daemon-reload";
+        self.read(["sh", "-ec", unpack, package]).map(drop)
+    }
+
     /// Copies the database of installed packages from the machine's release, so that `apt-get` can
     /// install package files.
     ///

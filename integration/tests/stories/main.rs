@@ -64,6 +64,7 @@ mod recovery;
 mod refusals;
 mod releases;
 mod renames;
+mod rented;
 mod replication;
 mod restarts;
 mod restored_records;

@@ -62,11 +62,16 @@ pub(crate) fn follow(cluster: &Cluster, page: &str) -> Result<()> {
 
 /// Like [`follow`], for machines that are not one cluster. `$` is the first one that runs.
 pub(crate) fn follow_in(lab: &Lab, page: &str) -> Result<()> {
+    let terminal = lab.machines().iter().find(|it| it.is_running());
+    let terminal = terminal.context("no machine runs")?;
+    follow_on(lab, terminal, page)
+}
+
+/// Like [`follow_in`], with `terminal` as `$`.
+pub(crate) fn follow_on(lab: &Lab, terminal: &Machine, page: &str) -> Result<()> {
     let blocks = blocks(&read(page)?);
     let has_commands = blocks.iter().any(|block| !steps(block).is_empty());
     ensure!(has_commands, "{page} has no commands");
-    let terminal = lab.machines().iter().find(|it| it.is_running());
-    let terminal = terminal.context("no machine runs")?;
     let (mut differences, mut token) = (Vec::new(), String::new());
     for block in &blocks {
         let (first, rest) = block.split_once('\n').unwrap_or_default();

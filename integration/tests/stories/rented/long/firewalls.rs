@@ -1,0 +1,65 @@
+//! `docs/guides/firewall.md` with the real programs, which exist only on the machines.
+
+use anyhow::{Context, Result, ensure};
+use integration::{Lab, Uplink};
+
+use super::{expect, form, open_shop, outside, rent, sh};
+use crate::support::guide;
+
+/// The firewalls of `m1` to `m3`, and what stands in for the scripts of their packages.
+const FIREWALLS: [(&str, &str); 3] = [
+    (
+        "ufw",
+        "cp /usr/share/ufw/iptables/*.rules /usr/share/ufw/ufw.conf /etc/ufw
+         for name in iptables ip6tables iptables-restore ip6tables-restore; do
+             ln -sf xtables-nft-multi /usr/sbin/$name
+         done",
+    ),
+    (
+        "firewalld",
+        "policy=/usr/share/polkit-1/actions/org.fedoraproject.FirewallD1
+         cp $policy.server.policy.choice $policy.policy; systemctl reload dbus",
+    ),
+    ("nftables", "true"),
+];
+
+/// For each firewall, commands that leave only the cluster's port open to the other machines.
+const TOO_STRICT: [&str; 3] = [
+    "ufw allow 7443; ufw delete allow from 203.0.113.12; ufw delete allow from 203.0.113.13",
+    "firewall-cmd --permanent --add-port=7443/tcp
+     firewall-cmd --permanent --zone=trusted --remove-source=203.0.113.11; firewall-cmd --reload",
+    "sed -i 's/ip saddr .*/tcp dport 7443 accept/' /etc/nftables.conf; systemctl reload nftables",
+];
+
+fn with_firewalls(name: &str) -> Result<Lab> {
+    let lab = rent(name, &[Uplink::Public; 3])?;
+    for (machine, (firewall, set_up)) in lab.machines().iter().zip(FIREWALLS) {
+        machine.unpack("netbase")?;
+        machine.unpack(firewall)?;
+        sh(machine, set_up)?;
+        guide::follow_on(&lab, machine, &format!("guides/firewall.md#{firewall}"))?;
+    }
+    Ok(lab)
+}
+
+#[test]
+fn the_shop_runs_behind_them_and_the_check_repairs_them() -> Result<()> {
+    let lab = with_firewalls("firewalls")?;
+    form(&lab, "")?;
+    open_shop(&lab)?;
+    let open = outside(
+        &lab,
+        "nmap -n -Pn --open -p 80,7443,15432 203.0.113.11-13 | grep -o '^[0-9]*/tcp'",
+    )?;
+    ensure!(open == "80/tcp\n".repeat(3), "{open}");
+
+    for (machine, mistake) in lab.machines().iter().zip(TOO_STRICT) {
+        sh(machine, mistake)?;
+        let blocked = format!("cannot reach {}: the ports for units", machine.name());
+        let said = expect(machine, "! fleetctl cluster check", &[&blocked])?;
+        let remedy = said.lines().find_map(|it| it.split_once("run: "));
+        sh(machine, remedy.context(said.clone())?.1)?;
+        expect(machine, "fleetctl cluster check", &["All 6 paths"])?;
+    }
+    Ok(())
+}

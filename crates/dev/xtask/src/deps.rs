@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::build::{run_in_workspace, target_dir};
 
-const PACKAGES: [&str; 18] = [
+const PACKAGES: [&str; 20] = [
     // the build
     "gcc",
     "libc6-dev",
@@ -17,6 +17,8 @@ const PACKAGES: [&str; 18] = [
     "dbus",
     "iproute2",
     "nftables",
+    "wireguard-tools",
+    "wireguard-go",
     "etcd-server",
     "etcd-client",
     "openssh-client",
@@ -56,14 +58,13 @@ const APPLICATIONS: [&str; 19] = [
 const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
 /// What only the long stories run: a second database for power cuts, a cache of names, and what
-/// watches and measures a network.
-const LONG_STORIES: [&str; 6] = [
+/// watches a network.
+const LONG_STORIES: [&str; 5] = [
     "mariadb-server-core",
     "mariadb-client-core",
     "nscd",
     "nmap",
     "tcpdump",
-    "iperf3",
 ];
 
 /// The browser in which the web page is tested.
@@ -154,6 +155,14 @@ pub(crate) fn ensure_shop() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_long_stories() -> Result<()> {
     ensure_installed(&LONG_STORIES)
+}
+
+/// Installs missing packages of the programs that measure a network.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_network_meters() -> Result<()> {
+    ensure_installed(&["iperf3", "busybox-static"])
 }
 
 /// Installs missing packages of the browser.

@@ -12,6 +12,7 @@ mod health;
 mod idle;
 mod journal;
 mod names;
+mod network;
 mod phases;
 mod plan;
 mod replicate;
@@ -28,7 +29,7 @@ use std::time::Duration;
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
-use integration::{Backing, Cluster, Fleet, Lab};
+use integration::{Backing, Cluster, Fleet, Lab, Uplink};
 
 use crate::build::{Profile, build_fleet};
 use crate::deps;
@@ -87,6 +88,8 @@ enum Benchmark {
     Address(address::Options),
     /// Time of a DNS query beside dnsmasq, and until the answers of all machines follow a change
     Names,
+    /// Throughput and round trip of the cluster's network beside a plain WireGuard, and the cost of a join
+    Network(network::Options),
     /// Failed requests behind a load balancer during changes and faults
     Serve,
 }
@@ -112,6 +115,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             deps::ensure()?;
             let boot = |machines| boot_in(Lab::unique("bench")?, machines, options);
             cluster::run(boot, own_options)
+        }
+        Benchmark::Network(own_options) => {
+            deps::ensure()?;
+            deps::ensure_network_meters()?;
+            let lab = Lab::unique("bench")?.with_router(&[Uplink::Public])?;
+            let fleet = options.conf.iter().fold(programs()?, Fleet::conf);
+            anyhow::ensure!(!options.etcd, "this benchmark uses the embedded store");
+            network::run(&mut boot_in(lab, 2, options)?, &fleet, own_options)
         }
         Benchmark::Store => store::run(),
         Benchmark::Detect(detect_options) => detect::run(&boot_cluster(options)?, detect_options),

@@ -27,8 +27,8 @@ const COMPOSE_PACKAGES: &str = "docker.io,docker-cli,docker-compose,busybox-stat
 
 /// The release of virtual machines, and its further packages.
 pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
-const KERNEL_PACKAGES: &str =
-    "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3";
+const KERNEL_PACKAGES: &str = "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3,\
+     nftables,wireguard-tools";
 
 /// The directory on a machine with the host's C library, for programs that need a newer one than the
 /// release has.

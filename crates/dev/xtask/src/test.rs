@@ -105,7 +105,14 @@ fn run_all_tests(programs: Vec<TestProgram>, all: bool) -> Result<()> {
     results.push(run_stories("tests on real machines", skipped, None));
     if all {
         // an emulated machine needs a processor of its own
-        results.push(run_stories("virtual machine", "::virtual_machine::", None));
+        for subject in ["volumes", "rented"] {
+            let story = format!("{subject}::long::virtual_machine::");
+            results.push(run_stories(
+                &format!("virtual machine: {subject}"),
+                &story,
+                None,
+            ));
+        }
         for release in RELEASES {
             let name = format!("the systemd of Debian {release}");
             let filters = format!("--skip ::on_etcd {SYSTEMD_STORIES}");

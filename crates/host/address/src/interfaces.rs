@@ -128,11 +128,12 @@ impl Interfaces {
         self.networks(LinkState::Disconnected)
     }
 
-    /// The names of the connected interfaces that have no neighbors.
+    /// The names of the connected interfaces that have no neighbors. The cluster's network routes
+    /// addresses by itself, and is left out.
     pub fn tunnels(&self) -> BTreeSet<String> {
         let connected = self.0.iter().filter(|it| it.state == LinkState::Connected);
         connected
-            .filter(|it| it.mac().is_none())
+            .filter(|it| it.mac().is_none() && it.name != model::network::INTERFACE)
             .map(|it| it.name.clone())
             .collect()
     }

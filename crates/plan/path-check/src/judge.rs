@@ -143,8 +143,7 @@ fn public_ports(sources: &[&Host], host: &Host) -> Vec<OpenPort> {
     let mut open = Vec::new();
     for (endpoint, unit) in &host.units {
         let answering = host.public(*endpoint).filter(|address| match sources {
-            // a connection to itself passes the rules of the cluster's network
-            [] => address == endpoint && host.reaches(*address),
+            [] => host.reaches(*address),
             _ => sources.iter().any(|it| it.reaches(*address)),
         });
         open.extend(answering.map(|address| OpenPort {

@@ -13,7 +13,10 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use api_types::v2::LinkState;
 use model::address::{IpNetwork, is_public};
+use model::endpoints::UnitCopy;
 use model::names::{MEMBER, Zone};
+use model::network::SSH_PORT;
+use model::requirements::Exposure;
 use model::{Cluster, Machine};
 use serde::{Deserialize, Serialize};
 
@@ -40,6 +43,8 @@ pub struct Host {
     pub addresses: BTreeSet<IpAddr>,
     /// The endpoints of its units, with their names.
     pub units: BTreeMap<SocketAddr, String>,
+    /// The ports that the cluster's network closes there. Members still reach them on all addresses.
+    pub closed: BTreeSet<u16>,
     /// The port that it has opened.
     pub test_port: Option<TestPort>,
     /// What became of its attempts.
@@ -91,7 +96,8 @@ impl Host {
     /// The public addresses at which the port of an endpoint may be open.
     fn public(&self, endpoint: SocketAddr) -> impl Iterator<Item = SocketAddr> {
         let all = self.addresses.iter().copied().chain([endpoint.ip()]);
-        all.filter(|ip| is_public(*ip))
+        let is_open = !self.closed.contains(&endpoint.port());
+        all.filter(move |ip| is_open && is_public(*ip))
             .map(move |ip| (ip, endpoint.port()).into())
     }
 
@@ -119,12 +125,28 @@ pub fn add_records(hosts: &mut [Host], cluster: &Cluster) {
         host.addresses.clone_from(&machine.own_addresses);
         host.addresses.extend(machine.address.parse::<IpAddr>());
         let own = copies.iter().filter(|it| it.machine.id == machine.id);
+        if machine.network_address().is_some() && machine.network_problem().is_none() {
+            host.closed = private_ports(cluster, own.clone());
+        }
         for endpoint in own.flat_map(|it| it.endpoints()) {
             if let Some(ip) = endpoint.address.parse().ok().or(host.address) {
                 host.units.insert((ip, endpoint.port).into(), endpoint.unit);
             }
         }
     }
+}
+
+fn private_ports<'a>(
+    cluster: &Cluster,
+    copies: impl Iterator<Item = &'a UnitCopy<'a>>,
+) -> BTreeSet<u16> {
+    let mut all = Exposure::default();
+    for copy in copies {
+        if let Some(record) = cluster.files.get(&copy.state.hash) {
+            all.add(Exposure::of(copy.unit, &record.file, &copy.state.ports));
+        }
+    }
+    all.private().filter(|it| *it != SSH_PORT).collect()
 }
 
 /// The connections of the host with this index: to itself, and to the hosts that follow it.

@@ -1,6 +1,8 @@
 //! The shop and `cluster check` on each kind of rented server.
 
 mod firewalls;
+mod privacy;
+mod virtual_machine;
 
 use anyhow::{Result, ensure};
 use integration::{Lab, Uplink};

@@ -24,11 +24,11 @@ const FIREWALLS: [(&str, &str); 3] = [
 ];
 
 /// For each firewall, commands that leave only the cluster's port open to the other machines.
-const TOO_STRICT: [&str; 3] = [
+const ONLY_CLUSTER_PORT: [&str; 3] = [
     "ufw allow 7443; ufw delete allow from 203.0.113.12; ufw delete allow from 203.0.113.13",
-    "firewall-cmd --permanent --add-port=7443/tcp
+    "firewall-cmd --permanent --add-port=7443/tcp --add-port=7443/udp
      firewall-cmd --permanent --zone=trusted --remove-source=203.0.113.11; firewall-cmd --reload",
-    "sed -i 's/ip saddr .*/tcp dport 7443 accept/' /etc/nftables.conf; systemctl reload nftables",
+    "sed -i 's/ip saddr .*/th dport 7443 accept/' /etc/nftables.conf; systemctl reload nftables",
 ];
 
 fn with_firewalls(name: &str) -> Result<Lab> {
@@ -53,7 +53,7 @@ fn the_shop_runs_behind_them_and_the_check_repairs_them() -> Result<()> {
     )?;
     ensure!(open == "80/tcp\n".repeat(3), "{open}");
 
-    for (machine, mistake) in lab.machines().iter().zip(TOO_STRICT) {
+    for (machine, mistake) in lab.machines().iter().zip(ONLY_CLUSTER_PORT) {
         sh(machine, mistake)?;
         let blocked = format!("cannot reach {}: the ports for units", machine.name());
         let said = expect(machine, "! fleetctl cluster check", &[&blocked])?;
@@ -62,4 +62,20 @@ fn the_shop_runs_behind_them_and_the_check_repairs_them() -> Result<()> {
         expect(machine, "fleetctl cluster check", &["All 6 paths"])?;
     }
     Ok(())
+}
+
+#[test]
+fn the_network_needs_only_the_clusters_port() -> Result<()> {
+    let lab = with_firewalls("firewalls-network")?;
+    for (machine, commands) in lab.machines().iter().zip(ONLY_CLUSTER_PORT) {
+        sh(machine, commands)?;
+    }
+    form(&lab, "--network")?;
+    open_shop(&lab)?;
+    expect(
+        lab.machine("m1")?,
+        "fleetctl cluster check",
+        &["All 6 paths"],
+    )
+    .map(drop)
 }

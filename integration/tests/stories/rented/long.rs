@@ -84,6 +84,36 @@ fn the_shop_runs_without_ipv4() -> Result<()> {
 }
 
 #[test]
+fn the_shop_runs_in_a_network_over_ipv6() -> Result<()> {
+    let lab = rent("ipv6-network", &[Uplink::Ipv6; 2])?;
+    form(&lab, "--network")?;
+    open_shop(&lab)?;
+    let open = outside(
+        &lab,
+        "nmap -6 -n -Pn --open -p 80,15432 2001:db8:0:1::2 2001:db8:0:2::2 | grep -o '^[0-9]*/tcp'",
+    )?;
+    ensure!(open == "80/tcp\n".repeat(2), "{open}");
+    Ok(())
+}
+
+#[test]
+fn the_check_reaches_machines_behind_nat_through_the_network() -> Result<()> {
+    let lab = rent(
+        "check-nat",
+        &[Uplink::Public, Uplink::OneToOne, Uplink::Nat],
+    )?;
+    sh(
+        lab.machine("m2")?,
+        "echo public_ip=203.0.113.12 >>/etc/fleet/fleet.conf",
+    )?;
+    form(&lab, "--network")?;
+    start_api(lab.machine("m1")?)?;
+    let said = expect(lab.machine("m1")?, "fleetctl cluster check", &[])?;
+    ensure!(said == "All 6 paths between the machines work", "{said}");
+    Ok(())
+}
+
+#[test]
 fn one_to_one_nat_works_with_the_commands_that_join_prints() -> Result<()> {
     let lab = rent("one-to-one", &[Uplink::OneToOne; 2])?;
     let (m1, m2) = (lab.machine("m1")?, lab.machine("m2")?);

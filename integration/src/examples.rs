@@ -30,7 +30,7 @@ impl Machine {
     /// The files cannot be written.
     pub fn copy_shop_with_address(&self) -> Result<()> {
         self.copy_example("shop")?;
-        let drop_in = self.read_file(format!("{UNIT_FILES}/shop/address.conf"))?;
+        let drop_in = include_str!("../../unitfiles/examples/shop-address.conf");
         self.write_file(
             format!("{UNIT_FILES}/shop/front.service.d/address.conf"),
             drop_in,

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use identity::{CertificateOwner, Subject};
 use model::MachineId;
+use model::address::IpNetwork;
 use os::time::unix_time;
 use records::{AccessList, MemberRecord};
 use tokio::sync::{Notify, watch};
@@ -102,6 +103,15 @@ impl CurrentAccessList {
         list.members.get(id).map(|member| member.address.clone())
     }
 
+    /// The network in which this machine chooses its address.
+    pub fn preferred_network(&self) -> Option<IpNetwork> {
+        self.list
+            .borrow()
+            .members
+            .get(&self.machine)?
+            .preferred_network
+    }
+
     /// Returns the address of a member, as `host:port`.
     pub fn address(&self, id: &MachineId) -> Option<String> {
         self.list.borrow().members.get(id).map(host_and_port)
@@ -123,6 +133,27 @@ impl CurrentAccessList {
     /// while this machine could not read the records.
     pub(super) async fn unknown_machine(&self) {
         self.unknown_machine.notified().await;
+    }
+
+    /// Asks the other members for their lists if this machine is behind NAT. A leader that it does not
+    /// know has no tunnel through which it could connect.
+    pub(super) fn refresh_behind_nat(&self) {
+        if self
+            .list
+            .borrow()
+            .peer(&self.machine)
+            .is_some_and(|it| it.behind_nat)
+        {
+            self.unknown_machine.notify_one();
+        }
+    }
+
+    /// Whether an address is in the cluster's network.
+    pub(super) fn is_in_network(&self, ip: std::net::IpAddr) -> bool {
+        self.list
+            .borrow()
+            .network
+            .is_some_and(|it| it.range.contains(ip.to_canonical()))
     }
 
     /// Returns the other members and their addresses.
@@ -212,9 +243,12 @@ fn identify(
     }
 }
 
-/// The address of a member, as `host:port`.
+/// The address of a member, as `host:port`. A member behind NAT is reached through the network.
 pub fn host_and_port(member: &MemberRecord) -> String {
-    join_port(&member.address, member.port)
+    match &member.peer {
+        Some(peer) if peer.behind_nat => join_port(&peer.address.to_string(), member.port),
+        _ => join_port(&member.address, member.port),
+    }
 }
 
 /// Adds a port to an address.
@@ -264,6 +298,8 @@ mod tests {
             certificate: String::new(),
             certificate_request: String::new(),
             renewal: None,
+            peer: None,
+            preferred_network: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let alice = UserRecord {
@@ -284,6 +320,7 @@ mod tests {
                 .collect(),
             users: BTreeMap::from([("alice".to_owned(), alice)]),
             ca_replacement: None,
+            network: None,
         }
     }
 

@@ -111,6 +111,8 @@ mod tests {
             certificate,
             certificate_request: String::new(),
             renewal: None,
+            peer: None,
+            preferred_network: None,
             unknown_fields: model::UnknownFields::default(),
         };
         let mut list = AccessList::default();

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::build::{run_in_workspace, target_dir};
 
-const PACKAGES: [&str; 17] = [
+const PACKAGES: [&str; 20] = [
     // the build
     "gcc",
     "libc6-dev",
@@ -16,6 +16,9 @@ const PACKAGES: [&str; 17] = [
     "systemd-container",
     "dbus",
     "iproute2",
+    "nftables",
+    "wireguard-tools",
+    "wireguard-go",
     "etcd-server",
     "etcd-client",
     "openssh-client",
@@ -29,14 +32,13 @@ const PACKAGES: [&str; 17] = [
 ];
 
 /// The applications that the tests on real machines deploy, and a second package manager.
-const APPLICATIONS: [&str; 20] = [
+const APPLICATIONS: [&str; 19] = [
     "git",
     "bind9-dnsutils",
     "busybox-static",
     "dnsmasq-base",
     "musl-tools",
     "fence-agents",
-    "nftables",
     "prometheus",
     "jq",
     "nginx-light",
@@ -55,8 +57,15 @@ const APPLICATIONS: [&str; 20] = [
 /// What the example `shop` runs.
 const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
-/// What only the long stories run: a second database for power cuts, and a cache of names.
-const LONG_STORIES: [&str; 3] = ["mariadb-server-core", "mariadb-client-core", "nscd"];
+/// What only the long stories run: a second database for power cuts, a cache of names, and what
+/// watches a network.
+const LONG_STORIES: [&str; 5] = [
+    "mariadb-server-core",
+    "mariadb-client-core",
+    "nscd",
+    "nmap",
+    "tcpdump",
+];
 
 /// The browser in which the web page is tested.
 const BROWSER: [&str; 2] = ["chromium", "chromium-driver"];
@@ -146,6 +155,14 @@ pub(crate) fn ensure_shop() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_long_stories() -> Result<()> {
     ensure_installed(&LONG_STORIES)
+}
+
+/// Installs missing packages of the programs that measure a network.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_network_meters() -> Result<()> {
+    ensure_installed(&["iperf3", "busybox-static"])
 }
 
 /// Installs missing packages of the browser.

@@ -20,9 +20,11 @@ mod load;
 mod machine;
 mod member_report;
 mod naming;
+mod network;
 mod operation;
 mod order;
 mod overrides;
+mod paths;
 mod quadlet;
 mod reboot;
 mod rollout;
@@ -64,11 +66,13 @@ pub use machine::{
 pub use member_report::{DiskState, Link, LinkState, MemberReport, ReportRequest};
 pub use model::endpoints::Endpoint;
 pub use model::names::{NamedUnit, Resolution};
+pub use network::{NetworkMachine, NetworkRequest, NetworkStatus};
 pub use operation::{
     Operation, OperationStep, OperationWait, Rebalancing, ScaleRequest, Scaled, WaitKind,
 };
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};
+pub use paths::{OpenPort, PathCheck, PathProblem, PreferredNetwork};
 pub use quadlet::{ImageRequest, ImageStatus, PullState, QuadletCheckRequest};
 pub use reboot::{Reboot, RebootRequest};
 pub use rollout::{Rollout, RolloutFailure, RolloutUnit, UnitVersion};

@@ -22,7 +22,8 @@ use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
-use crate::network_changes::{NetworkChanges, set_member_address};
+use crate::mesh;
+use crate::network_changes::{NetworkChanges, choose_addresses};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
 use crate::{dns, kept_out, notify, registry_connection, sockets};
@@ -63,7 +64,7 @@ impl Process {
         let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
         let mut network =
             NetworkChanges::start(self.facts()).context("following the interfaces")?;
-        let machine = self
+        let mut machine = self
             .describe_machine(&config)
             .context("unable to determine local machine ID")?;
         let machine_id = machine.id.clone();
@@ -71,13 +72,20 @@ impl Process {
         repair_identity(identity, store_dir, &machine_id)
             .await
             .context("using the machine's identity")?;
-        let member = ThisMember::open(&self.paths.identity, &machine_id, config.cluster_port)?;
+        let member = ThisMember::open(
+            &self.paths.identity,
+            &machine_id,
+            config.cluster_listen,
+            config.cluster_port,
+        )?;
         if let Some(member) = &member {
-            set_member_address(member, &config, &machine, &self.facts());
+            choose_addresses(member, &config, &mut machine, &self.facts());
             if self.is_first_start() {
                 member.look_for_original(&machine_id).await;
             }
             if let Some(original) = member.connector.instances().original() {
+                // with the original's key, this machine would draw its packets
+                mesh::remove(self.paths.directories.network).await;
                 let socket = &self.paths.api_socket;
                 return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
             }
@@ -96,10 +104,12 @@ impl Process {
         let embedded_store =
             config.embedded_store || (member.is_some() && !config.etcd_servers_set);
         // the store of a new member starts when it has found another one
-        let _search = match member.as_ref().filter(|_| embedded_store) {
-            Some(member) => Some(member.search_members().await),
-            None => None,
-        };
+        let _search = member
+            .as_ref()
+            .filter(|_| embedded_store)
+            .map(ThisMember::search_members);
+        let _mesh =
+            mesh::follow(self.paths.directories.network, &machine_id, member.as_ref()).await;
         let store = if embedded_store {
             tokio::select! {
                 store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),
@@ -262,10 +272,10 @@ impl Process {
                 Signal::Reload => {
                     if let Some(reloaded) = self.reload(config) {
                         machine = reloaded;
-                        daemon.reload(machine.clone(), config.agent_ttl);
                         if let Some(member) = member {
-                            set_member_address(member, config, &machine, &self.facts());
+                            choose_addresses(member, config, &mut machine, &self.facts());
                         }
+                        daemon.reload(machine.clone(), config.agent_ttl);
                     }
                 }
                 Signal::DumpState => {

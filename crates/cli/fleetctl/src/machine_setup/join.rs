@@ -8,14 +8,14 @@ use anyhow::{anyhow, bail, ensure};
 use api_types::v2::{JoinRequest, JoinResponse, Member};
 use client::{Client, ClientError, Endpoint, HandshakeTimeout, HttpError};
 use identity::tls::AuthorityReplaced;
-use identity::{JoinToken, KeyPair, MachineIdentity, secret_hash, tls};
+use identity::{JoinToken, KeyPair, MachineIdentity, NetworkKey, secret_hash, tls};
 use terminal::output;
 use tokio::time::{Instant, sleep};
 
 use super::fleet_conf::FleetConf;
-use super::installation;
 use super::probe::Probe;
 use super::this_machine::{LocalPaths, ThisMachine};
+use super::{address_notes, installation};
 use crate::args::GlobalOptions;
 use crate::connect::{connect_to_members, connect_to_this_machine};
 
@@ -64,8 +64,12 @@ pub(crate) async fn join(
             _ = std::fs::remove_file(machine.join_file());
         }
         machine.discard_identity().await?;
-        let identity = request_identity(global, &members, token, &machine, conf.cluster_port, wait);
-        identity.await?.save(&directory)?;
+        let identity = request_identity(global, &members, token, &machine, &conf, wait);
+        let (identity, access_list) = identity.await?;
+        identity.save(&directory)?;
+        if let Some(list) = access_list {
+            machine.save_access_list(list.as_bytes())?;
+        }
         output::eprint(&format!("Certificate saved in {}", directory.display()));
     }
     machine
@@ -161,15 +165,27 @@ fn names(members: &[Endpoint]) -> String {
     names.join(", ")
 }
 
-/// Asks a member for a certificate.
+/// The addresses of this machine, without one that it has from an earlier membership.
+fn own_addresses() -> Vec<std::net::IpAddr> {
+    let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
+    let outside = all.filter(|it| it.interface_name != model::network::INTERFACE);
+    let addresses = outside.filter_map(|it| {
+        let ipv4 = it.address?.as_sockaddr_in().map(|it| it.ip().into());
+        ipv4.or_else(|| Some(it.address?.as_sockaddr_in6()?.ip().into()))
+    });
+    addresses.take(MAX_ADDRESSES).collect()
+}
+
+/// Asks a member for a certificate. Also returns the access list, if the cluster has a network.
 async fn request_identity(
     global: &GlobalOptions,
     members: &[Endpoint],
     token: &JoinToken,
     machine: &ThisMachine,
-    port: u16,
+    conf: &FleetConf,
     wait: Duration,
-) -> anyhow::Result<MachineIdentity> {
+) -> anyhow::Result<(MachineIdentity, Option<String>)> {
+    let port = conf.cluster_port;
     let key_pair = KeyPair::load_or_generate(&machine.join_file())?;
     // no other machine knows this text
     let text = secret_hash(&key_pair.key);
@@ -179,6 +195,8 @@ async fn request_identity(
         certificate_request: key_pair.certificate_request,
         port,
         probe: text.clone(),
+        network_key: NetworkKey::derive(&key_pair.key).public(),
+        own_addresses: own_addresses(),
     };
     let client = connect_to_members(global, members, tls::join_config(token)?)?;
     let probe = Probe::open(port, text).await?;
@@ -192,14 +210,18 @@ async fn request_identity(
         "{} returned the certificate of another CA",
         names(members)
     );
-    Ok(MachineIdentity {
+    let own = address_notes::about_this_machine(&response, conf);
+    let other = address_notes::about_member(members, &response);
+    own.iter().chain(&other).for_each(|it| output::eprint(it));
+    let identity = MachineIdentity {
         ca: response.ca,
         certificate: response.certificate,
         key: key_pair.key,
         members: with_given(members, response.members),
         new_authority_key: None,
         is_new_member: true,
-    })
+    };
+    Ok((identity, response.access_list))
 }
 
 /// Sends the request. If no member answers, repeats it for up to `wait`: the members may start at the same

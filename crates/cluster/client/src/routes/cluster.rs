@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use api_types::v2;
 use hyper::body::Bytes;
-use model::protocol::{CA_REPLACEMENT, OPERATIONS, VOLUMES};
+use model::protocol::{CA_REPLACEMENT, NETWORK, OPERATIONS, VOLUMES};
 
 use crate::client::percent_encode;
 use crate::{Client, ClientError, Request};
 
 /// How long the members may take to test their disks, links and clocks.
 const TEST_TIME: Duration = Duration::from_secs(6);
+/// How long they may take to try all paths.
+const CHECK_TIME: Duration = Duration::from_secs(60);
 
 impl Client {
     /// Returns the members and their health.
@@ -26,6 +28,21 @@ impl Client {
     /// Returns the members and their health, with the results of recent tests.
     pub fn recent_diagnosis(&self) -> Request<v2::ClusterStatus> {
         self.get("/cluster?diagnose=recent")
+    }
+
+    /// Has the machines try the paths between them.
+    pub fn check_paths(&self) -> Request<v2::PathCheck> {
+        self.post("/cluster/check")
+            .since(NETWORK)
+            .taking(CHECK_TIME)
+    }
+
+    /// Sets the network whose addresses the machines give each other.
+    pub fn prefer_network(&self, network: v2::PreferredNetwork) -> Request<()> {
+        self.put("/cluster/preferred-network")
+            .since(NETWORK)
+            .json(&network)
+            .slow()
     }
 
     /// Returns the certificates that count and the addresses of the members: for machines only.
@@ -55,6 +72,24 @@ impl Client {
     pub fn remove_member(&self, id: &str, force: bool) -> Request<()> {
         let path = format!("/cluster/members/{}", percent_encode(id));
         self.delete(&path).flag("force", force).slow()
+    }
+
+    /// Returns the state of the cluster's network.
+    pub fn network(&self) -> Request<v2::NetworkStatus> {
+        self.get("/cluster/network").since(NETWORK).slow()
+    }
+
+    /// Begins the trial of the network.
+    pub fn enable_network(&self, request: &v2::NetworkRequest) -> Request<()> {
+        self.put("/cluster/network")
+            .since(NETWORK)
+            .json(request)
+            .slow()
+    }
+
+    /// Switches the network off.
+    pub fn disable_network(&self) -> Request<()> {
+        self.delete("/cluster/network").since(NETWORK).slow()
     }
 
     /// Lists the users of the cluster.

@@ -36,6 +36,8 @@ fn member(name: &str) -> MemberRecord {
         certificate: format!("certificate of {name}"),
         certificate_request: format!("request of {name}"),
         renewal: None,
+        peer: None,
+        preferred_network: None,
         unknown_fields: model::UnknownFields::default(),
     }
 }

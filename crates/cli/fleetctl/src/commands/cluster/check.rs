@@ -18,9 +18,9 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-The machines connect to each other: to the cluster's port, to the TCP ports of running units, and with
-large packets to a port of the range for Port=NAME:auto. Each blocked path is named, with the command
-that opens it; the exit code is then 1. Needs the role admin.
+The machines connect to each other: to the cluster's port, to the TCP ports of running units, and
+with large packets to a port of the range for Port=NAME:auto. Each blocked path is named, with the
+command that opens it; the exit code is then 1. Needs the role admin.
 
 Example:
   fleetctl cluster check";

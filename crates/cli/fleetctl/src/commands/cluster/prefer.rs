@@ -24,8 +24,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Names, endpoints and members then use these addresses, and so do machines that join later. Units keep
-running. With `none`, names have the address of each machine's default route again.
+Names, endpoints and members then use these addresses, and so do machines that join later. Units
+keep running. With `none`, names have the address of each machine's default route again.
 
 Example:
   fleetctl cluster prefer 10.0.0.0/24";

@@ -70,6 +70,7 @@ mod restarts;
 mod restored_records;
 mod rollouts;
 mod setup_machine;
+mod setup_over_ssh;
 mod ssh;
 mod ssh_tunnel;
 mod store_access;

@@ -9,7 +9,7 @@ use integration::{Fleet, Lab, Machine};
 use crate::support::{SLEEP, stderr_of};
 
 /// Builds a package of the programs in the directory that the machines have at `/mnt/shared`.
-fn build_package(machine: &Machine, version: &str, format: &str) -> Result<()> {
+pub(crate) fn build_package(machine: &Machine, version: &str, format: &str) -> Result<()> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/build.sh");
     let output = Command::new("sh")
         .arg(script)

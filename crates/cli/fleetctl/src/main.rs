@@ -8,6 +8,7 @@ mod connect;
 mod deployment;
 mod earlier_release;
 mod handover;
+mod hosts;
 mod interruption;
 mod journal_format;
 mod known_members;

@@ -154,13 +154,18 @@ fn user_file(cluster: &str) -> PathBuf {
     if cluster.contains('/') || path.exists() {
         path.to_owned()
     } else {
-        tilde::expand(USER_FILES).join(format!("{cluster}.json"))
+        user_directory().join(format!("{cluster}.json"))
     }
+}
+
+/// The directory of the user files.
+pub(crate) fn user_directory() -> PathBuf {
+    tilde::expand(USER_FILES)
 }
 
 /// All user files in [`USER_FILES`], by name.
 fn user_files() -> Vec<PathBuf> {
-    let Ok(entries) = tilde::expand(USER_FILES).read_dir() else {
+    let Ok(entries) = user_directory().read_dir() else {
         return Vec::new();
     };
     let mut files: Vec<PathBuf> = entries

@@ -10,6 +10,7 @@ mod host_key;
 mod known_hosts;
 pub mod quote;
 mod reexec;
+mod root_shell;
 mod socket_dir;
 mod stderr;
 mod tunnel;
@@ -28,6 +29,7 @@ use tokio::time::timeout;
 pub use destination::{Destination, DestinationError};
 use os::program::{Guard, Run};
 pub use reexec::run_helper;
+pub use root_shell::RootShell;
 use stderr::SshStderr;
 
 /// Interval of keep-alive messages on an idle connection. ssh gives up after three without a reply.

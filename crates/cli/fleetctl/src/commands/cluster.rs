@@ -1,7 +1,9 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
+mod add;
 mod backup;
 mod check;
+mod create;
 mod init;
 mod join;
 mod key_file;
@@ -15,6 +17,7 @@ mod replace_ca;
 mod restore;
 mod status;
 mod token;
+mod upgrade;
 mod user;
 
 use std::process::ExitCode;
@@ -38,6 +41,9 @@ pub(crate) struct Options {
 /// The commands below `cluster`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClusterCommand {
+    Create(create::Options),
+    Add(add::Options),
+    Upgrade(upgrade::Options),
     Init(init::Options),
     Join(join::Options),
     Token(token::Options),
@@ -46,6 +52,8 @@ pub(crate) enum ClusterCommand {
     Check(check::Options),
     Prefer(prefer::Options),
     Remove(remove::Options),
+    // scripts may abbreviate it so
+    #[command(alias = "u")]
     User(user::Options),
     ReplaceCa(replace_ca::Options),
     Backup(backup::Options),
@@ -58,6 +66,7 @@ A cluster of three or more machines survives the loss of any one of them. All co
 machines are encrypted and need certificates, which these commands create and revoke.
 
 Examples:
+  fleetctl cluster create root@a root@b        from this computer, over SSH
   fleetctl cluster init                        on the first machine; prints the join command
   fleetctl cluster join 10.0.0.1 TOKEN         on every further machine
   fleetctl cluster status";
@@ -89,6 +98,9 @@ pub(crate) async fn run(
 async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow::Result<()> {
     let client = async || anyhow::Ok(connect(global).await?.client);
     match command {
+        ClusterCommand::Create(options) => create::run(global, options).await,
+        ClusterCommand::Add(options) => add::run(&client().await?, options).await,
+        ClusterCommand::Upgrade(options) => upgrade::run(&client().await?, options).await,
         ClusterCommand::Init(options) => {
             init::run(&connect_to_this_machine(global)?, options).await
         }

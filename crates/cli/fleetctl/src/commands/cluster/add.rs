@@ -1,0 +1,114 @@
+//! `fleetctl cluster add HOST...`: adds fresh machines to the cluster, over SSH.
+
+use anyhow::{Context, Result, bail};
+use api_types::v2::TokenRequest;
+use clap::Args;
+use client::Client;
+use futures_util::future::join_all;
+use identity::JoinToken;
+use terminal::output;
+
+use crate::hosts::{self, Host, NEW_ID, PackageOptions};
+
+/// Add fresh machines to the cluster, over SSH
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Destinations for ssh, such as root@203.0.113.5
+    #[arg(value_name = "HOST", required = true)]
+    hosts: Vec<String>,
+    /// Where the packages are.
+    #[command(flatten)]
+    packages: PackageOptions,
+}
+
+const HELP: &str = "\
+Installs the package, and joins the machines. Needs root there, or sudo without a password. Run
+again, the command continues where it has stopped. It refuses machines of another cluster.
+
+Example:
+  fleetctl cluster add root@d";
+
+/// How long the token for one machine is valid. Its local users can see it while it joins.
+const TOKEN_SECONDS: u64 = 120;
+
+const JOIN: &str = r#"read -r address token; fleetctl cluster join "$address" "$token""#;
+
+pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
+    admit(
+        client,
+        &Host::inspect_all(&options.hosts).await?,
+        &options.packages,
+    )
+    .await
+}
+
+/// Makes machines members, unless one of them must be refused.
+pub(super) async fn admit(
+    client: &Client,
+    hosts: &[Host],
+    packages: &PackageOptions,
+) -> Result<()> {
+    let members = client
+        .cluster_status()
+        .await
+        .context("Unable to get the state of the cluster")?
+        .members;
+    let ((_, token), mut new) = (new_token(client).await?, Vec::new());
+    for host in hosts {
+        let online = members
+            .iter()
+            .find(|it| it.machine_id == host.machine_id && it.online == Some(true));
+        match (host.is_member(&token)?, online) {
+            (true, Some(_)) => output::eprint(&format!("{host}: is a member")),
+            (false, Some(twin)) => bail!(
+                "{host} has the machine ID of the member at {}: {NEW_ID}",
+                twin.address
+            ),
+            (_, None) => new.push(host),
+        }
+    }
+    hosts::remember(hosts);
+    install_missing(new.iter().copied(), packages).await?;
+    for host in new {
+        let (address, token) = new_token(client).await?;
+        output::print(
+            &host
+                .step(
+                    "joining the cluster",
+                    JOIN,
+                    format!("{address} {token}\n").as_bytes(),
+                )
+                .await?,
+        );
+    }
+    Ok(())
+}
+
+/// Installs the package on all machines that have none, at the same time.
+pub(super) async fn install_missing(
+    hosts: impl IntoIterator<Item = &Host>,
+    packages: &PackageOptions,
+) -> Result<()> {
+    let mut missing = Vec::new();
+    for host in hosts {
+        missing.extend(host.missing_package(packages)?.map(|it| (host, it)));
+    }
+    join_all(missing.iter().map(|(host, it)| host.install(it)))
+        .await
+        .into_iter()
+        .collect()
+}
+
+/// Returns the address of a member, and a token.
+async fn new_token(client: &Client) -> Result<(String, JoinToken)> {
+    let request = TokenRequest {
+        valid_seconds: TOKEN_SECONDS,
+        token: None,
+    };
+    let created = client
+        .new_token(&request)
+        .await
+        .context("Unable to create a join token")?;
+    Ok((created.address, created.token.parse()?))
+}

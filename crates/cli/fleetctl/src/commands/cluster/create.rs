@@ -1,0 +1,136 @@
+//! `fleetctl cluster create HOST...`: makes a cluster of fresh machines, over SSH.
+
+use std::fs::{self, DirBuilder, File};
+use std::io::Read;
+use std::os::unix::fs::DirBuilderExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use clap::Args;
+use client::Direct;
+use identity::{JoinToken, UserFile, check_user_name};
+use terminal::output;
+
+use super::{add, network};
+use crate::args::GlobalOptions;
+use crate::connect::new_client;
+use crate::hosts::{Host, PackageOptions};
+use crate::server_selection::{Servers, user_directory};
+
+/// Make a cluster of fresh machines, over SSH
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Destinations for ssh, such as root@203.0.113.5
+    #[arg(value_name = "HOST", required = true)]
+    hosts: Vec<String>,
+    /// Name of the cluster on this computer, for --cluster
+    #[arg(long, default_value = "default", value_parser = name)]
+    name: String,
+    /// Do not connect the machines with WireGuard
+    #[arg(long)]
+    no_network: bool,
+    /// Where the packages are.
+    #[command(flatten)]
+    packages: PackageOptions,
+}
+
+const HELP: &str = "\
+Installs the package, joins the machines, enables the cluster's network, and saves the file of the
+user admin in ~/.config/fleetctl. Needs root on the machines, or sudo without a password. Run again,
+the command continues where it has stopped. It refuses machines of another cluster.
+
+Example:
+  fleetctl cluster create root@a root@b root@c";
+
+/// The token only marks the cluster as ours: the other machines get tokens that expire soon.
+const INIT: &str = r#"fleetctl cluster init --token "$(cat)"; fleetctl cluster token --revoke"#;
+
+const ADD_USER: &str = r#"work=$(mktemp -d -p /run); trap 'rm -r "$work"' EXIT
+fleetctl cluster user remove admin >/dev/null 2>&1 || true
+fleetctl cluster user add admin --role admin --file "$work/file" >/dev/null
+cat "$work/file""#;
+
+fn name(text: &str) -> Result<String, &'static str> {
+    check_user_name(text).map_err(|_| "expected letters, digits and dashes")?;
+    Ok(text.to_owned())
+}
+
+pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()> {
+    let file = user_directory().join(format!("{}.json", options.name));
+    let (unfinished, shown) = (file.with_extension("unfinished"), file.display());
+    let mut hosts = Host::inspect_all(&options.hosts).await?;
+    if !file.exists() {
+        let token = own_token(&unfinished)
+            .with_context(|| format!("Unable to keep a token in {}", unfinished.display()))?;
+        found(&hosts, &token, &options.packages)
+            .await?
+            .save(&file, false)?;
+        hosts = Host::inspect_all(&options.hosts).await?;
+    }
+    let client = new_client(global, Servers::of_user_file(&file)?, Arc::new(Direct))?;
+    let members = client.cluster_status().await.with_context(|| format!("Unable to reach the cluster of {shown} (open its port for this computer; for another cluster, choose a --name)"))?.members;
+    anyhow::ensure!(
+        hosts
+            .iter()
+            .any(|host| members.iter().any(|it| it.machine_id == host.machine_id)),
+        "{shown} is a cluster of other machines: choose another --name, or use \"fleetctl cluster add\""
+    );
+    // first, so that machines behind NAT can join
+    if unfinished.exists() {
+        if !options.no_network {
+            output::eprint(&network::enable(&client, None).await?);
+        }
+        fs::remove_file(unfinished)?;
+    }
+    add::admit(&client, &hosts, &options.packages).await?;
+    output::print(&format!(
+        "The cluster is ready; fleetctl connects with {shown}"
+    ));
+    Ok(())
+}
+
+/// The token by which a repeated command recognizes the cluster that it has begun.
+fn own_token(path: &Path) -> Result<JoinToken> {
+    if !path.exists() {
+        let mut secret = [0; 32];
+        File::open("/dev/urandom")?.read_exact(&mut secret)?;
+        DirBuilder::new()
+            .recursive(true)
+            .mode(0o700)
+            .create(user_directory())?;
+        os::file::replace(
+            path,
+            secret.map(|it| format!("{it:02x}")).concat().as_bytes(),
+            0o600,
+        )?;
+    }
+    Ok(fs::read_to_string(path)?.parse()?)
+}
+
+/// Creates the cluster on one machine, unless any of them would be refused later.
+async fn found(hosts: &[Host], token: &JoinToken, packages: &PackageOptions) -> Result<UserFile> {
+    let mut first = hosts.first().context("no machine is named")?;
+    for host in hosts {
+        if host.is_member(token)? {
+            first = host;
+        }
+    }
+    add::install_missing(hosts, packages).await?;
+    first
+        .step("creating the cluster", INIT, token.to_string().as_bytes())
+        .await?;
+    let mut file: UserFile =
+        serde_json::from_str(&first.step("adding the user admin", ADD_USER, &[]).await?)?;
+    // behind one-to-one NAT, the machine does not know the address at which this computer reaches it
+    if let Some((_, port)) = file.members.first().and_then(|it| it.rsplit_once(':')) {
+        let reached = match first.shell.host_name().await? {
+            name if name.contains(':') => format!("[{name}]:{port}"),
+            name => format!("{name}:{port}"),
+        };
+        file.members.insert(0, reached);
+        file.members.dedup();
+    }
+    Ok(file)
+}

@@ -1,0 +1,129 @@
+//! `fleetctl cluster upgrade`: installs a package on one machine after the other, over SSH.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use api_types::v2::Member;
+use clap::Args;
+use client::Client;
+use terminal::output;
+use tokio::time::{Instant, sleep};
+
+use crate::hosts::{self, Host, PackageOptions};
+
+/// Install a new release on one machine after the other, over SSH
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Destinations for ssh [default: all machines, as this computer has reached them before]
+    #[arg(value_name = "HOST")]
+    hosts: Vec<String>,
+    /// Where the packages are.
+    #[command(flatten)]
+    packages: PackageOptions,
+}
+
+const HELP: &str = "\
+Units keep running. A machine is upgraded only while all others are online, so the command stops at
+the first one that does not come back. Run again, it continues.
+
+Example:
+  fleetctl cluster upgrade --package downloads";
+
+/// Fails unless fleetd keeps running, and prints its version.
+const AWAIT_FLEETD: &str = r#"process() { systemctl show --property=MainPID --value fleet.service; }
+first=$(process); sleep 3
+[ "$first" != 0 ] && [ "$first" = "$(process)" ] && exec fleetctl version
+journalctl --unit=fleet.service --lines=10 --output=cat >&2; exit 1"#;
+
+/// How long a restarted fleetd may take to catch up.
+const RETURN_LIMIT: Duration = Duration::from_secs(120);
+
+pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
+    let before = members(client).await?;
+    let hosts = match options.hosts.as_slice() {
+        [] => Host::inspect_all(&destinations(&before)?).await?,
+        named => Host::inspect_all(named).await?,
+    };
+    let mut turns = Vec::new();
+    for host in &hosts {
+        let member = before.iter().find(|it| it.machine_id == host.machine_id);
+        let member = member.with_context(|| {
+            format!("{host} is no member of this cluster; see \"fleetctl cluster status\"")
+        })?;
+        turns.push((member, host, host.package(&options.packages)?));
+    }
+    hosts::remember(&hosts);
+    // First those that an earlier attempt may have broken. The leader is last, so that the lead moves once.
+    turns.sort_by_key(|(member, host, it)| {
+        (
+            is_up(member),
+            host.version.as_ref() != Some(&it.version),
+            member.leader,
+        )
+    });
+    for (_, host, package) in turns {
+        if host.version.as_ref() != Some(&package.version) {
+            require_others(client, host).await?;
+            host.install(&package).await?;
+        }
+        until_back(client, host)
+            .await
+            .context("Stopped the upgrade")?;
+        output::print(&format!("{host} runs Flotilla {}", package.version));
+    }
+    Ok(())
+}
+
+fn destinations(members: &[Member]) -> Result<Vec<String>> {
+    let mut known = hosts::remembered();
+    let find = |it: &Member| {
+        known.remove(&it.machine_id).with_context(|| format!("This computer has never logged in to the machine at {}: name the machines, as for ssh", it.address))
+    };
+    members.iter().map(find).collect()
+}
+
+/// A restart while another machine is away could leave the store without a majority.
+async fn require_others(client: &Client, host: &Host) -> Result<()> {
+    for other in members(client).await? {
+        ensure!(
+            is_up(&other) || other.machine_id == host.machine_id,
+            "Stopped before {host}: the machine at {} is offline or behind. Repair or remove it, and repeat the command",
+            other.address
+        );
+    }
+    Ok(())
+}
+
+async fn until_back(client: &Client, host: &Host) -> Result<()> {
+    let version = host.step("waiting for fleetd", AWAIT_FLEETD, &[]).await?;
+    let is_back = |it: &Member| {
+        it.machine_id == host.machine_id
+            && is_up(it)
+            && version.split_whitespace().any(|word| word == it.version)
+    };
+    let started = Instant::now();
+    while !members(client)
+        .await
+        .is_ok_and(|all| all.iter().any(is_back))
+    {
+        ensure!(
+            started.elapsed() < RETURN_LIMIT,
+            "{host}: fleetd runs, but is not back in the cluster; see \"fleetctl cluster status\""
+        );
+        sleep(Duration::from_millis(250)).await;
+    }
+    Ok(())
+}
+
+async fn members(client: &Client) -> Result<Vec<Member>> {
+    Ok(client
+        .cluster_status()
+        .await
+        .context("Unable to get the state of the cluster")?
+        .members)
+}
+
+fn is_up(member: &Member) -> bool {
+    member.online == Some(true) && !member.behind
+}

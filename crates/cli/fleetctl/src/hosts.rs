@@ -1,0 +1,164 @@
+//! Machines that fleetctl sets up and upgrades over SSH. It runs there what an administrator would.
+
+mod package;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, bail, ensure};
+use identity::JoinToken;
+use ssh::RootShell;
+use terminal::output;
+
+pub(crate) use self::package::{Package, PackageOptions};
+use crate::server_selection::user_directory;
+
+/// A machine that answers over SSH, as it was before any change.
+pub(crate) struct Host {
+    pub(crate) shell: RootShell,
+    pub(crate) machine_id: String,
+    /// The version of the installed package.
+    pub(crate) version: Option<String>,
+    /// How the name of a package for it ends, such as `_amd64.deb`.
+    package_suffix: String,
+    membership: Membership,
+}
+
+enum Membership {
+    None,
+    /// fleetd runs without a certificate: alone, or on an etcd.
+    Uncertified,
+    /// The certificate of its cluster's CA.
+    Certified(String),
+}
+
+impl Host {
+    /// Looks at machines, and changes nothing. One after the other, because ssh may ask questions.
+    pub(crate) async fn inspect_all(destinations: &[String]) -> Result<Vec<Host>> {
+        let mut hosts: Vec<Host> = Vec::new();
+        for name in destinations {
+            let host = Host::inspect(RootShell(name.clone()))
+                .await
+                .with_context(|| format!("{name}: logging in failed"))?;
+            if let Some(twin) = hosts.iter().find(|it| it.machine_id == host.machine_id) {
+                bail!(
+                    "{twin} and {host} have the same machine ID. If they are two machines, {NEW_ID}"
+                );
+            }
+            hosts.push(host);
+        }
+        Ok(hosts)
+    }
+
+    async fn inspect(shell: RootShell) -> Result<Host> {
+        let answer = shell.run(include_str!("hosts/inspect.sh"), &[]).await?;
+        let mut lines = answer.splitn(5, '\n').map(str::to_owned);
+        let [machine_id, package_suffix, version, fleetd, ca] =
+            std::array::from_fn(|_| lines.next().unwrap_or_default());
+        let membership = match fleetd.as_str() {
+            _ if !ca.is_empty() => Membership::Certified(ca + "\n"),
+            "used" => Membership::Uncertified,
+            _ => Membership::None,
+        };
+        Ok(Host {
+            shell,
+            machine_id,
+            version: Some(version).filter(|it| !it.is_empty()),
+            package_suffix,
+            membership,
+        })
+    }
+
+    /// Whether the machine has a certificate of the token's cluster.
+    ///
+    /// # Errors
+    /// It belongs to another cluster.
+    pub(crate) fn is_member(&self, token: &JoinToken) -> Result<bool> {
+        match &self.membership {
+            Membership::None => Ok(false),
+            Membership::Uncertified => bail!(
+                "{self} has a fleetd of another cluster; if that is over, run \"systemctl disable --now fleet\" there"
+            ),
+            Membership::Certified(ca) => {
+                ensure!(
+                    token.is_for(ca),
+                    "{self} is a member of another cluster: run \"fleetctl cluster remove\" in that one, and delete the machine's /var/lib/fleet"
+                );
+                Ok(true)
+            }
+        }
+    }
+
+    /// Announces a step, and runs its script.
+    pub(crate) async fn step(&self, doing: &str, script: &str, input: &[u8]) -> Result<String> {
+        output::eprint(&format!("{self}: {doing}"));
+        self.shell
+            .run(script, input)
+            .await
+            .with_context(|| format!("{self}: {doing} failed"))
+    }
+
+    /// Finds the machine's package.
+    pub(crate) fn package(&self, options: &PackageOptions) -> Result<Package> {
+        options
+            .find(&self.package_suffix)
+            .with_context(|| format!("{self}: finding its package failed"))
+    }
+
+    /// Finds the machine's package, unless one is installed.
+    pub(crate) fn missing_package(&self, options: &PackageOptions) -> Result<Option<Package>> {
+        self.version
+            .is_none()
+            .then(|| self.package(options))
+            .transpose()
+    }
+
+    /// Installs a package with the programs that it recommends. A running fleetd restarts.
+    pub(crate) async fn install(&self, Package { path, version }: &Package) -> Result<()> {
+        let content =
+            std::fs::read(path).with_context(|| format!("Unable to read {}", path.display()))?;
+        let script = format!(
+            "size={}\n{}",
+            content.len(),
+            include_str!("hosts/install.sh")
+        );
+        self.step(&format!("installing Flotilla {version}"), &script, &content)
+            .await
+            .map(drop)
+    }
+}
+
+/// The remedy for machines from one image.
+pub(crate) const NEW_ID: &str = "run \"rm -f /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup; reboot\" on the new one";
+
+impl fmt::Display for Host {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shell.0)
+    }
+}
+
+/// The destinations at which this computer has reached machines, by machine ID.
+pub(crate) fn remembered() -> BTreeMap<String, String> {
+    let text = std::fs::read(destinations_file()).unwrap_or_default();
+    serde_json::from_slice(&text).unwrap_or_default()
+}
+
+/// Saves the destinations for `fleetctl cluster upgrade`.
+pub(crate) fn remember(hosts: &[Host]) {
+    let mut all = remembered();
+    all.extend(
+        hosts
+            .iter()
+            .map(|it| (it.machine_id.clone(), it.to_string())),
+    );
+    // without the file, that command asks for them
+    _ = std::fs::write(
+        destinations_file(),
+        serde_json::to_vec_pretty(&all).unwrap_or_default(),
+    );
+}
+
+fn destinations_file() -> PathBuf {
+    user_directory().join("ssh-destinations")
+}

@@ -1,0 +1,112 @@
+//! From a computer with SSH access and a package to a cluster, and to its next release.
+
+mod long {
+    use anyhow::{Result, ensure};
+    use integration::{Fleet, Lab};
+
+    use crate::packages::build_package;
+    use crate::support::SLEEP;
+
+    #[test]
+    fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
+        let mut lab = Lab::unique("over-ssh")?;
+        lab.boot_with(3, |_| Ok(()))?;
+        let laptop = lab.operator(Fleet::built()?.programs())?;
+        let home = laptop.home().display();
+        let mut config = format!(
+            "User core\nStrictHostKeyChecking accept-new\nUserKnownHostsFile {home}/known\n"
+        );
+        for machine in lab.machines() {
+            machine.enable_apt()?;
+            laptop.allow_login_on(machine)?;
+            config += &format!("Host {}\nHostName {}\n", machine.name(), machine.address());
+        }
+        let [m1, m2, m3] = [lab.machine("m1")?, lab.machine("m2")?, lab.machine("m3")?];
+        build_package(m1, "1.4.0", "deb")?;
+        build_package(m1, "1.4.1", "deb")?;
+        std::fs::write(laptop.home().join("config"), config)?;
+        std::fs::write(laptop.home().join("web.service"), SLEEP)?;
+        let expect = |line: &str, code: i32, text: &str| {
+            let output = laptop
+                .command(&format!("PATH=$HOME:$PATH; exec 2>&1; {line}"))
+                .output()?;
+            let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+            ensure!(
+                output.status.code() == Some(code) && printed.contains(text),
+                "{line}: {printed}"
+            );
+            println!("$ {line}\n{printed}");
+            Ok(printed)
+        };
+        // ssh does not look for its configuration in $HOME
+        expect(
+            r#"printf '#!/bin/sh\nexec /usr/bin/ssh -F ~/config "$@"\n' >ssh; chmod +x ssh"#,
+            0,
+            "",
+        )?;
+
+        let create = "fleetctl cluster create m1 m2";
+        expect(create, 1, "m1: logging in failed")?;
+        for machine in lab.machines() {
+            machine.write_file("/etc/sudoers", "Defaults !pam_acct_mgmt, !pam_session, !pam_setcred, !fqdn\ncore ALL=NOPASSWD: ALL\n")?;
+        }
+        expect(
+            "fleetctl cluster create m1 core@m1",
+            1,
+            "have the same machine ID",
+        )?;
+        expect(create, 1, "m1: finding its package failed")?;
+        let shared = m1.shared_storage();
+        expect(&format!("ln -s {}/*1.4.0*.deb .", shared.display()), 0, "")?;
+        m2.write_file("/etc/fleet/fleet.conf", "cluster_port=0\n")?;
+        expect(create, 1, "m2: ")?;
+        m2.write_file("/etc/fleet/fleet.conf", "")?;
+        expect(create, 0, "Machine m2 joined")?;
+        ensure!(!expect(create, 0, "m2: is a member")?.contains("installing"));
+        expect(
+            "fleetctl cluster create --name other m3 m2",
+            1,
+            "m2 is a member of another cluster",
+        )?;
+        expect("fleetctl cluster create m3", 1, "choose another --name")?;
+        ensure!(m3.read_file("/usr/bin/fleetd").is_err());
+        expect("fleetctl cluster add m3", 0, "Machine m3 joined")?;
+        expect("fleetctl cluster network status", 0, "is active")?;
+        expect(
+            "printf '[X-Fleet]\\nGlobal=yes\\n' >>web.service; fleetctl start web",
+            0,
+            "",
+        )?;
+        let processes = || {
+            [m1, m2, m3]
+                .iter()
+                .map(|it| it.main_pid("web.service"))
+                .collect::<Result<Vec<_>>>()
+        };
+        let before = processes()?;
+
+        let upgrade = format!(
+            "fleetctl cluster upgrade --package {}/*1.4.1*.deb",
+            shared.display()
+        );
+        let obstacle = "/etc/systemd/system/fleet.service.d/fail.conf";
+        m2.write_file(obstacle, "[Service]\nExecStartPre=/bin/false\n")?;
+        for _ in 0..2 {
+            let printed = expect(&upgrade, 1, "m2: waiting for fleetd failed")?;
+            ensure!(
+                printed
+                    .split_once("m2: waiting")
+                    .is_some_and(|it| !it.1.contains("installing"))
+            );
+        }
+        m2.read(["sh", "-c", &format!("rm {obstacle}; systemctl daemon-reload; systemctl reset-failed; systemctl restart fleet")])?;
+        ensure!(
+            expect(&upgrade, 0, "")?
+                .matches("runs Flotilla 1.4.1")
+                .count()
+                == 3
+        );
+        ensure!(processes()? == before);
+        Ok(())
+    }
+}

@@ -1,10 +1,11 @@
 #!/bin/sh
 # Builds packages from the programs. setup-machine.sh has the list of their files.
 #
-#   build.sh --programs DIR --output DIR [--version VERSION] [--uncompressed] [FORMAT]...
+#   build.sh --programs DIR --output DIR [--docs DIR] [--version VERSION] [--uncompressed] [FORMAT]...
 #
 #   --programs DIR     directory with fleetd and fleetctl
 #   --output DIR       directory for the packages
+#   --docs DIR         the site and the manual pages, from "cargo xtask docs"
 #   --version VERSION  version of the packages, that of fleetctl by default
 #   --uncompressed     larger .deb and .rpm in a tenth of the time, for tests
 #   FORMAT             deb, rpm, tar or sysext; all by default
@@ -12,7 +13,7 @@ set -eu
 umask 022
 
 here=$(dirname "$(readlink -f "$0")")
-programs='' output='' version='' deb_compression=xz rpm_compression=w9.gzdio
+programs='' output='' docs='' version='' deb_compression=xz rpm_compression=w9.gzdio
 # the oldest version that can read what this one writes
 oldest_version=1.0.0
 maintainer='Flotilla maintainers <maintainers@flotilla.example>'
@@ -22,13 +23,14 @@ fail() { echo "build.sh: $*" >&2; exit 1; }
 while [ $# -gt 0 ]; do
     case $1 in
     --uncompressed) deb_compression=none rpm_compression=w.ufdio; shift; continue ;;
-    --programs | --output | --version) [ $# -ge 2 ] || fail "$1 needs a value" ;;
+    --programs | --output | --docs | --version) [ $# -ge 2 ] || fail "$1 needs a value" ;;
     -*) fail "unknown option $1" ;;
     *) break ;;
     esac
     case $1 in
     --programs) programs=$2 ;;
     --output) output=$2 ;;
+    --docs) docs=$2 ;;
     --version) version=$2 ;;
     esac
     shift 2
@@ -59,7 +61,8 @@ chmod 755 "$work"
 sh "$here/../integration/setup-machine.sh" --only-files --root "$files" --prefix /usr \
     --programs "$programs" --unitfiles "$here/../unitfiles"
 strip "$files/usr/bin/fleetd" "$files/usr/bin/fleetctl"
-gzip -9n "$files"/usr/share/man/man1/*
+[ -z "$docs" ] || cp -R "$docs/." "$files/usr/share"
+gzip -9n "$files"/usr/share/man/man?/*
 cp "$here/deb/copyright" "$doc/copyright"
 
 # The manual. In a package, the files of unitfiles are beside it, and links into the source become text.

@@ -57,6 +57,7 @@ stop_fleetd_only() {
     [ ! -d /run/fleet/names ] || systemctl stop fleet-names.socket fleet-resolver.socket \
         fleet-names.service fleet-resolver.service fleet-resolved-link.service \
         'fleet-names-relay.sock*' 'fleet:names-*' || true
+    [ ! -e /run/fleet-front ] || systemctl stop fleet:front.service || true
     # the tunnels and the closed ports stay for the units
     [ ! -e /run/fleet/network/report.json ] || systemctl stop fleet:network.service || true
     { [ -d /run/systemd/system ] && systemctl --quiet is-active fleet.service; } || return 0

@@ -26,10 +26,10 @@ mod long {
         cluster.machine("m1")?.read(["sh", "-c", edit]).map(drop)
     }
 
-    /// Starts a certificate authority for the example `https`, which `curl` trusts.
+    /// Starts the front, with an authority that `curl` trusts.
     fn prepare_https(cluster: &Cluster) -> Result<()> {
-        crate::https::prepare_example(cluster, "10.99.0.80")?;
-        let options = "--cacert /mnt/shared/root.pem\n--connect-to ::10.99.0.80:\n--max-time 5\n";
+        crate::front::enable(cluster)?;
+        let options = "--cacert /mnt/shared/root.pem\n--connect-to ::10.99.0.11:\n--max-time 5\n";
         cluster.machine("m1")?.write_file("/root/.curlrc", options)
     }
 
@@ -187,7 +187,7 @@ mod long {
     #[test]
     fn https() -> Result<()> {
         let cluster = boot("guide-https")?;
-        copy_unit_files(&cluster, "examples/site")?;
+
         prepare_https(&cluster)?;
         guide::follow(&cluster, "guides/https.md")
     }
@@ -232,21 +232,16 @@ mod long {
         copy_unit_files(&cluster, "examples/django")?;
         prepare_https(&cluster)?;
         let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
-        ["Deploy the application", "Add HTTPS", "Cut the power"]
+        ["Deploy the application", "Cut the power"]
             .into_iter()
             .try_for_each(follow)?;
         cluster.wait_for_replicas("db")?;
-        cluster.wait_for_replicas("https")?;
+
         cluster.machine("m2")?.kill()?;
         follow("See it recover")?;
         cluster.machine("m2")?.boot()?;
         cluster.wait_for_votes()?;
-        let rest = [
-            "Add staging",
-            "Try a version on one instance",
-            "Change the database's password",
-            "Restore a backup",
-        ];
+        let rest = ["Update it", "Restore a backup"];
         rest.into_iter().try_for_each(follow)
     }
 

@@ -6,6 +6,7 @@
 
 mod activation;
 mod addresses;
+mod alarms;
 mod applications;
 mod apply;
 mod busy_sockets;
@@ -28,11 +29,11 @@ mod failover_examples;
 mod failure_detection;
 mod fencing;
 mod files;
+mod front;
 mod guides;
 mod half_dead;
 mod handover;
 mod health;
-mod https;
 mod isolated_machines;
 mod jobs;
 mod journal;
@@ -52,6 +53,7 @@ mod names;
 mod namespaces;
 mod network;
 mod new_addresses;
+mod openapi;
 mod packages;
 mod placement;
 mod postgres_ha;

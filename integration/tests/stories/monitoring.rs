@@ -8,16 +8,12 @@ use crate::support::{SLEEP, copy_unit_files, guide, run_story};
 
 const ALERTS: &str = include_str!("../../../unitfiles/examples/prometheus/credentials/alerts.yml");
 
-/// Serves a metric, and saves what is posted to it.
+/// Serves a metric.
 const RECEIVER: &str = r#"
 from http.server import *
 class Handler(BaseHTTPRequestHandler):
     def do_GET(self):
         self.wfile.write(b"HTTP/1.0 200 OK\r\nContent-Type: text/plain\r\n\r\norders 7\n")
-    def do_POST(self):
-        with open("/root/posted", "ab") as file:
-            file.write(self.rfile.read(int(self.headers["Content-Length"])))
-        self.do_GET()
 ThreadingHTTPServer(("", 8081), Handler).serve_forever()
 "#;
 
@@ -54,7 +50,7 @@ fn alerts_outlast_elections_and_notice_jobs_that_never_run() -> Result<()> {
     Ok(())
 }
 
-fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<()> {
+fn prometheus_learns_of_failed_units_and_lost_machines() -> Result<()> {
     run_story("monitoring-s", 3, Backing::EmbeddedStore, |cluster| {
         deploy(cluster)?;
         // such as "1.5M 12ms", from this machine and from another one
@@ -76,13 +72,10 @@ fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<
         let backup = "[Service]\nType=oneshot\nExecStart=/bin/sh -c 'echo disk full; exit 3'\n";
         cluster.write_unit("backup.service", backup)?;
         ensure!(!cluster.try_fleetctl("start backup")?.status.success());
-        let posted = ["jq", "-r", ".text", "/root/posted"];
-        wait_for_output(cluster, &posted, "failed backup.service m3: ")?;
 
-        // notify.service reports the loss of its own machine
         cluster.fleetctl("uncordon m2")?;
         cluster.machine("m3")?.kill()?;
-        wait_for_output(cluster, &posted, "machine-lost m3")?;
+
         for labels in [
             r#""FleetJobFailed",unit="backup.service""#,
             r#""FleetJobOverdue""#,
@@ -102,7 +95,7 @@ fn prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines() -> Result<
     })
 }
 
-/// Starts Prometheus and the webhook on m1, and `notify.service` and a sticky unit on m3.
+/// Starts Prometheus on m1, and a sticky unit on m3.
 fn deploy(cluster: &Cluster) -> Result<()> {
     let m1 = cluster.machine("m1")?;
     cluster.fleetctl("cordon m2 m3")?;
@@ -129,11 +122,6 @@ fn deploy(cluster: &Cluster) -> Result<()> {
 
     cluster.fleetctl("cordon m1")?;
     cluster.fleetctl("uncordon m3")?;
-    cluster.write_unit("webhook-url.txt", &format!("http://{endpoint}"))?;
-    guide::follow(
-        cluster,
-        "guides/monitoring.md#Notifications without Prometheus",
-    )?;
     cluster
         .start("nap.service", &format!("{SLEEP}[X-Fleet]\nSticky=yes\n"))
         .map(drop)
@@ -141,6 +129,6 @@ fn deploy(cluster: &Cluster) -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        prometheus_and_a_webhook_learn_of_failed_units_and_lost_machines,
+        prometheus_learns_of_failed_units_and_lost_machines,
     }
 }

@@ -3,6 +3,7 @@
 mod compose;
 mod compose_twin;
 mod long;
+mod sent_images;
 
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, ImageRegistry, Lab, Machine};

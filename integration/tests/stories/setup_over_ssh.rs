@@ -1,15 +1,17 @@
-//! From a computer with SSH access and a package to a cluster, and to its next release.
+//! From a computer with SSH access and a package to a site with HTTPS, through an upgrade and a power cut.
 
 mod long {
     use anyhow::{Result, ensure};
-    use integration::{Fleet, Lab};
+    use integration::{Fleet, Lab, Uplink};
 
+    use crate::eventually::wait_for_text;
+    use crate::front::{self, SHOP};
     use crate::packages::build_package;
     use crate::support::SLEEP;
 
     #[test]
     fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
-        let mut lab = Lab::unique("over-ssh")?;
+        let mut lab = Lab::unique("over-ssh")?.with_router(&[Uplink::Public; 3])?;
         lab.boot_with(3, |_| Ok(()))?;
         let laptop = lab.operator(Fleet::built()?.programs())?;
         let home = laptop.home().display();
@@ -45,7 +47,7 @@ mod long {
             "",
         )?;
 
-        let create = "fleetctl cluster create m1 m2";
+        let create = "fleetctl cluster create --front m1 m2";
         expect(create, 1, "m1: logging in failed")?;
         for machine in lab.machines() {
             machine.write_file("/etc/sudoers", "Defaults !pam_acct_mgmt, !pam_session, !pam_setcred, !fqdn\ncore ALL=NOPASSWD: ALL\n")?;
@@ -61,7 +63,7 @@ mod long {
         m2.write_file("/etc/fleet/fleet.conf", "cluster_port=0\n")?;
         expect(create, 1, "m2: ")?;
         m2.write_file("/etc/fleet/fleet.conf", "")?;
-        expect(create, 0, "Machine m2 joined")?;
+        expect(create, 0, "m2: joining the cluster")?;
         ensure!(!expect(create, 0, "m2: is a member")?.contains("installing"));
         expect(
             "fleetctl cluster create --name other m3 m2",
@@ -70,7 +72,7 @@ mod long {
         )?;
         expect("fleetctl cluster create m3", 1, "choose another --name")?;
         ensure!(m3.read_file("/usr/bin/fleetd").is_err());
-        expect("fleetctl cluster add m3", 0, "Machine m3 joined")?;
+        expect("fleetctl cluster add m3", 0, "joined the cluster")?;
         expect("fleetctl cluster network status", 0, "is active")?;
         expect(
             "printf '[X-Fleet]\\nGlobal=yes\\n' >>web.service; fleetctl start web",
@@ -107,6 +109,47 @@ mod long {
                 == 3
         );
         ensure!(processes()? == before);
+
+        front::start_authority(&lab, "203.0.113.1", m3)?;
+        expect(
+            &format!(
+                "mkdir shop; fleetctl cluster front enable --authority https://203.0.113.1:14000/dir --authority-ca {}/pebble.pem",
+                shared.display()
+            ),
+            0,
+            "serving",
+        )?;
+        std::fs::write(laptop.home().join("shop/server.py"), front::SERVER)?;
+        let deploy = |version| {
+            std::fs::write(
+                laptop.home().join("shop/shop@.service"),
+                front::application(version, SHOP) + "Instances=1\n",
+            )?;
+            expect(
+                "fleetctl apply shop",
+                0,
+                "Serving https://shop.example.com\n",
+            )
+            .map(drop)
+        };
+        deploy("v1")?;
+        front::loses_no_request(&lab, || deploy("v2"))?;
+
+        let has_ordered = |it: &&integration::Machine| {
+            it.journal("fleet")
+                .is_ok_and(|it| it.contains("certificate issued"))
+        };
+        let issuer = lab.machines().iter().find(has_ordered).unwrap();
+        expect(&format!("fleetctl move shop@1 {}", issuer.name()), 0, "")?;
+        issuer.kill()?;
+        for machine in lab.machines().iter().filter(|it| it.is_running()) {
+            wait_for_text(&["v2 /"], || front::get(&lab, machine, SHOP))?;
+        }
+        ensure!(front::issued_certificates(&lab)? == 1);
+        issuer.boot()?;
+        wait_for_text(&["v2 /"], || front::get(&lab, issuer, SHOP))?;
+        expect("fleetctl cluster front renew shop.example.com", 0, "")?;
+        wait_for_text(&["2"], || Ok(front::issued_certificates(&lab)?.to_string()))?;
         Ok(())
     }
 }

@@ -21,6 +21,7 @@ mod forget;
 mod history;
 mod import;
 mod journal;
+mod list_domains;
 mod list_endpoints;
 mod list_machines;
 mod list_sets;
@@ -108,6 +109,7 @@ pub(crate) enum Command {
     ListMachines(list_machines::Options),
     ListSets(list_sets::Options),
     ListEndpoints(list_endpoints::Options),
+    ListDomains(list_domains::Options),
     Resolve(resolve::Options),
     WhatIf(what_if::Options),
     Cordon(cordon::Options),
@@ -208,6 +210,7 @@ pub(crate) async fn run(
         Command::History(options) => history::run(&client().await?, options).await,
         Command::Runs(options) => runs::run(&client().await?, options).await,
         Command::ListEndpoints(options) => list_endpoints::run(&client().await?, options).await,
+        Command::ListDomains(options) => list_domains::run(&client().await?, options).await,
         Command::Diff(options) => diff::run(&client().await?, options).await,
         Command::ListSets(options) => list_sets::run(&client().await?, options).await,
         Command::Resolve(options) => resolve::run(&client().await?, options).await,

@@ -114,6 +114,15 @@ impl Host {
             .transpose()
     }
 
+    /// Installs the distribution's Caddy, unless the machine has one.
+    pub(crate) async fn install_caddy(&self) -> Result<()> {
+        if self.shell.run("command -v caddy", &[]).await.is_err() {
+            self.step("installing Caddy", include_str!("hosts/caddy.sh"), &[])
+                .await?;
+        }
+        Ok(())
+    }
+
     /// Installs a package with the programs that it recommends. A running fleetd restarts.
     pub(crate) async fn install(&self, Package { path, version }: &Package) -> Result<()> {
         let content =

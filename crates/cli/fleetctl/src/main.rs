@@ -6,6 +6,7 @@ mod cli;
 mod commands;
 mod connect;
 mod deployment;
+mod domains;
 mod earlier_release;
 mod handover;
 mod hosts;

@@ -26,6 +26,8 @@ mod places;
 mod requirements;
 mod templates;
 
+pub(crate) use files::{can_run, possible_machines};
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 

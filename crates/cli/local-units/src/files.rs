@@ -30,10 +30,12 @@ use std::sync::Arc;
 use anyhow::Context;
 use client::{Client, UploadProgress};
 use model::content::Digest;
-use model::files::{Manifest, check_path, files_version, named_paths, with_files_version};
+use model::files::{
+    Manifest, check_path, files_version, manifests, named_paths, with_files_version,
+};
 use model::requirements::check_named_paths;
 use model::resources::format_size;
-use quadlet::{BuildContext, Quadlet};
+use quadlet::{BuildContext, IMAGE_DIRECTORY, Quadlet};
 use tempfile::TempPath;
 use terminal::output;
 use unitfile::{UnitFile, UnitName};
@@ -64,6 +66,19 @@ pub struct LocalTree {
     sources: HashMap<Digest, PathBuf>,
     /// Keeps the temporary files among them.
     _copies: Vec<Arc<TempPath>>,
+}
+
+impl LocalTree {
+    /// Reads an image that is in `directory`.
+    pub(crate) fn of_image(directory: &Path) -> anyhow::Result<LocalTree> {
+        scan::scan(
+            directory,
+            &[IMAGE_DIRECTORY.to_owned()],
+            Excludes::below(directory),
+            &BuildContext::default(),
+            &mut Summaries::default(),
+        )
+    }
 }
 
 /// The files that a command has read. It reads each of them once.
@@ -135,6 +150,19 @@ impl LocalTrees {
         }
     }
 
+    /// Reads the image in `directory`, and returns the digest of its manifest.
+    ///
+    /// # Errors
+    /// A layer cannot be read.
+    pub fn read_image(&mut self, directory: &Path) -> anyhow::Result<Digest> {
+        let key = (directory.to_owned(), Vec::new(), BuildContext::default());
+        if !self.trees.contains_key(&key) {
+            self.trees
+                .insert(key.clone(), Arc::new(LocalTree::of_image(directory)?));
+        }
+        Ok(self.trees[&key].digest)
+    }
+
     /// Whether `directory` has the files of this version of a unit, unchanged.
     pub fn has_version(&mut self, directory: &Path, file: &UnitFile) -> bool {
         let found = self.read(directory, file);
@@ -169,7 +197,7 @@ impl LocalTrees {
         client: &Client,
         units: impl IntoIterator<Item = &'a UnitFile>,
     ) -> anyhow::Result<()> {
-        let mut needed: BTreeSet<Digest> = units.into_iter().filter_map(files_version).collect();
+        let mut needed: BTreeSet<Digest> = units.into_iter().flat_map(manifests).collect();
         let trees = self.trees.values().filter(|it| needed.remove(&it.digest));
         upload(client, trees.map(|tree| &**tree).collect()).await
     }

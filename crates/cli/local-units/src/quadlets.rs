@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `generator` | what podman's generator on a machine says about them |
 //! | `images` | pins their images to digests |
+//! | `sending` | sends images from this computer |
 //! | `image_volumes` | the data that podman deletes with a container |
 //! | `arguments` | Quadlets as arguments of commands, without a directory to apply |
 
@@ -11,6 +12,7 @@ mod arguments;
 mod generator;
 mod image_volumes;
 mod images;
+mod sending;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -125,6 +127,7 @@ impl Quadlets {
         client: &Client,
         files: &mut [SourceFile],
         pulls: Pulls,
+        is_dry_run: bool,
     ) -> anyhow::Result<()> {
         self.require_present()?;
         let login = files
@@ -133,7 +136,13 @@ impl Quadlets {
         let login = login.map(|file| String::from_utf8_lossy(&file.content).into_owned());
         let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
         let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
+        let mut sender = sending::Sender::new(client, &self.present, is_dry_run);
         for file in files {
+            if let Some((unit, quadlet)) = quadlet_of(file)
+                && let Some(pinned) = sender.pin(&unit, &quadlet).await?
+            {
+                file.content = pinned.to_string().into_bytes();
+            }
             if let Some((_, quadlet)) = quadlet_of(file)
                 && let Some(pin) = quadlet.moving_image().and_then(|image| pins.get(&image))
             {

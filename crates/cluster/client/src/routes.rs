@@ -1,7 +1,9 @@
 //! A method of [`Client`](crate::Client) for each route. Most return a [`Request`](crate::Request).
 
+mod alarms;
 mod cluster;
 mod credentials;
+mod front;
 mod machines;
 mod operations;
 mod page;

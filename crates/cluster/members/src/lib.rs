@@ -71,6 +71,7 @@ mod report;
 mod search;
 mod store_control;
 mod this_member;
+mod vault;
 
 pub use access_list::{CurrentAccessList, host_and_port};
 pub use address_book::AddressBook;
@@ -95,6 +96,7 @@ pub use repair::repair_identity;
 pub use report::TimedReport;
 pub use store_control::{StoreControl, StoreMember, StoreStatus};
 pub use this_member::{OpenError, ThisMember};
+pub use vault::{Enter, Vault};
 
 use std::sync::Arc;
 use std::time::Duration;

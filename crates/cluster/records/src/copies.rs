@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
 use etcd_client::{KeyValue, Txn, TxnOp};
 use model::content::{Copies, CopyRecord, Digest};
-use model::files::files_version;
+use model::files::manifests;
 use model::{MachineId, RecordChange};
 use unitfile::Hash;
 
@@ -29,7 +29,7 @@ pub struct CopyWatch {
 struct Records {
     copies: Copies,
     /// The manifest of each unit file that has one.
-    manifests: BTreeMap<Hash, Digest>,
+    manifests: BTreeMap<Hash, Vec<Digest>>,
     /// The lease of each record about a copy.
     leases: BTreeMap<(Digest, MachineId), i64>,
 }
@@ -136,7 +136,7 @@ impl CopyWatch {
             known.apply(&self.registry, &change.record, change.deleted);
         }
         if let Watched::Files = watched {
-            known.copies.named = known.manifests.values().copied().collect();
+            known.copies.named = known.manifests.values().flatten().copied().collect();
         }
     }
 }
@@ -168,8 +168,11 @@ impl Records {
         }
         match keyspace.change(record, deleted) {
             Some(RecordChange::File(hash, file)) => {
-                match file.and_then(|record| files_version(&record.file)) {
-                    Some(manifest) => self.manifests.insert(hash, manifest),
+                match file
+                    .map(|it| Vec::from_iter(manifests(&it.file)))
+                    .filter(|it| !it.is_empty())
+                {
+                    Some(named) => self.manifests.insert(hash, named),
                     None => self.manifests.remove(&hash),
                 };
             }

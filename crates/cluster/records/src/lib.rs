@@ -77,7 +77,7 @@ pub use holders::HolderWatch;
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
     CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
-    NewAuthority, Renewal, SignIn, SignInKind, UserLimit, UserRecord,
+    NewAuthority, Renewal, SignIn, SignInKind, UserLimit, UserRecord, VaultEntry, VaultWatch,
 };
 pub use leadership::Leadership;
 pub use membership::Membership;

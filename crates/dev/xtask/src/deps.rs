@@ -59,7 +59,8 @@ const SHOP: [&str; 3] = ["haproxy", "postgresql", "python3-psycopg2"];
 
 /// What only the long stories run: a second database for power cuts, a cache of names, and what
 /// watches a network.
-const LONG_STORIES: [&str; 5] = [
+const LONG_STORIES: [&str; 6] = [
+    "sudo",
     "mariadb-server-core",
     "mariadb-client-core",
     "nscd",
@@ -187,6 +188,14 @@ pub(crate) fn ensure_container_engine() -> Result<()> {
 /// As [`ensure`].
 pub(crate) fn ensure_virtual_machine() -> Result<()> {
     ensure_installed(&VIRTUAL_MACHINE)
+}
+
+/// Installs the program that writes manual pages, if it is missing.
+///
+/// # Errors
+/// As [`ensure`].
+pub(crate) fn ensure_docs() -> Result<()> {
+    ensure_installed(&["lowdown"])
 }
 
 /// Installs missing packages of the tools that build packages.

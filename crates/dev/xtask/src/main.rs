@@ -5,6 +5,7 @@ mod build;
 mod chaos;
 mod demo;
 mod deps;
+mod docs;
 mod lab;
 mod package;
 mod previous_release;
@@ -43,6 +44,8 @@ enum Command {
     Chaos(chaos::Options),
     /// Create systemd machines on this host, to work with by hand
     Lab(lab::Options),
+    /// Build the site and the manual pages, into target/docs
+    Docs,
     /// Build packages for the usual distributions, into target/package
     Package(package::Options),
     /// Build the earlier releases, for the tests of upgrades and of compatibility
@@ -69,6 +72,7 @@ fn run(command: Command) -> Result<()> {
         Command::Sim(options) => sim::run(&options),
         Command::Chaos(options) => chaos::run(&options),
         Command::Lab(options) => lab::run(options),
+        Command::Docs => docs::build().map(drop),
         Command::Package(options) => package::run(&options),
         Command::PreviousRelease => previous_release::build(),
         Command::Deps => deps::ensure_tests(),

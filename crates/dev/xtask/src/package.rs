@@ -71,6 +71,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     script.arg("packaging/build.sh");
     script.arg("--programs").arg(&programs);
     script.arg("--output").arg(&output);
+    script.arg("--docs").arg(crate::docs::build()?);
     if let Some(version) = &options.version {
         script.arg("--version").arg(version);
     }

@@ -18,7 +18,7 @@ use unitfile::{UnitFile, UnitName};
 use crate::credential_source::CredentialSource;
 use resolve::Resolutions;
 
-use crate::Podman;
+use crate::{ContentSource, Podman};
 
 /// How long the start of a unit waits for a login that it rarely needs.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -33,6 +33,8 @@ pub struct Containers {
     /// Whether the machine serves the cluster's names.
     has_resolver: bool,
     resolutions: Resolutions,
+    /// The instances of a template load their image once.
+    loading: tokio::sync::Mutex<()>,
 }
 
 impl Containers {
@@ -48,6 +50,7 @@ impl Containers {
             credentials,
             has_resolver,
             resolutions: Resolutions::default(),
+            loading: Default::default(),
         };
         containers.read_version().await;
         containers
@@ -143,11 +146,21 @@ impl Containers {
     pub(crate) async fn fetch(
         &self,
         version: &Version,
+        contents: Option<Arc<dyn ContentSource>>,
         progress: &(dyn Fn(String) + Send + Sync),
     ) -> Result<(), Failure> {
         self.generate(version).await?;
         let unit = &version.spec.names.record;
         let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());
+        if let Some(quadlet) = &quadlet
+            && let Some((_, name)) = quadlet.image_source()
+        {
+            progress(format!("loading {name}"));
+            return self
+                .load(quadlet, contents)
+                .await
+                .map_err(|error| not_fetched(format!("cannot load {name}: {error}")));
+        }
         let Some(image) = quadlet.and_then(|it| it.image(unit).or_else(|| it.local_image(unit)))
         else {
             return Ok(());
@@ -178,6 +191,27 @@ impl Containers {
             };
             not_fetched(format!("cannot pull {name}: {error}{remedy}"))
         })
+    }
+
+    async fn load(
+        &self,
+        quadlet: &Quadlet,
+        contents: Option<Arc<dyn ContentSource>>,
+    ) -> io::Result<()> {
+        let (image, contents) = quadlet
+            .sent_image()
+            .zip(contents)
+            .ok_or_else(|| io::Error::other("it was not sent; apply the unit with fleetctl"))?;
+        let (reference, podman) = (image.reference(), &self.podman);
+        if podman.has_image(&reference).await {
+            return Ok(());
+        }
+        let _turn = self.loading.lock().await;
+        if podman.has_image(&reference).await {
+            Ok(())
+        } else {
+            podman.load(image, contents).await
+        }
     }
 
     /// The login for the pulls of a Quadlet's own commands. A unit starts even if the store is down.

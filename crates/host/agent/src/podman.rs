@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `generator` | turns Quadlets into services |
 //! | `pull` | pulls images, and finds the digest behind a tag |
+//! | `load` | loads images from the cluster's files |
 //! | `images` | remembers the images that fleetd has pulled, and removes them |
 //! | `transient` | runs a command outside of the sandbox |
 
 mod generator;
 mod images;
+mod load;
 mod pull;
 mod transient;
 

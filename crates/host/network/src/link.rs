@@ -15,7 +15,7 @@ use network_plan::Mesh;
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
 
-use crate::units::{USERSPACE_SERVICE, systemctl};
+use crate::units::USERSPACE_SERVICE;
 
 /// With WireGuard's default of 1,420, large answers hang on a path that silently drops large packets.
 const MTU: u32 = 1280;
@@ -118,7 +118,7 @@ async fn create() -> io::Result<()> {
     }
     let missing = |_| io::Error::other("the kernel has no WireGuard; install wireguard-go");
     os::program::find("wireguard-go").map_err(missing)?;
-    systemctl(&["restart", USERSPACE_SERVICE]).await
+    os::own_service::systemctl(&["restart", USERSPACE_SERVICE.0]).await
 }
 
 fn link() -> LinkMessage {

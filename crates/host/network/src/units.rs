@@ -1,17 +1,17 @@
 //! Installs and removes the services of the network. They start at boot, before fleetd and its units.
 
-use std::path::{Path, PathBuf};
-use std::{fs, io};
+use std::io;
 
 use model::network::INTERFACE;
-use os::command;
-use os::program::{Run, own_program};
+use os::own_service::{OwnService, systemctl};
+use os::program::own_program;
 
-use crate::{COMMAND_TIMEOUT, NetworkFiles};
+use crate::NetworkFiles;
 
-const SERVICE: &str = "fleet:network.service";
+const SERVICE: OwnService = OwnService("fleet:network.service");
+
 /// Runs wireguard-go. An upgrade leaves it running, because its end would remove the interface.
-pub(crate) const USERSPACE_SERVICE: &str = "fleet:wireguard.service";
+pub(crate) const USERSPACE_SERVICE: OwnService = OwnService("fleet:wireguard.service");
 
 /// Starts the service, or replaces that of another release. Returns when it has tried to set the
 /// network up.
@@ -20,19 +20,13 @@ pub(crate) const USERSPACE_SERVICE: &str = "fleet:wireguard.service";
 /// A file cannot be written, or the service does not start.
 pub async fn install(files: NetworkFiles) -> io::Result<()> {
     let mut verb = "start";
-    for (name, text) in units(files) {
-        if !fs::read_to_string(path(name)).is_ok_and(|it| it == text) {
-            os::file::replace_durably(&path(name), text, 0o644)?;
+    for (service, text) in units(files) {
+        if service.install(&text).await? {
             verb = "restart";
         }
     }
-    let link = boot_link();
-    link.parent().map_or(Ok(()), fs::create_dir_all)?;
-    os::file::replace_link(&link, path(SERVICE))?;
-    if verb == "restart" {
-        systemctl(&["daemon-reload"]).await?;
-    }
-    systemctl(&[verb, SERVICE]).await
+    SERVICE.start_at_boot()?;
+    systemctl(&[verb, SERVICE.0]).await
 }
 
 /// Removes the network from this machine, if it has one.
@@ -43,42 +37,20 @@ pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     if files.mesh().exists() {
         os::file::remove(files.mesh().path)?;
     }
-    if !path(SERVICE).exists() {
+    if !SERVICE.is_installed() {
         return Ok(());
     }
     // without the mesh, the service is ready when it has removed the interface, the route and the table
-    systemctl(&["restart", SERVICE]).await?;
-    systemctl(&["stop", SERVICE, USERSPACE_SERVICE]).await?;
-    for file in [
-        files.ports().path,
-        files.holders().path,
-        boot_link(),
-        path(SERVICE),
-        path(USERSPACE_SERVICE),
-    ] {
-        os::file::remove(file)?;
-    }
-    systemctl(&["daemon-reload"]).await
-}
-
-pub(crate) async fn systemctl(arguments: &[&str]) -> io::Result<()> {
-    command!("systemctl")
-        .args(arguments)
-        .run(COMMAND_TIMEOUT)
-        .await
-        .map(drop)
-}
-
-fn path(name: &str) -> PathBuf {
-    Path::new("/etc/systemd/system").join(name)
-}
-
-fn boot_link() -> PathBuf {
-    path("multi-user.target.wants").join(SERVICE)
+    systemctl(&["restart", SERVICE.0]).await?;
+    USERSPACE_SERVICE.uninstall().await?;
+    [files.ports().path, files.holders().path]
+        .into_iter()
+        .try_for_each(os::file::remove)?;
+    SERVICE.uninstall().await
 }
 
 /// The version makes an upgrade restart the service.
-fn units(files: NetworkFiles) -> [(&'static str, String); 2] {
+fn units(files: NetworkFiles) -> [(OwnService, String); 2] {
     let program = own_program().display().to_string().replace('%', "%%");
     let (version, report) = (env!("CARGO_PKG_VERSION"), files.report().path);
     let unit = |description: &str, options: String| {

@@ -1,5 +1,6 @@
 //! What all crates need of the operating system.
 
 pub mod file;
+pub mod own_service;
 pub mod program;
 pub mod time;

@@ -12,6 +12,7 @@ pub const ETCD_UNAVAILABLE: &str = "fleet server unable to communicate with etcd
 
 /// A unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Unit {
     /// `inactive`, `loaded` or `launched`.
@@ -33,6 +34,7 @@ pub struct Unit {
 
 /// An option of a unit file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UnitOption {
     /// The name of the option.
@@ -48,6 +50,7 @@ pub struct UnitOption {
 
 /// The state of a unit on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitState {
     /// The hash of the unit file that the machine has.
@@ -72,6 +75,7 @@ pub struct UnitState {
 
 /// A machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Machine {
     /// The ID of the machine.
@@ -87,6 +91,7 @@ pub struct Machine {
 
 /// A page of units.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitPage {
     /// The token that requests the next page; empty on the last page.
@@ -99,6 +104,7 @@ pub struct UnitPage {
 
 /// A page of unit states.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitStatePage {
     /// The token that requests the next page; empty on the last page.
@@ -111,6 +117,7 @@ pub struct UnitStatePage {
 
 /// A page of machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachinePage {
     /// The machines.
@@ -123,6 +130,7 @@ pub struct MachinePage {
 
 /// The body of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ErrorBody {
     /// The error.
     pub error: ErrorDetail,
@@ -130,6 +138,7 @@ pub struct ErrorBody {
 
 /// The content of an error response.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ErrorDetail {
     /// The HTTP status.

@@ -2,6 +2,7 @@
 //!
 //! `docs/reference/api.md` describes the requests.
 
+mod alarms;
 mod ca_replacement;
 mod capabilities;
 mod check;
@@ -15,6 +16,7 @@ pub mod exec;
 mod explanation;
 mod extensible;
 mod fault_tolerance;
+mod front;
 mod journal;
 mod load;
 mod machine;
@@ -38,6 +40,7 @@ mod usage;
 mod volume;
 mod volume_candidates;
 
+pub use alarms::{AlarmFormat, AlarmStatus, AlarmTarget};
 pub use ca_replacement::{
     CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
 };
@@ -57,6 +60,7 @@ pub use deployment::{
 pub use event::{Event, Revision};
 pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal, StopWait};
 pub use extensible::Extensible;
+pub use front::{DomainStatus, FrontMachine, FrontSettings, FrontStatus, SiteChange};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
 pub use load::{Disk, Figures, Load, MachineLoad, MemoryLimit, Pressure, Sample, Space, UnitLoad};
 pub use machine::{

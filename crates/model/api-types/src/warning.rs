@@ -40,6 +40,7 @@ impl WarningKind {
 /// A line for the author of a request. In the API it is a string, as clients of all releases expect:
 /// `WARNING: TEXT [NAME]`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(from = "String", into = "String")]
 pub struct Warning {
     /// The line, without the name.

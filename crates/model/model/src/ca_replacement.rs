@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// How far the cluster is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Phase {
     /// The members make new keys, and trust both CAs.

@@ -91,6 +91,8 @@ pub struct Cluster {
     pub dependents: BTreeMap<UnitName, BTreeSet<UnitName>>,
     /// For each name in a `PropagatesStopTo=`, the units that have it.
     pub stoppers: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    /// The units that are [stand-ins](crate::stand_in).
+    pub stand_ins: BTreeSet<UnitName>,
     /// Units whose unit file is missing, by the hash of the file.
     pub units_missing_file: BTreeMap<Hash, BTreeSet<UnitName>>,
 }
@@ -321,6 +323,12 @@ impl Cluster {
                 dependents.or_default().insert(name.clone());
             }
         }
+        self.stand_ins.remove(name);
+        self.stand_ins.extend(
+            unit.iter()
+                .filter(|it| it.is_stand_in())
+                .map(|it| it.name.clone()),
+        );
         set(&mut self.units, name.clone(), unit);
     }
 

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 /// How many checks of one version of a unit have failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct CheckCount {
     /// The checks that have failed.
@@ -18,6 +19,7 @@ pub struct CheckCount {
 
 /// The failed checks of a unit's present version, beside those of the previous one.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct FailedChecks {
     /// The checks of the present version.

@@ -10,7 +10,7 @@ mod path;
 use unitfile::{UnitFile, UnitOption};
 
 use crate::content::Digest;
-use crate::requirements::{FILES, FILES_VERSION, SECTION};
+use crate::requirements::{FILES, FILES_VERSION, IMAGE_FILES, SECTION};
 
 pub use manifest::{Difference, Entry, Manifest, ManifestError};
 pub use path::{PathError, check_link, check_path};
@@ -35,6 +35,16 @@ pub fn named_paths(file: &UnitFile) -> Vec<String> {
 pub fn files_version(file: &UnitFile) -> Option<Digest> {
     let digest = file.values(SECTION, FILES_VERSION).last()?.trim();
     digest.parse().ok()
+}
+
+/// Returns the digest of the manifest with the layers of a unit's image (`ImageFrom=`).
+pub fn image_files(file: &UnitFile) -> Option<Digest> {
+    file.values(SECTION, IMAGE_FILES).last()?.parse().ok()
+}
+
+/// Returns the manifests that the cluster keeps for a version.
+pub fn manifests(file: &UnitFile) -> impl Iterator<Item = Digest> + use<> {
+    files_version(file).into_iter().chain(image_files(file))
 }
 
 /// Returns the file with the digest of a manifest.

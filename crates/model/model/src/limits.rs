@@ -81,6 +81,8 @@ limits! {
     MESSAGE: "the message of a deployment", 1024, "bytes", "";
     /// The variables that a set remembers.
     VARIABLE_NAMES: "a set", 256 << 10, "bytes of names of variables", "`apply --prune` forgets unused ones";
+    /// What an administrator gives to the front.
+    SITE: "a setting of the front", 256 << 10, "bytes", "such as the directives of a host name";
     /// The reason of a cordon or a drain.
     CORDON_REASON: "the reason of a cordon", 4096, "bytes", "a longer one is cut off";
     /// A key of a machine's metadata that the API sets.

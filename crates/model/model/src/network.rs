@@ -26,6 +26,7 @@ pub const SSH_PORT: u16 = 22;
 
 /// The record `network`, which exists while the cluster has a network.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Network {
     /// The addresses of the machines and of `Address=`.
     pub range: IpNetwork,

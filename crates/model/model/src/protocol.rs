@@ -9,7 +9,7 @@
 //! | 2 | 1.1.0 | requests to start a launched unit again; templates on the machines that need them; addresses of units |
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
-//! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network |
+//! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -132,6 +132,10 @@ pub const NUMBERED_OPERATIONS: u32 = 5;
 
 /// The protocol that has added the [network](crate::network). Earlier releases would stay outside.
 pub const NETWORK: u32 = 5;
+
+/// The protocol that has added the vault, with the front and the alarms. An earlier leader would neither
+/// renew certificates nor send alarms.
+pub const VAULT: u32 = 5;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

@@ -106,6 +106,10 @@ pub struct Requirements {
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is ready on
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
+    /// `UpdateOrder=start-first`; see [`stand_in`](crate::stand_in).
+    pub has_stand_in: bool,
+    /// `Domain=`: where the front serves the unit.
+    pub domains: Vec<crate::domain::Domain>,
     /// `WaitForJobSec=`: how many seconds a running job may continue before it is replaced or moved.
     pub job_wait: Option<u64>,
     /// `FilesVersion=`: the manifest of the unit's [files](crate::files).

@@ -10,6 +10,7 @@ use crate::encoding::is_default;
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
 )]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Resources {
     /// Memory in bytes. 0 if the capacity of a machine is unknown.
     #[serde(default, skip_serializing_if = "is_default")]

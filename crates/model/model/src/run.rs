@@ -16,6 +16,7 @@ pub const MAX_RUNS: usize = 10;
 
 /// One run of a job.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Run {
     /// When the run began. It identifies the run on its machine.
@@ -50,6 +51,7 @@ impl Run {
 
 /// How a run ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum RunResult {
     /// The run has not ended yet.

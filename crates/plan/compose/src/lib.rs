@@ -11,12 +11,13 @@
 //! | `printed` | the output of `docker compose config` |
 //! | `variables` | `${NAME}`, and the syntax of `.env` |
 //! | `types` | values that must be booleans, numbers or plain text |
-//! | `service`, `options`, `environment`, `lifecycle`, `restart`, `networks` | the keys of a service |
+//! | `service`, `options`, `environment`, `lifecycle`, `restart`, `networks`, `domains` | the keys of a service |
 //! | `mounts`, `project_paths`, `secrets` | its volumes and files |
 //! | `unit` | the text of a Quadlet |
 //!
 //! The crate has no clock, no randomness and no I/O: a [`Project`] reads the files.
 
+mod domains;
 mod environment;
 mod lifecycle;
 mod merge;
@@ -57,6 +58,9 @@ pub trait Project {
     fn is_public_text(&self, path: &str) -> bool;
     /// A variable of the caller's environment.
     fn variable(&self, name: &str) -> Option<String>;
+
+    /// Whether the cluster's front is to replace the project's own proxy.
+    fn uses_front(&self) -> bool;
 }
 
 /// What a [`Project`] has at a path.

@@ -122,7 +122,7 @@ impl Comparison<'_> {
     fn unrequested(&mut self, unit: &Unit) -> Option<DeployedUnit> {
         let request = self.request;
         let is_member = unit.set.as_ref() == Some(&request.set);
-        if !is_member && unit.set.is_some() {
+        if unit.is_stand_in() || (!is_member && unit.set.is_some()) {
             return None;
         }
         let template = unit.name.template().filter(|_| !unit.name.is_template());

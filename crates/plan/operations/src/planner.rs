@@ -90,6 +90,7 @@ impl Planner {
                     let withdrawal = withdrawn_credentials(cluster, &step);
                     writes.push(Write::Rollout(step.into(), withdrawal));
                 }
+                writes.extend(plan.stand_ins.into_iter().map(Write::from));
                 plan.replan_at
             }
             Stage::Steps => {

@@ -34,6 +34,7 @@
 mod crashes;
 mod order;
 mod placement;
+mod stand_in;
 mod step;
 mod ties;
 mod turn;
@@ -43,6 +44,7 @@ mod withdraw;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use model::operation::Edit;
 use model::rollout::RolloutStep;
 use model::{Cluster, Rollout};
 use unitfile::UnitName;
@@ -50,6 +52,7 @@ use unitfile::UnitName;
 use crate::observe::{Memory, Observer};
 use crashes::Crashes;
 use scheduler::PlanContext;
+use stand_in::StandIns;
 use step::Step;
 use ties::{Slot, tied_services};
 pub use turn::may_change;
@@ -66,6 +69,8 @@ pub struct RolloutPlanner {
 pub struct RolloutPlan {
     /// At most one step for each rollout.
     pub steps: Vec<RolloutStep>,
+    /// The stand-ins to start and to destroy.
+    pub stand_ins: Vec<Edit>,
     /// When to plan again even if no record changes.
     pub replan_at: Option<Duration>,
 }
@@ -75,14 +80,21 @@ impl RolloutPlanner {
     pub fn plan(&mut self, cluster: &Cluster, context: &PlanContext) -> RolloutPlan {
         let mut observer = Observer::new(cluster, context, &mut self.memory);
         self.crashes.begin_plan(cluster);
-        let mut steps = order::plan_orders(&mut observer, &mut self.crashes);
+        let mut stand_ins = StandIns::new();
+        let mut steps = order::plan_orders(&mut observer, &mut self.crashes, &mut stand_ins);
         for services in tied_services(cluster) {
-            steps.extend(plan_together(&mut observer, &mut self.crashes, &services));
+            steps.extend(plan_together(
+                &mut observer,
+                &mut self.crashes,
+                &mut stand_ins,
+                &services,
+            ));
         }
         let ended = cluster.rollouts.iter().filter(|(_, it)| !it.is_active());
         steps.extend(ended.filter_map(|(service, it)| delete_unused(cluster, service, it)));
         RolloutPlan {
             steps,
+            stand_ins: stand_in::converge(&observer, &stand_ins),
             replan_at: observer.finish(),
         }
     }
@@ -92,6 +104,7 @@ impl RolloutPlanner {
 fn plan_together(
     observer: &mut Observer<'_>,
     crashes: &mut Crashes,
+    stand_ins: &mut StandIns,
     services: &[&UnitName],
 ) -> Vec<RolloutStep> {
     let (cluster, now) = (observer.cluster, observer.now());
@@ -99,8 +112,10 @@ fn plan_together(
         .iter()
         .map(|service| Step::new(cluster, now, service, &cluster.rollouts[*service]))
         .collect();
+    let mut has_cover = true;
     for update in &mut updates {
         update.observe(observer, crashes);
+        has_cover &= update.has_cover(observer, stand_ins);
     }
     let failed = updates.iter().find(|update| update.failure().is_some());
     let failure = failed.and_then(Step::failure).cloned();
@@ -122,7 +137,7 @@ fn plan_together(
     let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
     for update in &mut updates {
         // a request that came after the failure waits until the others have returned
-        if (failure.is_none() && is_recorded) || update.failure().is_some() {
+        if has_cover && ((failure.is_none() && is_recorded) || update.failure().is_some()) {
             update.advance(&mut slots, observer);
         }
     }
@@ -134,7 +149,7 @@ fn plan_together(
         // a paused rollout may wait for the end of one that is tied to it
         None => updates.iter().all(|it| it.is_updated() || it.is_paused()),
     };
-    if may_end {
+    if may_end && updates.iter().all(|it| it.is_without_stand_in(observer)) {
         updates.iter_mut().for_each(Step::finish);
     }
     updates.into_iter().filter_map(Step::into_step).collect()

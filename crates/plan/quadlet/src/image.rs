@@ -5,7 +5,7 @@ use model::requirements::{IMAGE_VERSION, QUADLET, SECTION};
 use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
 
 use crate::environment::assignments;
-use crate::{Quadlet, QuadletKind, QuadletName};
+use crate::{Quadlet, QuadletKind, QuadletName, SentImage};
 
 /// The credential with the logins of registries, in the format of containers-auth.json(5).
 pub const REGISTRY_LOGIN: &str = "registry-auth.json";
@@ -52,7 +52,9 @@ impl Quadlet {
     fn image_name(&self) -> Option<String> {
         let has_image = matches!(self.kind(), QuadletKind::Container | QuadletKind::Image);
         // an archive gets the name `ImageTag=`
-        let is_local = self.value("Pull") == Some("never") || self.value("ImageTag").is_some();
+        let is_local = self.value("Pull") == Some("never")
+            || self.value("ImageTag").is_some()
+            || self.image_source().is_some();
         let name = self.value("Image").filter(|_| has_image && !is_local)?;
         let name = match self.image_quadlet() {
             Some(quadlet) if quadlet.kind == QuadletKind::Build => return None,
@@ -86,7 +88,7 @@ impl Quadlet {
     /// The image with the digest that belongs to this version of the unit.
     pub fn pinned_image(&self) -> Option<&str> {
         let pin = self.file.values(SECTION, IMAGE_VERSION).last()?;
-        is_digest_reference(pin).then_some(pin)
+        (is_digest_reference(pin) || SentImage::id_in(pin).is_some()).then_some(pin)
     }
 
     /// What a machine pulls for a unit with this file. `None` if only the start of the unit can tell,

@@ -38,6 +38,7 @@ mod kube;
 mod mounts;
 mod moved_mounts;
 mod names;
+mod sent;
 mod source;
 mod uses;
 
@@ -51,5 +52,6 @@ pub use invocation::Invocation;
 pub use model::quadlet::{Mount, MountSource, PodmanVersion, QuadletKind, QuadletName};
 pub use model::volume::DATA_DIRECTORY;
 pub use names::NameServers;
+pub use sent::{IMAGE_DIRECTORY, SentImage};
 pub use source::{DEPENDENCIES, NETWORK_MODES, Quadlet};
 pub use uses::Used;

@@ -128,6 +128,13 @@ impl Quadlet {
         match (self.kind(), named) {
             (QuadletKind::Image, _) => self.value("ImageTag").or(named).unwrap_or_default().into(),
             (QuadletKind::Build, _) => self.values("ImageTag").first().map_or("", |it| it).into(),
+            // the name of its stand-in has an `@`, which podman refuses
+            (QuadletKind::Container, _)
+                if !self.name.stem().contains('@')
+                    && model::Requirements::asks_for_stand_in(&self.file) =>
+            {
+                named.unwrap_or("systemd-%N").replace("%N", "%p%i")
+            }
             (_, Some(name)) => name.to_owned(),
             (QuadletKind::Container, None) if self.name.stem().contains('@') => {
                 "systemd-%p_%i".to_owned()

@@ -58,6 +58,13 @@ impl ApiError {
         ApiError::not_found("machine does not exist")
     }
 
+    pub(super) fn vault(error: std::io::Error) -> Self {
+        match error.downcast::<records::Error>() {
+            Ok(error) => ApiError::registry("accessing the vault", &error),
+            Err(error) => ApiError::conflict(error),
+        }
+    }
+
     pub(super) fn conflict(message: impl Display) -> Self {
         ApiError::new(StatusCode::CONFLICT, message)
     }

@@ -12,6 +12,7 @@
 //! | `rollout` | which changes become a rollout, and what the rollout updates |
 
 mod addresses;
+mod domains;
 mod order;
 mod rollout;
 mod unit_request;

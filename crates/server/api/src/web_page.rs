@@ -97,6 +97,16 @@ fn until(body: Body, end: impl Future<Output = ()> + Send + 'static) -> Body {
     Body::from_stream(body.into_data_stream().take_until(end))
 }
 
+/// A client with which fleetd asks itself.
+pub(crate) fn own_client(api: Router) -> Option<Client> {
+    InProcess {
+        api,
+        caller: Caller::Local,
+        limits: None,
+    }
+    .client()
+}
+
 /// Opens connections to the API without a socket.
 #[derive(Clone)]
 struct InProcess {

@@ -111,9 +111,14 @@ impl Api {
                 Err(error) => results[i] = Some(Err(error.into())),
             }
         }
-        let changed = writes
-            .iter()
-            .map(|(i, change)| ChangedUnit::new(&requests[*i].name, change, &snapshot.cluster));
+        let changed = writes.iter().map(|(i, change)| {
+            ChangedUnit::new(
+                &requests[*i].name,
+                requests[*i].set.as_deref(),
+                change,
+                &snapshot.cluster,
+            )
+        });
         let mut checked = self.check_addresses(changed.collect()).await?.into_iter();
         writes.retain(|(i, _)| {
             let refusal = checked.next().and_then(Result::err);
@@ -169,6 +174,9 @@ impl Api {
             RecordKind::Metadata,
             RecordKind::Units,
             RecordKind::Files,
+            RecordKind::Rollouts,
+            RecordKind::Sets,
+            RecordKind::DeploymentParts,
         ];
         let cluster = self.read_records(&kinds).await?;
         let machines = self.machine_addresses(&cluster);

@@ -225,6 +225,10 @@ impl<S: Systemd> Daemon<S> {
             daemon.start_contents(contents);
         }
         let network = daemon.start_network(network_files, handle.clone());
+        // only a real machine has a network
+        if let Some(cluster) = handle.as_ref().filter(|_| network_files.is_some()) {
+            daemon.start_front(cluster, config.dns);
+        }
         daemon.start_membership(&config, membership, network);
         daemon.start_agent();
         daemon.start_volumes();

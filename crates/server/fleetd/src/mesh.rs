@@ -49,10 +49,11 @@ pub(crate) async fn follow(
     })))
 }
 
-/// Removes the network from a machine that is no member.
+/// Removes the network and the front from a machine that is no member.
 pub(crate) async fn remove(files: Option<NetworkFiles>) {
     if let Some(files) = files {
         log_failure(network::uninstall(files).await);
+        front::uninstall().await;
     }
 }
 

@@ -184,7 +184,9 @@ async fn checked_files(
     }
     check.warn_if_unchecked();
     let pulls = Pulls::new(options.pull, options.dry_run);
-    let pinned = quadlets.pin_images(client, &mut files, pulls).await;
+    let pinned = quadlets
+        .pin_images(client, &mut files, pulls, options.dry_run)
+        .await;
     pinned
         .inspect_err(|error| output::eprint(&format!("{error:#}")))
         .ok()?;
@@ -219,6 +221,10 @@ async fn send(
     request: ApplyRequest,
     options: &Options,
 ) -> anyhow::Result<ExitCode> {
+    let has_domains = request
+        .files
+        .iter()
+        .any(|it| it.text.iter().any(|it| it.contains("Domain")));
     let submission = Submission::new(client, request).await?;
     if options.dry_run {
         let plan = submission.preview(set).await?;
@@ -233,6 +239,9 @@ async fn send(
         }
     }
     let succeeded = submission.apply(set, &options.blocking).await?;
+    if succeeded && has_domains && !options.blocking.no_block {
+        crate::domains::announce(client, set).await;
+    }
     Ok(exit_code(succeeded))
 }
 

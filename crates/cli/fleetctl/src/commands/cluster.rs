@@ -1,9 +1,11 @@
 //! `fleetctl cluster ...`: creates a cluster, and manages its members, users and backups.
 
 mod add;
+mod alarms;
 mod backup;
 mod check;
 mod create;
+mod front;
 mod init;
 mod join;
 mod key_file;
@@ -49,6 +51,8 @@ pub(crate) enum ClusterCommand {
     Token(token::Options),
     Status(status::Options),
     Network(network::Options),
+    Front(front::Options),
+    Alarms(alarms::Options),
     Check(check::Options),
     Prefer(prefer::Options),
     Remove(remove::Options),
@@ -108,6 +112,8 @@ async fn run_command(global: &GlobalOptions, command: &ClusterCommand) -> anyhow
         ClusterCommand::Token(options) => token::run(&client().await?, options).await,
         ClusterCommand::Status(options) => status::run(&client().await?, options).await,
         ClusterCommand::Network(options) => network::run(&client().await?, options).await,
+        ClusterCommand::Front(options) => front::run(&client().await?, options).await,
+        ClusterCommand::Alarms(options) => alarms::run(&client().await?, options).await,
         ClusterCommand::Check(options) => check::run(&client().await?, options).await,
         ClusterCommand::Prefer(options) => prefer::run(&client().await?, options).await,
         ClusterCommand::Remove(options) => remove::run(&client().await?, options).await,

@@ -29,6 +29,9 @@ pub(crate) struct Options {
     file: PathBuf,
     /// New or empty directory; the names of the units begin with its name
     directory: PathBuf,
+    /// Turn the labels of Traefik and Caddy into Domain=
+    #[arg(long)]
+    front: bool,
 }
 
 const HELP: &str = "\
@@ -42,7 +45,13 @@ Example:
   fleetctl convert compose.yaml paperless
   fleetctl apply paperless";
 
-pub(crate) fn run(Options { file, directory }: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(
+    Options {
+        file,
+        directory,
+        front,
+    }: &Options,
+) -> anyhow::Result<ExitCode> {
     let (source, target) = (file.display(), directory.display());
     let text = read_text(file).with_context(|| format!("Error reading {source}"))?;
     let is_empty =
@@ -58,7 +67,10 @@ pub(crate) fn run(Options { file, directory }: &Options) -> anyhow::Result<ExitC
         has_name,
         "{target} gives the units no name; name a directory such as shop"
     );
-    let project = Directory(file.with_file_name("."));
+    let project = Directory {
+        path: file.with_file_name("."),
+        uses_front: *front,
+    };
     let conversion =
         compose::convert(&text, &name, &project).map_err(|it| anyhow!("{source}:{it}"))?;
 
@@ -94,20 +106,26 @@ fn read_text(path: &Path) -> io::Result<String> {
 }
 
 /// The directory of the Compose file.
-struct Directory(PathBuf);
+struct Directory {
+    path: PathBuf,
+    uses_front: bool,
+}
 
 impl Project for Directory {
     fn directory(&self) -> String {
-        let path = self.0.canonicalize().unwrap_or_else(|_| self.0.clone());
+        let path = self
+            .path
+            .canonicalize()
+            .unwrap_or_else(|_| self.path.clone());
         path.to_string_lossy().into_owned()
     }
 
     fn read(&self, path: &str) -> Result<String, String> {
-        read_text(&self.0.join(path)).map_err(|error| error.to_string())
+        read_text(&self.path.join(path)).map_err(|error| error.to_string())
     }
 
     fn entry(&self, path: &str) -> Entry {
-        let path = self.0.join(path);
+        let path = self.path.join(path);
         let is_placeholder = |it: io::Result<fs::DirEntry>| {
             it.is_ok_and(|it| PLACEHOLDERS.iter().any(|name| it.file_name() == *name))
         };
@@ -121,7 +139,11 @@ impl Project for Directory {
     }
 
     fn is_public_text(&self, path: &str) -> bool {
-        is_public_text(&self.0.join(path), &mut { MAX_TEXT_ENTRIES })
+        is_public_text(&self.path.join(path), &mut { MAX_TEXT_ENTRIES })
+    }
+
+    fn uses_front(&self) -> bool {
+        self.uses_front
     }
 
     fn variable(&self, name: &str) -> Option<String> {
@@ -145,12 +167,12 @@ impl Directory {
                 return fs::create_dir(&target)
                     .and_then(|()| fs::write(target.join(".gitkeep"), ""));
             }
-            Output::Copy(source) if is_secret => fs::read(self.0.join(source))?,
+            Output::Copy(source) if is_secret => fs::read(self.path.join(source))?,
             // a mount of its directory has brought it already
             Output::Copy(_) if target.exists() => return Ok(()),
             Output::Copy(source) => {
                 return copy(
-                    &self.0.join(source).canonicalize()?,
+                    &self.path.join(source).canonicalize()?,
                     &target,
                     &directory.canonicalize()?,
                 );

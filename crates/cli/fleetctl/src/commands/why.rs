@@ -58,7 +58,14 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         OutputFormat::Text => {
             let overrides = overrides::describe(client, &name, options.full).await;
             let volumes = crate::volumes::describe(client, &name, options.full).await;
-            let text = format_explanation(&explanation, options.full) + &volumes + &overrides;
+            let mut text = format_explanation(&explanation, options.full) + &volumes + &overrides;
+            if explanation
+                .requirements
+                .iter()
+                .any(|it| it.starts_with("Domain="))
+            {
+                text += &crate::domains::describe(client, &name).await;
+            }
             format::with_names(&text, options.full)
         }
     });

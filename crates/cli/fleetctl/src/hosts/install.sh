@@ -16,7 +16,7 @@ with_apt() {
         sleep 3
     done
     apt-get install --yes --no-remove --install-recommends -o DPkg::Lock::Timeout=600 \
-        -o Dpkg::Options::=--force-confold ./flotilla.deb $tunnels
+        -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold ./flotilla.deb $tunnels
 }
 
 with_dnf() {

@@ -10,7 +10,7 @@ use anyhow::{Context, Result};
 use client::Client;
 use local_units::files::{LocalTrees, download, upload};
 use model::content::Digest;
-use model::files::files_version;
+use model::files::{files_version, image_files, manifests};
 use tempfile::TempDir;
 use unitfile::UnitFile;
 
@@ -29,19 +29,28 @@ pub(crate) async fn write(
     unit: &UnitFile,
     present: &mut LocalTrees,
 ) -> Result<()> {
-    let Some(digest) = files_version(unit) else {
-        return Ok(());
-    };
-    let directory = directory_of(export, digest);
-    if present.has_version(&directory, unit) {
-        return Ok(());
+    for digest in manifests(unit) {
+        let directory = directory_of(export, digest);
+        let is_present = if image_files(unit) == Some(digest) {
+            present.read_image(&directory).is_ok_and(|it| it == digest)
+        } else {
+            present.has_version(&directory, unit)
+        };
+        if !is_present {
+            // the entry may describe files that were edited
+            *present = LocalTrees::default();
+            replace(client, export, digest).await?;
+        }
     }
+    Ok(())
+}
+
+async fn replace(client: &Client, export: &Path, digest: Digest) -> Result<()> {
+    let directory = directory_of(export, digest);
     let parent = export.join(FILES);
     let staged = fs::create_dir_all(&parent).and_then(|()| TempDir::new_in(&parent));
     let staged = staged.with_context(|| format!("cannot write {parent:?}"))?;
     download(client, digest, staged.path()).await?;
-    // the entry may describe files that were edited
-    *present = LocalTrees::default();
     remove(&directory)
         .and_then(|()| fs::set_permissions(&staged, Permissions::from_mode(0o755)))
         .and_then(|()| fs::rename(&staged, &directory))
@@ -54,7 +63,7 @@ pub(super) fn remove_others(export: &Path, units: &[TransferredUnit]) -> io::Res
     if !parent.exists() {
         return Ok(());
     }
-    let manifests = units.iter().filter_map(|unit| files_version(&unit.file));
+    let manifests = units.iter().flat_map(|unit| manifests(&unit.file));
     let needed: BTreeSet<PathBuf> = manifests.map(|it| directory_of(export, it)).collect();
     for entry in fs::read_dir(&parent)? {
         let path = entry?.path();
@@ -69,6 +78,15 @@ pub(super) fn remove_others(export: &Path, units: &[TransferredUnit]) -> io::Res
 pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTrees {
     let mut trees = LocalTrees::default();
     for candidate in candidates {
+        if let Some(digest) = candidate
+            .unit
+            .as_ref()
+            .ok()
+            .and_then(|it| image_files(&it.file))
+            && let Err(error) = trees.read_image(&directory_of(export, digest))
+        {
+            candidate.unit = Err(format!("{error:#}"));
+        }
         if let Ok(unit) = &mut candidate.unit
             && let Some(digest) = files_version(&unit.file)
         {
@@ -87,7 +105,7 @@ pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTr
 /// # Errors
 /// The source does not have them, or the destination refuses them.
 pub(crate) async fn copy(source: &Client, destination: &Client, units: &[UnitFile]) -> Result<()> {
-    let manifests: BTreeSet<Digest> = units.iter().filter_map(files_version).collect();
+    let manifests: BTreeSet<Digest> = units.iter().flat_map(manifests).collect();
     for digest in manifests {
         let directory = TempDir::new().context("cannot create a temporary directory")?;
         let tree = download(source, digest, directory.path()).await;

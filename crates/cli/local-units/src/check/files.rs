@@ -111,7 +111,7 @@ fn about_working_directory<'a>(file: &UnitFile, uses: &[Use<'a>]) -> Option<Find
 }
 
 /// The machines that may get a unit, as far as their processors are known.
-fn possible_machines<'a>(
+pub(crate) fn possible_machines<'a>(
     name: &UnitName,
     file: &UnitFile,
     machines: &'a [MachineSummary],
@@ -165,7 +165,7 @@ fn about_processors<'a>(
     choices.into_iter().filter_map(finding).collect()
 }
 
-fn can_run(processor: &str, target: &str) -> bool {
+pub(crate) fn can_run(processor: &str, target: &str) -> bool {
     processor == target || matches!((processor, target), ("x86_64", "x86") | ("aarch64", "arm"))
 }
 

@@ -11,6 +11,7 @@ use unit_directory::{FileKind, SourceFile, is_quadlet_source};
 use unitfile::{UnitFile, UnitName};
 
 use super::images::{self, Pulls};
+use super::sending::Sender;
 use super::{Quadlets, parse_source, present_units, quadlet_of};
 use crate::check::Check;
 use crate::local_file::{self, MAX_SOURCE_BYTES};
@@ -99,6 +100,12 @@ impl LocalQuadlets {
             return Ok(None);
         };
         quadlets.require_present()?;
+        if let Some(pinned) = Sender::new(client, &quadlets.present, true)
+            .pin(&name, &quadlet)
+            .await?
+        {
+            return Ok(Some(pinned));
+        }
         let pin = quadlets.present.get(&name).and_then(images::pin_of);
         let pin = pin.filter(|(image, _)| Some(image) == quadlet.moving_image().as_ref());
         Ok(Some(pin.map_or(quadlet.file.clone(), |(_, pin)| {
@@ -132,6 +139,12 @@ impl LocalQuadlets {
         output::eprint(&check.to_text());
         if check.has_errors() {
             bail!("podman rejects a Quadlet");
+        }
+        for (quadlets, files) in self.directories.values() {
+            let mut sender = Sender::new(client, &quadlets.present, false);
+            for (unit, quadlet) in files.iter().filter_map(quadlet_of) {
+                sender.pin(&unit, &quadlet).await?;
+            }
         }
         let units = submitted
             .iter()

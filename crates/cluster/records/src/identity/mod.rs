@@ -11,6 +11,7 @@
 //! | `token/<hash>` | when the join token expires | an admin makes a token |
 //! | `credential/<name>` | version, time and author of a credential | it is set, or a deployment ends |
 //! | `credential-value/<name>/<version>` | an encrypted value | it is set, or a deployment is recorded |
+//! | `vault/<name>` | an encrypted value of the front or the alarms | see their crates |
 //!
 //! A certificate of the CA counts only while a record has its fingerprint. Deleting the record
 //! revokes it.
@@ -23,6 +24,7 @@ mod network;
 mod tokens;
 mod users;
 mod values;
+mod vault;
 
 use std::fmt;
 use std::sync::Arc;
@@ -41,6 +43,7 @@ pub use values::{
     AuthorityRecord, CaReplacementRecord, MemberRecord, Renewal, SignIn, SignInKind, UserLimit,
     UserRecord,
 };
+pub use vault::{VaultEntry, VaultWatch};
 
 use crate::Registry;
 

@@ -40,7 +40,10 @@ impl<S: Systemd> Driver<S> {
                 if let Some((manifest, reservation)) = files {
                     agent.fetch_tree(&name, manifest, reservation).await?;
                 }
-                agent.containers.fetch(&version, &progress).await
+                agent
+                    .containers
+                    .fetch(&version, agent.contents.clone(), &progress)
+                    .await
             };
             report(UnitEvent::Fetched(hash, Box::pin(fetch).await));
         });

@@ -8,7 +8,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quadlet::is_digest_reference;
+use quadlet::{SentImage, is_digest_reference};
 
 use super::Podman;
 use super::transient::podman;
@@ -40,7 +40,9 @@ impl Podman {
             time.is_ok_and(|time| time.elapsed().is_ok_and(|elapsed| elapsed >= age))
         });
         let names = old.map(|entry| entry.file_name().to_string_lossy().replace('+', "/"));
-        names.filter(|name| is_digest_reference(name)).collect()
+        names
+            .filter(|name| is_digest_reference(name) || SentImage::id_in(name).is_some())
+            .collect()
     }
 
     /// Removes an image that fleetd has pulled.

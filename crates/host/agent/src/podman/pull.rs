@@ -66,7 +66,7 @@ impl Podman {
         let _ = fs::remove_dir_all(self.downloads());
     }
 
-    fn downloads(&self) -> PathBuf {
+    pub(super) fn downloads(&self) -> PathBuf {
         self.state_directory.join("downloads")
     }
 }

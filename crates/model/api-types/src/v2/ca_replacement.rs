@@ -8,6 +8,7 @@ use model::ca_replacement::Phase;
 
 /// Asks for a new CA.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReplaceCaRequest {
     /// A certificate signing request (PEM), with which the user who sends the request keeps access.
@@ -16,6 +17,7 @@ pub struct ReplaceCaRequest {
 
 /// The replacement that a request has begun, or has found in progress.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ReplaceCaResponse {
     /// See [`CaReplacement::generation`].
@@ -27,6 +29,7 @@ pub struct ReplaceCaResponse {
 
 /// A user with a certificate of the new CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RenewedUser {
     /// The user's name.
     pub name: String,
@@ -37,6 +40,7 @@ pub struct RenewedUser {
 
 /// The latest replacement of the CA.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct CaReplacement {
     /// Counts the replacements, from 1.

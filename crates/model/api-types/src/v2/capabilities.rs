@@ -10,6 +10,7 @@ const RELEASES: [(u32, &str); 5] = [(1, "1.0"), (2, "1.1"), (3, "1.2"), (4, "1.3
 
 /// The response of `GET /fleet/v2/capabilities`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Capabilities {
     /// The latest protocol of the daemon that answers.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Unit files to check.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct CheckRequest {
     /// Unit files and drop-ins.
@@ -22,6 +23,7 @@ pub struct CheckRequest {
 
 /// An address of a unit, with specifiers expanded.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CheckedAddress {
     /// The address, without a prefix.
     pub ip: IpAddr,
@@ -35,6 +37,7 @@ pub struct CheckedAddress {
 
 /// A unit file or drop-in.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct CheckedFile {
     /// The path below a directory of systemd, such as `web.service` or `web.service.d/a.conf`.
@@ -45,6 +48,7 @@ pub struct CheckedFile {
 
 /// The problems that systemd finds, ordered by place.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct CheckResult {
     /// The problems.
@@ -53,6 +57,7 @@ pub struct CheckResult {
 
 /// A problem in a unit file or drop-in.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct FileProblem {
     /// The path, as in the request.

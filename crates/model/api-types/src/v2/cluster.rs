@@ -12,6 +12,7 @@ pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
 /// What a person may do. Units run as root, so that an operator could take over the cluster: roles
 /// prevent mistakes, not attacks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
     /// Reads units, machines and events.
@@ -27,6 +28,7 @@ pub enum Role {
 /// A machine whose request was interrupted may repeat it with the same `certificate_request`, and
 /// gets the same certificate. With another one, a machine that is a member is refused (409).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct JoinRequest {
     /// The secret of the join token.
@@ -52,6 +54,7 @@ pub struct JoinRequest {
 
 /// The identity of a new member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct JoinResponse {
     /// The certificate of the cluster's CA, PEM.
@@ -72,6 +75,7 @@ pub struct JoinResponse {
 
 /// Asks for a join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct TokenRequest {
     /// How long the token is valid, in seconds.
@@ -83,6 +87,7 @@ pub struct TokenRequest {
 
 /// A join token.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Token {
     /// The token, as `fleetctl cluster join` expects it.
@@ -93,6 +98,7 @@ pub struct Token {
 
 /// Adds a user, or replaces the certificate and the role of an existing one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UserRequest {
     /// What the user may do.
@@ -109,6 +115,7 @@ pub struct UserRequest {
 
 /// Asks for a link with which a browser signs in to the web page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct SignInRequest {
     /// How long the link is valid.
@@ -117,6 +124,7 @@ pub struct SignInRequest {
 
 /// A link that admits one browser.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SignInLink {
     /// The link, with its secret.
     pub url: String,
@@ -126,6 +134,7 @@ pub struct SignInLink {
 
 /// The identity of a user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UserResponse {
     /// The certificate of the cluster's CA, PEM.
@@ -144,6 +153,7 @@ pub struct UserResponse {
 
 /// A user of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct User {
     /// The user's name.
@@ -163,6 +173,7 @@ pub struct User {
 
 /// The state of the cluster, as one member sees it. It is available without a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ClusterStatus {
     /// The machine that answered.
@@ -174,6 +185,12 @@ pub struct ClusterStatus {
     /// The cluster's network, if it has one and the records can be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub network: Option<super::NetworkStatus>,
+    /// The front, if it is enabled; only with `diagnose`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub front: Option<super::FrontStatus>,
+    /// Why alarms do not arrive; only with `diagnose`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alarm_failure: Option<String>,
     /// The members, by machine ID.
     pub members: Vec<Member>,
     /// Whether the store has a leader, and most voters can save writes.
@@ -222,6 +239,7 @@ pub struct ClusterStatus {
 
 /// What machines have only as long as they renew their leases.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct LeaseBound {
     /// The addresses of units (`Address=`).
@@ -232,6 +250,7 @@ pub struct LeaseBound {
 
 /// A member of the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Member {
     /// The machine's ID.
@@ -288,6 +307,7 @@ impl Member {
 
 /// The part of a machine in the replicated store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum StoreRole {
     /// Its vote counts: most voters must be online for writes.
@@ -301,6 +321,7 @@ pub enum StoreRole {
 /// What would happen if this machine continued alone as a new cluster. Requests for it fail with
 /// 409 while the cluster has a leader.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct RecoverStatus {
     /// The machine that answered.
@@ -314,6 +335,7 @@ pub struct RecoverStatus {
 
 /// What a backup contains.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct BackupSummary {
     /// When it was written, in seconds since the Unix epoch; `None` if that was before 1.3.0.

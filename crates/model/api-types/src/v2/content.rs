@@ -17,6 +17,7 @@ const MAX_DESCRIBED: usize = 5;
 
 /// A content that the receiver lacks, from an offset on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MissingContent {
     /// The SHA-256 of the content.
     pub digest: Digest,
@@ -51,6 +52,7 @@ impl MissingContent {
 
 /// How far the upload of a manifest and its contents has come.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "lowercase")]
 pub enum Upload {
     /// The client must send contents.
@@ -78,6 +80,7 @@ pub enum Upload {
 
 /// The copies of a manifest that a unit file names.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ManifestCopies {
     /// The SHA-256 of the manifest.

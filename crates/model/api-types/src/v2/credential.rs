@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// A credential of the cluster, without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Credential {
     /// The name, as in `LoadCredential=NAME`.
@@ -30,6 +31,7 @@ pub struct Credential {
 
 /// The result of setting a credential.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct CredentialChange {
     /// Whether the value differs from the previous one.
@@ -44,6 +46,7 @@ pub struct CredentialChange {
 /// Sets several credentials, or compares them with the cluster's. The response has a
 /// [`CredentialChange`] for each, in order.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PutCredentials {
     /// The credentials.
@@ -58,6 +61,7 @@ pub struct PutCredentials {
 
 /// A credential with its new value.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct NewCredential {
     /// The name, as in `LoadCredential=NAME`.

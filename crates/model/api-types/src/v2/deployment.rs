@@ -13,6 +13,7 @@ use model::deployment::{
 
 /// The content of a directory, which becomes the next deployment of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct ApplyRequest {
     /// The files.
@@ -61,6 +62,7 @@ pub struct ApplyRequest {
 
 /// A file of a directory. One without content is ignored, and named in a warning.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct DirectoryFile {
     /// The path below the directory.
@@ -78,6 +80,7 @@ pub struct DirectoryFile {
 
 /// Returns a set to an earlier deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct UndoRequest {
     /// Its number. By default, the last one that succeeded before the present one.
@@ -99,6 +102,7 @@ pub struct UndoRequest {
 
 /// Lets a deployment continue beyond its canaries.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct PromoteRequest {
     /// Its number, which must be that of the latest one. By default, the latest one.
@@ -108,6 +112,7 @@ pub struct PromoteRequest {
 
 /// What a request changes, or would change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Plan {
     /// The deployment that serves the request, without the units that stay as they are. If it has
@@ -135,6 +140,7 @@ pub struct Plan {
 
 /// The units that `fleetctl apply` has created from one directory.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Set {
     /// The name of the set.
@@ -156,6 +162,7 @@ pub struct Set {
 
 /// One change of a whole set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Deployment {
     /// The name of the set.
@@ -205,6 +212,7 @@ pub struct Deployment {
 
 /// A unit of a deployment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct DeploymentUnit {
     /// The name of the unit.
@@ -239,6 +247,7 @@ pub struct DeploymentUnit {
 
 /// A credential of a deployment, without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct DeploymentCredential {
     /// The name of the credential.
@@ -251,6 +260,7 @@ pub struct DeploymentCredential {
 
 /// The differences between two deployments of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SetDiff {
     /// The number of the first deployment; 0 stands for the empty set.
@@ -266,6 +276,7 @@ pub struct SetDiff {
 
 /// A unit or a credential that differs between two deployments.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Difference {
     /// Its name.

@@ -52,6 +52,12 @@ impl ClusterStatus {
             problems.extend(network.problems(None, &name));
             problems.extend(network.describe_only_relay(&name));
         }
+        problems.extend(self.front.iter().flat_map(|it| it.problems(&name)));
+        problems.extend(
+            self.alarm_failure
+                .iter()
+                .map(|it| format!("Alarms do not arrive: {it}.")),
+        );
         problems.extend(self.clock_problems(&name));
         problems.extend(describe_missing_copies(&self.missing_copies, &name));
         problems.extend(

@@ -7,6 +7,7 @@ use model::EventKind;
 
 /// Something that happened to a unit or to a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Event {
     /// When it happened, in milliseconds since the Unix epoch by the clock of the machine that
@@ -36,6 +37,7 @@ pub struct Event {
 
 /// A state of the cluster's records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Revision {
     /// Changes whenever a unit, a machine or the list of events does.
     pub revision: i64,

@@ -24,6 +24,7 @@ const HEAD_BYTES: usize = 5;
 
 /// What to run.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Start {
     /// The program and its arguments; empty for a shell.
@@ -35,6 +36,7 @@ pub struct Start {
 
 /// The terminal of a client.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct Terminal {
     /// The value of `$TERM`.
@@ -45,6 +47,7 @@ pub struct Terminal {
 
 /// The size of a terminal, in characters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct WindowSize {
     /// The height.
     pub rows: u16,

@@ -8,6 +8,7 @@ use super::{Instability, StickyUnit, UnitStatus};
 
 /// Why a unit is on its machine, or on none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Explanation {
     /// The desired and actual state of the unit.
@@ -49,6 +50,7 @@ pub struct Explanation {
 
 /// What a planned stop waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct StopWait {
     /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `eviction`,
@@ -64,6 +66,7 @@ pub struct StopWait {
 
 /// The claim of a machine that may still be running a fenced unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct FenceClaim {
     /// The ID of the machine.
@@ -82,6 +85,7 @@ pub struct FenceClaim {
 
 /// Whether a machine may run the unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachineFit {
     /// The ID of the machine.
@@ -138,6 +142,7 @@ impl MachineFit {
 
 /// A reason why a machine may not run the unit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Refusal {
     /// The reason, as the predicate of a sentence about the machine: `lacks metadata disk=ssd`.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// Selects entries of the machines' journals.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct JournalRequest {
     /// The names of units, or patterns. A template stands for its instances.
@@ -71,6 +72,7 @@ impl JournalRequest {
 
 /// What a line of a journal response says besides the fields of the journal.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct JournalLine {
     /// The ID of the machine.
@@ -95,6 +97,7 @@ pub struct JournalLine {
 
 /// What `systemctl status` prints about a unit on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitReport {
     /// The exit code: 0 if the unit is active.

@@ -15,6 +15,7 @@ const IMAGE_DIRECTORY: &str = "/var/lib/fleet-volumes/";
 
 /// The load of the selected machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Load {
     /// The machines that have answered, by ID.
@@ -26,6 +27,7 @@ pub struct Load {
 
 /// The load of a machine, including that of processes that are not the cluster's.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachineLoad {
     /// The machine.
@@ -48,6 +50,7 @@ pub struct MachineLoad {
 
 /// The load of a unit on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitLoad {
     /// The name of the unit.
@@ -64,6 +67,7 @@ pub struct UnitLoad {
 
 /// The lower one of `MemoryMax=` and `MemoryHigh=`, or the limit of a container.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MemoryLimit {
     /// The limit.
     pub bytes: u64,
@@ -73,6 +77,7 @@ pub struct MemoryLimit {
 
 /// What a machine or a unit uses during a period.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Figures {
     /// Processor time, in thousandths of one processor.
@@ -86,6 +91,7 @@ pub struct Figures {
 
 /// The percentage of time in which at least one process has waited: the kernel's figure `some`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Pressure {
     /// For a processor.
     pub cpu: u8,
@@ -97,6 +103,7 @@ pub struct Pressure {
 
 /// A local file system.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Disk {
     /// The mount point.
@@ -116,6 +123,7 @@ pub struct Disk {
 
 /// The space of a file system, as `df` counts it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Space {
     /// The space that files occupy.
@@ -126,6 +134,7 @@ pub struct Space {
 
 /// The value of one minute.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Sample<T> {
     /// The end of the minute, in seconds since the Unix epoch.
     pub time: u64,

@@ -12,6 +12,7 @@ use model::{Cluster, Losses, MachineId, Resources, format_time_span};
 
 /// Keeps new units off a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Cordon {
     /// The reason that the operator gave; may be empty.
@@ -49,6 +50,7 @@ impl From<&model::Cordon> for Cordon {
 
 /// A machine that is lost or leaving.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct LostMachine {
     /// The ID of the machine.
@@ -78,6 +80,7 @@ pub struct LostMachine {
 
 /// Why a machine gets only the units that no stable machine may run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Instability {
     /// How often the machine was lost within minutes.
@@ -117,6 +120,7 @@ impl fmt::Display for Instability {
 
 /// A machine in the list of all machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachineSummary {
     /// The ID of the machine.
@@ -152,6 +156,7 @@ pub struct MachineSummary {
 
 /// A machine with its units, and what a drain of it would leave behind.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachineStatus {
     /// The ID of the machine.
@@ -185,6 +190,7 @@ pub struct MachineStatus {
 
 /// What a machine has given up because it is off.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PoweredOff {
     /// The units with `Fence=yes` that may start elsewhere now.
@@ -193,6 +199,7 @@ pub struct PoweredOff {
 
 /// Whether one machine could switch another one off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct FenceTest {
     /// The ID of the machine that has run its `fence_command`.
     #[serde(rename = "machineID")]
@@ -205,6 +212,7 @@ pub struct FenceTest {
 
 /// The result of a test of `fence_command`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum FenceOutcome {
     /// The fence agent has reported a plausible state of the power.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// Asks a member for a [`MemberReport`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReportRequest {
     /// The IDs of the members to connect to.
@@ -14,6 +15,7 @@ pub struct ReportRequest {
 
 /// The observations of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MemberReport {
     /// The machine that reports.
@@ -36,6 +38,7 @@ pub struct MemberReport {
 
 /// The result of a write.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum DiskState {
     /// The write is durable.
@@ -57,6 +60,7 @@ pub enum DiskState {
 
 /// A new connection to the cluster's port of another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Link {
     /// The other member.
@@ -72,6 +76,7 @@ pub struct Link {
 
 /// What became of a connection.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "kebab-case")]
 pub enum LinkState {
     /// Small and large packets pass in both directions.

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// Enables the network.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NetworkRequest {
     /// By default the present range, or 10.213.0.0/16.
@@ -17,6 +18,7 @@ pub struct NetworkRequest {
 
 /// The network, and the machines that are online.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkStatus {
     /// None if the cluster has no network.
@@ -30,6 +32,7 @@ pub struct NetworkStatus {
 
 /// A machine in the network.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkMachine {
     /// The ID of the machine.

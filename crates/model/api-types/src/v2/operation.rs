@@ -9,6 +9,7 @@ use super::{Extensible, Rebalance, is_zero};
 
 /// Sets the number of instances of a template.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct ScaleRequest {
     /// The instances 1 to this number are started, and those with higher numbers removed.
@@ -23,6 +24,7 @@ pub struct ScaleRequest {
 
 /// The response to a [`ScaleRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Scaled {
     /// The recorded operation. It has no steps if the template has the number already.
@@ -37,6 +39,7 @@ pub struct Scaled {
 
 /// The response to the request to rebalance the cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Rebalancing {
     /// The moves that remain to be made.
@@ -50,6 +53,7 @@ pub struct Rebalancing {
 
 /// Work that takes time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Operation {
     /// Counts the operations of the cluster; 0 while a machine runs 1.3.0.
@@ -78,6 +82,7 @@ pub struct Operation {
 
 /// What an operation waits for.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct OperationWait {
     /// What ends the wait.
     pub kind: WaitKind,
@@ -87,6 +92,7 @@ pub struct OperationWait {
 
 /// What ends the wait of an operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum WaitKind {
     /// A machine becomes the leader.
@@ -102,6 +108,7 @@ pub enum WaitKind {
 
 /// What an operation does with one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OperationStep {
     /// The name of the unit.

@@ -6,6 +6,7 @@ use super::PutResult;
 
 /// A request to restart, reload or stop units.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OrderRequest {
     /// `restart`, `reload` or `stop`.
@@ -16,6 +17,7 @@ pub struct OrderRequest {
 
 /// The response to an [`OrderRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OrderResponse {
     /// The serial number of the order. The state of a unit has it when its machine has carried it out.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The overrides of the selected units at this moment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Overrides {
     /// The drop-ins, by unit and machine.
@@ -17,6 +18,7 @@ pub struct Overrides {
 
 /// A machine's own drop-in that sets options which the cluster's unit file sets, too.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Override {
     /// The name of the unit.

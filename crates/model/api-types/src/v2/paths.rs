@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 /// The network whose addresses the machines give each other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PreferredNetwork {
     /// `None` for that of each machine's default route.
@@ -15,6 +16,7 @@ pub struct PreferredNetwork {
 
 /// What the machines have found when they connected to each other.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct PathCheck {
     /// The number of paths from one machine to another that were tried.
@@ -27,6 +29,7 @@ pub struct PathCheck {
 
 /// Something that keeps machines from reaching one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PathProblem {
     /// What does not work.
     pub message: String,
@@ -36,6 +39,7 @@ pub struct PathProblem {
 
 /// A TCP port of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct OpenPort {
     /// The unit.
     pub unit: String,

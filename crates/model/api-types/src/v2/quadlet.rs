@@ -6,6 +6,7 @@ use super::CheckedFile;
 
 /// Quadlets for podman's generator to check.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct QuadletCheckRequest {
     /// The texts as they would be stored. The path is the name of the unit.
@@ -17,6 +18,7 @@ pub struct QuadletCheckRequest {
 
 /// Asks for the digest of a Quadlet's image. The request is repeated until the pull has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ImageRequest {
     /// The name of the unit.
@@ -33,6 +35,7 @@ pub struct ImageRequest {
 
 /// How far the pull of an image is.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ImageStatus {
     /// The machine that pulls.
     #[serde(rename = "machineID")]
@@ -44,6 +47,7 @@ pub struct ImageStatus {
 
 /// The progress or the outcome of a pull.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub enum PullState {
     /// The pull continues, with a line such as `pulling IMAGE: 120 MiB`.

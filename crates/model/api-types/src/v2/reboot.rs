@@ -6,6 +6,7 @@ use model::maintenance;
 
 /// The machines to reboot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct RebootRequest {
     /// Their IDs, in the order of their turns. The leader's turn is the last.
@@ -23,6 +24,7 @@ pub struct RebootRequest {
 
 /// The latest reboot.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Reboot {
     /// Tells it from all others.

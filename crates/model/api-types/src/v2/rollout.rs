@@ -11,6 +11,7 @@ use model::rollout::{RolloutPhase, TargetState};
 
 /// The latest rollout of a service: the update of its units, a few at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Rollout {
     /// The template of the updated units, or the name of the only one.
@@ -43,6 +44,7 @@ pub struct Rollout {
 
 /// The update of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RolloutUnit {
     /// The name of the unit.
@@ -60,6 +62,7 @@ pub struct RolloutUnit {
 
 /// Why a rollout failed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct RolloutFailure {
     /// The name of the unit.
@@ -73,6 +76,7 @@ pub struct RolloutFailure {
 
 /// A version of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UnitVersion {
     /// The hash of the unit file.

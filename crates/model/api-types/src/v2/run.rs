@@ -6,6 +6,7 @@ use model::run::Run;
 
 /// A run of a job on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnitRun {
     /// The name of the service.
     pub unit: String,

@@ -9,6 +9,7 @@ use crate::v1;
 
 /// The changes to the cluster to simulate.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct SimulationRequest {
     /// IDs of machines that are lost.
@@ -37,6 +38,7 @@ impl SimulationRequest {
 
 /// What the scheduler would do after the simulated changes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Simulation {
     /// Units that would be placed, moved or evicted, ordered by name.
@@ -61,6 +63,7 @@ pub struct Simulation {
 
 /// A unit that would stay assigned to a lost machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct RetainedUnit {
     /// The name of the unit.
@@ -78,6 +81,7 @@ pub struct RetainedUnit {
 
 /// The moves that would balance the load of the machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct Rebalance {
     /// The moves, in the order in which to make them.
@@ -90,6 +94,7 @@ pub struct Rebalance {
 
 /// A unit that the scheduler would place, move or evict.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PlannedMove {
     /// The name of the unit.

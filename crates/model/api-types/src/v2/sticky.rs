@@ -8,6 +8,7 @@ use model::text::names;
 
 /// A unit whose data is on its machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct StickyUnit {
     /// The name of the unit.

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// The selected timers that wait for a time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Timers {
     /// The timers, the next one first.
@@ -17,6 +18,7 @@ pub struct Timers {
 
 /// A timer on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Timer {
     /// When it elapses next, in milliseconds since the Unix epoch.

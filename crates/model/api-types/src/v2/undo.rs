@@ -10,6 +10,7 @@ use crate::warning::Warning;
 
 /// Asks for an earlier version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct UnitUndoRequest {
     /// The beginning of its hash, or the number of a deployment. If empty, the previous version.
@@ -28,6 +29,7 @@ pub struct UnitUndoRequest {
 
 /// What an undo changes, or would change.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UnitUndo {
     /// The present version of the unit or, if only instances change, of one of them.
@@ -46,6 +48,7 @@ pub struct UnitUndo {
 
 /// A unit that gets another file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UndoneUnit {
     /// Its status before the request.

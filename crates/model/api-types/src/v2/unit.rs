@@ -13,6 +13,7 @@ use model::{DesiredState, HealthStatus};
 
 /// Units to create, to replace, or to bring to a desired state.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct PutUnits {
     /// The units, each as in a `PUT` request of API v1.
@@ -32,6 +33,7 @@ pub struct PutUnits {
 
 /// A unit without its unit file.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitSummary {
     /// The name of the unit.
@@ -77,6 +79,7 @@ impl UnitSummary {
 
 /// The results of a [`PutUnits`] request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PutResults {
     /// One result for each unit, in the order of the request.
     pub results: Vec<PutResult>,
@@ -84,6 +87,7 @@ pub struct PutResults {
 
 /// The result for one unit of a [`PutUnits`] request.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PutResult {
     /// The name of the unit.
     pub name: String,
@@ -103,6 +107,7 @@ pub struct PutResult {
 
 /// The units to watch.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct WatchUnits {
     /// The names of the units.
     pub units: Vec<String>,
@@ -110,6 +115,7 @@ pub struct WatchUnits {
 
 /// The desired and actual state of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct UnitStatus {
     /// The name of the unit.
@@ -175,6 +181,7 @@ pub struct UnitStatus {
 
 /// The latest attempt to run a unit on a machine that the unit has left again.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct FailedAttempt {
     /// The ID of the machine.
@@ -207,6 +214,7 @@ impl UnitStatus {
 
 /// An address that follows a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UnitAddress {
     /// The value of `Address=`, such as `10.0.0.50/24`.
@@ -224,6 +232,7 @@ pub struct UnitAddress {
 
 /// The state of a unit on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct MachineUnitState {
     /// The ID of the machine.
@@ -293,6 +302,7 @@ pub struct MachineUnitState {
 
 /// What the health check of a unit has found on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct UnitHealth {
     /// The verdict about the present run of the unit.
@@ -378,6 +388,7 @@ impl MachineUnitState {
 
 /// The machine to which an operator wants to move a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MoveRequest {
     /// The ID of the machine.
     #[serde(rename = "machineID")]
@@ -393,6 +404,7 @@ pub struct MoveRequest {
 /// An orphan keeps running. A `PUT` request for the unit writes its record back and leaves it on
 /// its machine; a `DELETE` request stops and removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Orphan {
     /// The name of the unit.
     pub name: String,

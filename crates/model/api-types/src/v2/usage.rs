@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// What the selected units use at this moment.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Usage {
     /// The units that have processes, by name and machine.
@@ -17,6 +18,7 @@ pub struct Usage {
 
 /// What a unit uses on a machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct UnitUsage {
     /// The name of the unit.

@@ -12,6 +12,7 @@ use super::Extensible;
 
 /// The answer to `GET /fleet/v2/volumes`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Volumes {
     /// By unit, name and machine.
@@ -23,6 +24,7 @@ pub struct Volumes {
 
 /// One directory of a volume on one machine.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
     /// The units that use it, or else the last one that did. It may be gone.
@@ -79,6 +81,7 @@ pub struct Volume {
 
 /// What a directory is to the units of its volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum VolumeState {
     /// Units use it, or will when they start.
@@ -110,6 +113,7 @@ impl VolumeState {
 
 /// A replica of a volume.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct VolumeReplica {
     /// The machine that keeps it.
@@ -184,6 +188,7 @@ impl Volume {
 
 /// The body of `POST /fleet/v2/volumes`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct VolumeRequest {
     /// What to do.
     #[serde(flatten)]
@@ -202,6 +207,7 @@ pub struct VolumeRequest {
 
 /// Something to do with volumes. An empty `backup` stands for the latest one.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub enum VolumeAction {
     /// Backs up the volumes of a unit.
@@ -275,6 +281,7 @@ pub enum VolumeAction {
 
 /// A line of the answer to a [`VolumeRequest`]. The last one is `done` or `error`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum VolumeReply {
     /// What the machine is doing.
@@ -291,6 +298,7 @@ pub enum VolumeReply {
 
 /// A backup of the volumes of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct VolumeBackup {
     /// The ID of restic's snapshot.
@@ -321,6 +329,7 @@ impl VolumeBackup {
 
 /// The repository outside of the cluster: the body and the answer of `/fleet/v2/cluster/backup-target`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct BackupTarget {
     /// The location in restic's syntax; empty if backups go to other machines.

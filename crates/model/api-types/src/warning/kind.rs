@@ -100,6 +100,8 @@ kinds! {
     UnitFile = "unit-file",
     /// a unit, a DNS name or a state is named that does not exist
     UnknownName = "unknown-name",
+    /// this computer lacks the image of `ImageFrom=`, so the unit keeps the one that it has
+    KeptImage = "kept-image",
     /// an image gets no digest, so machines may run different versions
     UnpinnedImage = "unpinned-image",
     /// `undo` returns to a deployment that has not succeeded

@@ -11,6 +11,7 @@ use crate::volume::VolumeName;
 
 /// What becomes of the backups of `VolumeBackup=deployment`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum BackupPolicy {
     /// The deployment continues if a backup fails.
@@ -24,6 +25,7 @@ pub enum BackupPolicy {
 
 /// A task with its outcome.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DataStep {
     /// What to do.
     #[serde(flatten)]
@@ -35,6 +37,7 @@ pub struct DataStep {
 
 /// What a [`DataStep`] does.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "task", rename_all = "kebab-case")]
 pub enum DataTask {
     /// Makes a backup. A failure ends the deployment.
@@ -56,6 +59,7 @@ pub enum DataTask {
 
 /// A backup of the volumes of a unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UnitBackup {
     /// The unit.
     pub unit: UnitName,
@@ -68,6 +72,7 @@ pub struct UnitBackup {
 
 /// How the latest attempt of a step has ended.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
 pub enum StepOutcome {
     /// It has succeeded, with this result for people.

@@ -40,6 +40,7 @@ pub struct SetRecord {
 
 /// The names of the variables (`{{name}}`) of a directory. Their values are never recorded.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct VariableNames {
     /// The variables with a value.

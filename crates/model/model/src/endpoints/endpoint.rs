@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// A port of a running unit (`Port=`).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Endpoint {
     /// The name of the unit.

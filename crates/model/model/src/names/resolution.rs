@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// What the machines answer for a name, and why.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct Resolution {
     /// The name with its domain; empty for a unit that has no name.
@@ -22,6 +23,7 @@ pub struct Resolution {
 
 /// A unit on one machine, and whether an answer includes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct NamedUnit {
     /// The name of the unit.

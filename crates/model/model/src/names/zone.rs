@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::MEMBER;
 use super::labels::{UnitNaming, label, machine_names};
+use crate::domain::PORT_NAME;
 use crate::endpoints::UnitCopy;
 use crate::{Cluster, Machine};
 
@@ -66,7 +67,13 @@ impl Zone {
             };
             let instance = naming.instance(copy.unit).and_then(Result::ok);
             if copy.availability.is_listed() {
-                zone.add(&copy, &service, instance.as_deref());
+                let targets = zone.add(&copy, &service, instance.as_deref());
+                let served = targets.into_iter().filter(|it| it.port_name == PORT_NAME);
+                for domain in &copy.requirements.domains {
+                    zone.node(&domain.dns_name())
+                        .targets
+                        .extend(served.clone().map(|it| at_machine(&copy, it)));
+                }
             }
             if copy.state.occupies_machine()
                 && let Some(service) = naming.any(&service)
@@ -111,7 +118,8 @@ impl Zone {
         node.flat_map(|node| &node.addresses).copied()
     }
 
-    fn add(&mut self, copy: &UnitCopy<'_>, service: &str, instance: Option<&str>) {
+    /// Returns the ports of the copy.
+    fn add(&mut self, copy: &UnitCopy<'_>, service: &str, instance: Option<&str>) -> Vec<Target> {
         let requirements = &copy.requirements;
         let machine = machine_names(copy.machine).next().unwrap_or_default();
         let mut addresses = Vec::from_iter(requirements.addresses.iter().map(|it| it.ip()));
@@ -124,20 +132,33 @@ impl Zone {
         if addresses.is_empty() {
             addresses.extend(self.addresses(&machine));
         }
+        let targets = Vec::from_iter(requirements.ports.iter().map(|port| Target {
+            host: host.to_owned(),
+            port: port.number,
+            port_name: label(&port.name).unwrap_or_default(),
+        }));
         for name in instance.into_iter().chain([service]) {
             let node = self.node(name);
             node.addresses.extend(&addresses);
-            node.targets
-                .extend(requirements.ports.iter().map(|port| Target {
-                    host: host.to_owned(),
-                    port: port.number,
-                    port_name: label(&port.name).unwrap_or_default(),
-                }));
+            node.targets.extend(targets.iter().cloned());
         }
+        targets
     }
 
     fn node(&mut self, name: &str) -> &mut Node {
         self.nodes.entry(name.to_owned()).or_default()
+    }
+}
+
+/// The front keeps a target for a second, and looks its host up for each request. The name of an
+/// instance may have lost its address by then, or have that of another copy.
+fn at_machine(copy: &UnitCopy<'_>, target: Target) -> Target {
+    let machine = machine_names(copy.machine)
+        .next()
+        .filter(|_| copy.requirements.addresses.is_empty());
+    Target {
+        host: machine.unwrap_or(target.host),
+        ..target
     }
 }
 

@@ -65,6 +65,12 @@ pub enum RequirementsError {
     /// An option of services in a job, or in a unit of another type.
     #[error("{0} can only be used in a service that keeps running")]
     NotService(&'static str),
+    /// `UpdateOrder=start-first` in a unit that cannot run twice.
+    #[error("UpdateOrder=start-first cannot be used: {0}")]
+    NoStandIn(String),
+    /// An option without something that it needs.
+    #[error("{0}= needs {1}")]
+    Needs(&'static str, &'static str),
     /// `Port=auto` in a unit that has no environment.
     #[error("only a service can have Port=auto: it gets the number in its environment")]
     AutoPort,

@@ -53,6 +53,11 @@ impl Exposure {
         self.public.extend(other.public);
     }
 
+    /// A port that both units listen on.
+    pub fn common_port(&self, other: &Exposure) -> Option<u16> {
+        self.declared.intersection(&other.declared).next().copied()
+    }
+
     /// The ports that only the cluster may use.
     pub fn private(&self) -> impl Iterator<Item = u16> {
         self.declared.difference(&self.public).copied()

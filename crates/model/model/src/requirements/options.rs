@@ -101,6 +101,10 @@ options! {
         /// ports that the cluster's network leaves open to everyone; a list
         PUBLIC_PORT "PublicPort": PublicPorts, V1_4, [AllMachines, Resets];
     }
+    "../guides/https.md" {
+        /// host names, each with an optional path, at which the front serves `Port=http:`; a list
+        DOMAIN "Domain": Domains, V1_4, [AllMachines, Resets, CheckedEarly];
+    }
     "#when-the-machine-is-lost" {
         /// how long the unit waits for its lost machine
         MOVE_DELAY "MoveDelaySec": Seconds = "0", V1_0, [Places];
@@ -134,6 +138,8 @@ options! {
         STOP_DELAY "StopDelaySec": Seconds, V1_2, [];
     }
     "#when-the-unit-is-updated" {
+        /// `start-first`: the new version serves before the old one stops; includes `MoveOrder=`
+        UPDATE_ORDER "UpdateOrder": StartsFirst = "stop-first", V1_4, [AllMachines, Literal];
         /// how many units are updated at a time
         UPDATE_PARALLELISM "UpdateParallelism": Count = "1", V1_0, [];
         /// how long a ready unit must run before the next follows; at most 10min
@@ -194,6 +200,12 @@ options! {
         QUADLET_USES "QuadletUses": Text, V1_2, [Restarts, Generated];
         /// the image of a Quadlet with its digest
         IMAGE_VERSION "ImageVersion": Text, V1_2, [Restarts, Generated];
+    }
+    "../guides/containers.md#without-a-registry" {
+        /// `podman` or `docker`: fleetctl sends the image from this computer
+        IMAGE_FROM "ImageFrom": Engine, V1_4, [AllMachines, Literal, Resets];
+        /// the digest of the layers of that image
+        IMAGE_FILES "ImageFiles": Digest, V1_4, [Restarts, AllMachines, Literal, Generated];
     }
     "namespaces.md" {
         /// the namespace of the unit

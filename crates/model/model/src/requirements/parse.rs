@@ -49,9 +49,18 @@ impl Requirements {
         })
     }
 
+    /// Reads only `UpdateOrder=`.
+    pub fn asks_for_stand_in(file: &UnitFile) -> bool {
+        Section { file, unit: None }
+            .get(typed::UPDATE_ORDER)
+            .unwrap_or_default()
+    }
+
     pub(super) fn from_section(section: &Section<'_>) -> Self {
         let (selector, oversized_constraint) = machine_selector(section);
         let is_quadlet = QuadletName::of(section.file).is_some();
+        let has_stand_in = Self::asks_for_stand_in(section.file);
+        let domains = Vec::from_iter(section.all(typed::DOMAIN));
         let earliest_podman = is_quadlet.then_some(PodmanVersion::EARLIEST);
         Requirements {
             machine_id: machine_id(section),
@@ -76,7 +85,13 @@ impl Requirements {
             min_ready: section.get(typed::MIN_READY),
             health_check: HealthCheck::from_section(section).map(Box::new),
             reschedule_after: section.get(typed::RESCHEDULE_AFTER),
-            start_first: section.get(typed::MOVE_ORDER).unwrap_or_default(),
+            start_first: has_stand_in || section.get(typed::MOVE_ORDER).unwrap_or_default(),
+            has_stand_in,
+            domains: domains
+                .rsplit(Vec::is_empty)
+                .next()
+                .unwrap_or_default()
+                .concat(),
             job_wait: section.written(typed::WAIT_FOR_JOB),
             files: files_version(section.file),
             volumes: super::volumes::from_section(section),

@@ -5,8 +5,8 @@ use unitfile::{UnitFile, UnitName, UnitType};
 use super::error::RequirementsError;
 use super::option::{FleetOption, Property};
 use super::options::{
-    AVOID, CONFLICTS, CONSTRAINT, FENCE, INSTANCES, LEGACY_CONFLICTS, OPTIONS, PORT, PREFER,
-    SECTION, typed,
+    AVOID, CONFLICTS, CONSTRAINT, DOMAIN, FENCE, IMAGE_FROM, INSTANCES, LEGACY_CONFLICTS, OPTIONS,
+    PORT, PREFER, SECTION, typed,
 };
 use super::parse::MAX_EXPRESSIONS;
 use super::section::{Section, quoted_list};
@@ -15,7 +15,8 @@ use super::values::split_weight;
 use super::{Expression, Peer, Requirements, exposure, health_check, port};
 use crate::fence::max_stop_time;
 use crate::glob::Pattern;
-use crate::{Release, limits};
+use crate::quadlet::QuadletName;
+use crate::{Release, domain, limits, stand_in};
 
 /// The options whose values are expressions over the metadata of a machine.
 const EXPRESSIONS: [&str; 3] = [CONSTRAINT, PREFER, AVOID];
@@ -43,6 +44,11 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     };
     let requirements = Requirements::from_section(&section);
     check_peers(&requirements)?;
+    if requirements.has_stand_in
+        && let Some(reason) = stand_in::refusal(unit, file, &requirements)
+    {
+        return Err(RequirementsError::NoStandIn(reason));
+    }
     check_combinations(&section, &requirements)?;
     if let Some(name) = requirements.unknown_option {
         return Err(RequirementsError::UnknownOption(name));
@@ -50,6 +56,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     for option in OPTIONS {
         check_values(&section, option)?;
     }
+    check_needs(&section, &requirements)?;
     check_patterns(&requirements)?;
     check_name(unit, &section, &requirements)?;
     super::volumes::validate(unit, &section, &requirements)?;
@@ -64,6 +71,31 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     }
     if requirements.fence {
         max_stop_time(unit, file)?;
+    }
+    Ok(())
+}
+
+fn check_needs(
+    section: &Section<'_>,
+    requirements: &Requirements,
+) -> Result<(), RequirementsError> {
+    let has_port = section
+        .values(PORT)
+        .any(|it| it.split(':').next() == Some(domain::PORT_NAME));
+    if !requirements.domains.is_empty() && !has_port {
+        return Err(RequirementsError::Needs(
+            DOMAIN,
+            "a port named http, such as Port=http:auto",
+        ));
+    }
+    let image = section.file.values("Container", "Image").last();
+    let is_sendable =
+        image.is_some_and(|it| !it.contains(['%', '$']) && QuadletName::parse(it).is_none());
+    if section.written(typed::IMAGE_FROM).is_some() && !is_sendable {
+        return Err(RequirementsError::Needs(
+            IMAGE_FROM,
+            "a .container with the plain name of an image in Image=",
+        ));
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::credentials::split_version;
 use crate::resources::{parse_cpu, parse_memory};
 use crate::time_span::{parse_duration, parse_time_span};
 use crate::volume::VolumeName;
-use crate::{limits, namespace, quadlet};
+use crate::{content, domain, limits, namespace, quadlet};
 
 /// The weight of a preference that does not state one.
 pub const DEFAULT_WEIGHT: i32 = 50;
@@ -87,6 +87,10 @@ types! {
     VolumeMode -> (): "local, scratch, follow or replicate", ["follow", "scratch"],
         |it| ["local", "scratch", "follow", REPLICATE].contains(&it).then_some(());
 
+    Engine -> bool: "podman or docker", ["podman"], |it| either(it, "podman", "docker");
+    Digest -> content::Digest: "a SHA-256", [], |it| it.parse().ok();
+    Domains -> Vec<domain::Domain>: domain::EXPECTED, ["shop.example.com", "example.com/api"],
+        |it| it.split_whitespace().map(domain::Domain::parse).collect();
     KeyValue -> (): "key=value", ["disk=ssd"], |it| split_key_value(it).map(drop);
     Weighted -> (): "[WEIGHT] VALUE with a weight from 1 to 100", ["zone", "80 zone"],
         |it| matches!(split_weight(it), (1..=100, text) if !text.is_empty()).then_some(());

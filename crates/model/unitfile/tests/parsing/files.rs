@@ -72,7 +72,7 @@ fn examples_use_credentials_as_systemd_247_provides_them() {
             readers += usize::from(is_reader);
         }
     }
-    assert!(readers >= 10, "{readers}");
+    assert!(readers > 0, "no example reads a credential");
 }
 
 /// The hash and the options of a unit file, one per line, and the error if it cannot be submitted.

@@ -40,6 +40,10 @@ impl Project for Files {
         below.all(|it| it.ends_with(".conf"))
     }
 
+    fn uses_front(&self) -> bool {
+        self.0.contains_key("--front")
+    }
+
     fn variable(&self, name: &str) -> Option<String> {
         (name == "HOME").then(|| "/home/alice".to_owned())
     }

@@ -5,13 +5,18 @@ use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, Ver
 use model::{Order, Readiness, Verb};
 
 use super::crashes::Crashes;
+use super::stand_in::StandIns;
 use super::step::{MAX_CHANGES, Step};
 use super::turn::{admit, readiness};
 use crate::observe::condition::{has_machine, is_launched, is_up};
 use crate::observe::{Observer, Verdict};
 
 /// Plans the next step of each unfinished rollout that has an order.
-pub(super) fn plan_orders(observer: &mut Observer<'_>, crashes: &mut Crashes) -> Vec<RolloutStep> {
+pub(super) fn plan_orders(
+    observer: &mut Observer<'_>,
+    crashes: &mut Crashes,
+    stand_ins: &mut StandIns,
+) -> Vec<RolloutStep> {
     let cluster = observer.cluster;
     let mut rollouts = Vec::from_iter(cluster.rollouts.iter().filter_map(|(service, rollout)| {
         let is_open = rollout.phase != RolloutPhase::Succeeded;
@@ -27,7 +32,7 @@ pub(super) fn plan_orders(observer: &mut Observer<'_>, crashes: &mut Crashes) ->
             let mut step = Step::new(cluster, observer.now(), service, previous);
             match failure {
                 Some(failure) => step.fail_with(failure),
-                None => step.advance_order(order, observer, crashes),
+                None => step.advance_order(order, observer, crashes, stand_ins),
             }
             steps.extend(step.into_step());
         }
@@ -36,13 +41,23 @@ pub(super) fn plan_orders(observer: &mut Observer<'_>, crashes: &mut Crashes) ->
 }
 
 impl Step<'_> {
-    fn advance_order(&mut self, order: Order, observer: &mut Observer<'_>, crashes: &mut Crashes) {
+    fn advance_order(
+        &mut self,
+        order: Order,
+        observer: &mut Observer<'_>,
+        crashes: &mut Crashes,
+        stand_ins: &mut StandIns,
+    ) {
         self.begin();
         if let Some(failure) = self.judge_order(order, observer, crashes) {
             return self.fail(failure);
         }
-        self.order_next_targets(order, observer);
-        if self.count_units(TargetState::Waiting) + self.count_units(TargetState::Updating) == 0 {
+        if self.has_cover(observer, stand_ins) {
+            self.order_next_targets(order, observer);
+        }
+        if self.count_units(TargetState::Waiting) + self.count_units(TargetState::Updating) == 0
+            && self.is_without_stand_in(observer)
+        {
             self.succeed();
         }
     }
@@ -59,7 +74,7 @@ impl Step<'_> {
         let mut failure = None;
         for (id, target) in &mut self.rollout.targets {
             let unit = cluster.units.get(&id.unit);
-            let is_changed = unit.is_none_or(|unit| unit.hash != target.from)
+            let is_changed = unit.is_none_or(|unit| unit.hash != target.from || unit.is_stand_in())
                 || (order.verb == Verb::Restart && !is_launched(cluster, id));
             match target.state {
                 TargetState::Waiting | TargetState::Updating if is_changed => {

@@ -38,7 +38,7 @@ fn place_of_stop<'a>(
 }
 
 /// Whether its next change restarts a target, or may move it; none if that is unknown.
-fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Option<bool> {
+pub(super) fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Option<bool> {
     if let Some(order) = rollout.order {
         return Some(order.verb == Verb::Restart);
     }

@@ -97,7 +97,7 @@ impl Step<'_> {
                 None => target.current,
             };
             let unit = self.cluster.units.get(&id.unit);
-            if unit.is_none_or(|unit| unit.hash != expected) {
+            if unit.is_none_or(|unit| unit.hash != expected || unit.is_stand_in()) {
                 target.state = TargetState::Skipped;
             }
         }

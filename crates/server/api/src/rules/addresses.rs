@@ -1,4 +1,4 @@
-//! Whether a unit may have its addresses (`Address=`), and options that all machines must support.
+//! Whether a unit may have its addresses (`Address=`), its domains, and options that all machines must support.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,9 +7,10 @@ use model::address::{
     MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
 };
 use model::requirements::required_releases;
-use model::{Cluster, DesiredState, Release, Requirements};
+use model::{Cluster, DesiredState, Release, Requirements, Rollout};
 use unitfile::UnitName;
 
+use super::domains::{Owners, owner};
 use super::{RequestError, UnitChange};
 
 /// A unit as a change would leave it.
@@ -21,11 +22,18 @@ pub(crate) struct ChangedUnit<'a> {
     takes_addresses: bool,
     /// The settings of its new file that all machines must support.
     releases: Vec<(String, Release)>,
+    /// The set that the request names.
+    set: Option<&'a str>,
 }
 
 impl<'a> ChangedUnit<'a> {
     /// `stored` has the records of the unit.
-    pub(crate) fn new(name: &'a UnitName, change: &UnitChange, stored: &Cluster) -> Self {
+    pub(crate) fn new(
+        name: &'a UnitName,
+        set: Option<&'a str>,
+        change: &UnitChange,
+        stored: &Cluster,
+    ) -> Self {
         let unit = stored.units.get(name);
         let previous = unit.and_then(|unit| unit.requirements.clone());
         let previous = previous.unwrap_or_default();
@@ -40,6 +48,7 @@ impl<'a> ChangedUnit<'a> {
             && addresses.all(|new| previous.addresses.iter().any(|it| it.ip() == new.ip()));
         ChangedUnit {
             name,
+            set,
             requirements,
             desired,
             releases: change.file().map(required_releases).unwrap_or_default(),
@@ -83,9 +92,16 @@ pub(crate) fn check_addresses(
             None => Ok(()),
         }
     };
+    let mut owners = Owners::of(
+        cluster,
+        &changes.iter().map(|it| Rollout::service(it.name)).collect(),
+    );
     let mut results = Vec::new();
     for unit in changes {
-        let result = check(unit, &launched);
+        let mut result = check(unit, &launched);
+        if result.is_ok() && unit.needs_check() {
+            result = owners.claim(&unit.requirements, &owner(cluster, unit.name, unit.set));
+        }
         if result.is_ok() && unit.takes_addresses {
             launched.push(unit.name);
         }

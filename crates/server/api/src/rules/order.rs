@@ -1,7 +1,7 @@
 //! What a request to restart, reload or stop units writes: orders in their records, or rollouts.
 //!
 //! A single unit gets its order at once, and so do all units that are stopped. Several running units, and
-//! the machines of a global one, get it one after the other.
+//! the machines of a global one, get it one after the other. A stand-in needs a rollout, too.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,7 +60,14 @@ impl OrderRequest<'_> {
         let is_single = all.next().is_some_and(|id| id.machine.is_none()) && all.next().is_none();
         let mut turns: BTreeMap<UnitName, usize> = BTreeMap::new();
         for (unit, targets) in self.units.iter().zip(targets) {
-            let at_once = is_single || targets.is_empty();
+            let service = Rollout::service(&unit.name);
+            let needs_stand_in = verb == Verb::Restart
+                && unit.requirements.as_ref().is_some_and(|it| it.has_stand_in)
+                && self.cluster.targets.contains_key(&unit.name)
+                && self
+                    .active_rollout(&service)
+                    .is_none_or(|it| it.order.is_some());
+            let at_once = (is_single && !needs_stand_in) || targets.is_empty();
             if let Err(error) = self.check(unit, &targets, at_once) {
                 plan.refusals.insert(unit.name.clone(), error);
                 continue;
@@ -70,7 +77,6 @@ impl OrderRequest<'_> {
                 plan.records.insert(unit.name.clone(), record);
             }
             if !at_once {
-                let service = Rollout::service(&unit.name);
                 let turn = *turns.entry(service.clone()).or_insert_with(|| {
                     let rollout = self.rollout(&service, order, plan.rollouts.len());
                     plan.rollouts.push((service, rollout));

@@ -1,6 +1,8 @@
 //! `/fleet/v2/cluster`: the cluster itself, its members, join tokens and users.
 
+pub(crate) mod alarms;
 pub(crate) mod ca;
+pub(crate) mod front;
 pub(crate) mod join;
 pub(crate) mod members;
 pub(crate) mod network;
@@ -28,6 +30,10 @@ use crate::worker;
 pub(super) const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Api {
+    fn vault(&self) -> Result<::members::Vault, ApiError> {
+        Ok(::members::Vault(self.cluster()?.records.clone()))
+    }
+
     /// Returns the cluster, or an error if this machine has no identity.
     pub(super) fn cluster(&self) -> Result<&ClusterHandle, ApiError> {
         self.cluster.as_ref().ok_or_else(|| {

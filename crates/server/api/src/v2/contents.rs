@@ -14,7 +14,7 @@ use file_store::{Contents, Error};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use model::content::{Content, Digest};
-use model::files::{Manifest, files_version};
+use model::files::{Manifest, manifests};
 use model::protocol::FILES;
 use model::{Cluster, Rollout};
 use records::RecordKind;
@@ -118,7 +118,7 @@ pub(crate) struct CheckedFiles(BTreeMap<Digest, Result<(), ApiError>>);
 impl CheckedFiles {
     /// Why one of the unit files may not be written.
     pub(crate) fn refusal(&self, file: &UnitFile) -> Option<ApiError> {
-        self.0.get(&files_version(file)?)?.clone().err()
+        manifests(file).find_map(|it| self.0.get(&it)?.clone().err())
     }
 }
 
@@ -134,7 +134,7 @@ impl Api {
         &self,
         files: impl Iterator<Item = &'a UnitFile>,
     ) -> CheckedFiles {
-        let manifests: BTreeSet<Digest> = files.filter_map(files_version).collect();
+        let manifests: BTreeSet<Digest> = files.flat_map(manifests).collect();
         let check = async |manifest| Ok(self.contents()?.require(manifest).await?);
         let results = join_all(manifests.iter().copied().map(check)).await;
         CheckedFiles(manifests.into_iter().zip(results).collect())
@@ -171,18 +171,19 @@ impl Api {
 /// The manifests that unit files name, with their services and without their copies.
 fn named(cluster: &Cluster) -> Vec<ManifestCopies> {
     let files = cluster.files.iter();
-    let manifests: BTreeMap<_, Digest> = files
-        .filter_map(|(hash, record)| Some((*hash, files_version(&record.file)?)))
-        .collect();
+    let mut manifests =
+        BTreeMap::from_iter(files.map(|(hash, it)| (*hash, Vec::from_iter(manifests(&it.file)))));
+    manifests.retain(|_, named| !named.is_empty());
     let mut services: BTreeMap<Digest, [BTreeSet<String>; 2]> = manifests
         .values()
+        .flatten()
         .map(|manifest| (*manifest, Default::default()))
         .collect();
     for unit in cluster.units.values().filter(|_| !manifests.is_empty()) {
         let earlier = unit.versions.iter().flat_map(|versions| &versions.earlier);
         let earlier = earlier.map(|version| version.hash);
         for (age, hash) in std::iter::once(unit.hash).chain(earlier).enumerate() {
-            if let Some(manifest) = manifests.get(&hash) {
+            for manifest in manifests.get(&hash).into_iter().flatten() {
                 let services = &mut services.entry(*manifest).or_default()[age.min(1)];
                 services.insert(Rollout::service(&unit.name).to_string());
             }

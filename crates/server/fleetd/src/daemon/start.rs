@@ -58,7 +58,10 @@ impl<S: Systemd> Daemon<S> {
     ) {
         // a simulated machine has no sockets, and no load of its own
         if !listeners.is_empty() {
-            let api = api.clone();
+            let (api, alarms) = (api.clone(), api.clone());
+            self.components
+                .api
+                .spawn_supervised("alarms", move || alarms.clone().send_alarms());
             let record = move || api.clone().record_load();
             self.components.api.spawn_supervised("load history", record);
         }
@@ -179,6 +182,16 @@ impl<S: Systemd> Daemon<S> {
         self.components
             .membership
             .spawn_supervised("membership", move || keeper.clone().run());
+    }
+
+    pub(super) fn start_front(&self, cluster: &ClusterHandle, has_names: bool) {
+        let (machine, registry, vault) = (
+            cluster.machine.clone(),
+            self.registry.clone(),
+            members::Vault(cluster.records.clone()),
+        );
+        let run = move || front::run(machine.clone(), registry.clone(), vault.clone(), has_names);
+        self.components.membership.spawn_supervised("front", run);
     }
 
     pub(super) fn start_failure_detector(&self, cluster: ClusterHandle) {

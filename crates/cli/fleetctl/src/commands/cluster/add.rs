@@ -70,6 +70,9 @@ pub(super) async fn admit(
     }
     hosts::remember(hosts);
     install_missing(new.iter().copied(), packages).await?;
+    if client.front().await.is_ok_and(|it| it.settings.enabled) {
+        install_caddy(hosts).await?;
+    }
     for host in new {
         let (address, token) = new_token(client).await?;
         output::print(
@@ -95,6 +98,13 @@ pub(super) async fn install_missing(
         missing.extend(host.missing_package(packages)?.map(|it| (host, it)));
     }
     join_all(missing.iter().map(|(host, it)| host.install(it)))
+        .await
+        .into_iter()
+        .collect()
+}
+
+pub(super) async fn install_caddy(hosts: &[Host]) -> Result<()> {
+    join_all(hosts.iter().map(Host::install_caddy))
         .await
         .into_iter()
         .collect()

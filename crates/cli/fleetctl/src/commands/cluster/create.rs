@@ -1,8 +1,7 @@
 //! `fleetctl cluster create HOST...`: makes a cluster of fresh machines, over SSH.
 
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::Read;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use client::Direct;
 use identity::{JoinToken, UserFile, check_user_name};
 use terminal::output;
 
-use super::{add, network};
+use super::{add, front, network};
 use crate::args::GlobalOptions;
 use crate::connect::new_client;
 use crate::hosts::{Host, PackageOptions};
@@ -31,6 +30,9 @@ pub(crate) struct Options {
     /// Do not connect the machines with WireGuard
     #[arg(long)]
     no_network: bool,
+    /// Serve the domains of units with HTTPS; you accept the terms of Let's Encrypt
+    #[arg(long)]
+    front: bool,
     /// Where the packages are.
     #[command(flatten)]
     packages: PackageOptions,
@@ -42,7 +44,7 @@ user admin in ~/.config/fleetctl. Needs root on the machines, or sudo without a 
 the command continues where it has stopped. It refuses machines of another cluster.
 
 Example:
-  fleetctl cluster create root@a root@b root@c";
+  fleetctl cluster create --front root@a root@b root@c";
 
 /// The token only marks the cluster as ours: the other machines get tokens that expire soon.
 const INIT: &str = r#"fleetctl cluster init --token "$(cat)"; fleetctl cluster token --revoke"#;
@@ -85,6 +87,10 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         fs::remove_file(unfinished)?;
     }
     add::admit(&client, &hosts, &options.packages).await?;
+    if options.front {
+        add::install_caddy(&hosts).await?;
+        front::enable(&client, &front::Settings::default()).await?;
+    }
     output::print(&format!(
         "The cluster is ready; fleetctl connects with {shown}"
     ));
@@ -96,11 +102,8 @@ fn own_token(path: &Path) -> Result<JoinToken> {
     if !path.exists() {
         let mut secret = [0; 32];
         File::open("/dev/urandom")?.read_exact(&mut secret)?;
-        DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(user_directory())?;
-        os::file::replace(
+        os::file::create_directory(&user_directory(), 0o700)?;
+        os::file::replace_durably(
             path,
             secret.map(|it| format!("{it:02x}")).concat().as_bytes(),
             0o600,

@@ -187,9 +187,30 @@ impl TestRollouts {
 
     /// Plans and carries out the next step of each rollout. Returns `None` if there is none.
     fn step(&mut self) -> Option<String> {
-        let steps = self.plan().steps;
-        let output: String = steps.iter().map(|step| self.carry_out(step)).collect();
-        (!steps.is_empty()).then_some(output)
+        let RolloutPlan {
+            steps, stand_ins, ..
+        } = self.plan();
+        let mut output: String = steps.iter().map(|step| self.carry_out(step)).collect();
+        for (name, file) in stand_ins.iter().flat_map(|it| &it.units) {
+            let version = file.as_ref().map(UnitFile::hash);
+            let change = version.map_or("destroyed".to_owned(), |it| {
+                format!("started   version {}", self.version(it))
+            });
+            output += &format!("{:>3}s {name:<20} {change}\n", self.now().as_secs());
+            match version {
+                Some(it) => self.apply(RecordChange::Unit(
+                    name.clone(),
+                    Some(UnitRecord::new(it, DesiredState::Launched)),
+                )),
+                None => {
+                    if let Some(machine) = self.cluster.cluster.targets.get(name).cloned() {
+                        self.apply(RecordChange::UnitState(name.clone(), machine, None));
+                    }
+                    self.cluster.line(&format!("destroy {name}"));
+                }
+            }
+        }
+        (!steps.is_empty() || !stand_ins.is_empty()).then_some(output)
     }
 
     fn plan(&mut self) -> RolloutPlan {

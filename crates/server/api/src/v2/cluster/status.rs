@@ -54,12 +54,25 @@ pub(crate) async fn get(
     };
     let missing = async {
         let is_asked = diagnosis.is_some() && can_read_records(&known);
-        let read = async { tokio::join!(missing_copies(&api), volumes_at_risk(&api, &known)) };
+        let vault = timeout(CONNECT_TIMEOUT, async {
+            tokio::join!(
+                super::front::diagnose(&api, &reach),
+                super::alarms::failure(&api)
+            )
+        });
+        let read = async {
+            tokio::join!(
+                missing_copies(&api),
+                volumes_at_risk(&api, &known),
+                Box::pin(async { vault.await.ok() })
+            )
+        };
         OptionFuture::from(is_asked.then_some(read)).await
     };
     let (reports, missing, ()) =
         tokio::join!(reports, missing, complete(&api, cluster, &mut status));
-    let (copies, volumes) = missing.unwrap_or_default();
+    let (copies, volumes, vault) = missing.unwrap_or_default();
+    (status.front, status.alarm_failure) = vault.unwrap_or_default();
     status.missing_copies = copies.unwrap_or_default();
     status.volumes_at_risk = volumes.unwrap_or_default();
     status

@@ -242,7 +242,7 @@ impl Submission {
         let units = content.units.iter().map(|it| it.name.as_str());
         Reach::of(&self.caller)
             .check_all(units.chain(content.credentials.iter().map(|it| it.name.as_str())))?;
-        check_new_addresses(api, &plan, &cluster)?;
+        check_new_addresses(api, &self.set, &plan, &cluster)?;
         worker::decode(move || Planned {
             described: plan.describe(&cluster),
             plan,
@@ -321,7 +321,12 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
 
 /// Refuses addresses that belong to a machine, or to a unit that stays, and options that a machine
 /// of an earlier release would ignore.
-fn check_new_addresses(api: &Api, plan: &Plan, cluster: &Cluster) -> Result<(), Refusal> {
+fn check_new_addresses(
+    api: &Api,
+    set: &str,
+    plan: &Plan,
+    cluster: &Cluster,
+) -> Result<(), Refusal> {
     let plan = &plan.deployment;
     let mut files = plan.files.values();
     let is_checked = |file: &UnitFile| {
@@ -343,7 +348,10 @@ fn check_new_addresses(api: &Api, plan: &Plan, cluster: &Cluster) -> Result<(), 
         } else {
             return None;
         };
-        Some((&unit.name, ChangedUnit::new(&unit.name, &change, cluster)))
+        Some((
+            &unit.name,
+            ChangedUnit::new(&unit.name, Some(set), &change, cluster),
+        ))
     });
     let (names, changes): (Vec<_>, Vec<_>) = changed.unzip();
     let results = check_addresses(&changes, cluster, &api.machine_addresses(cluster));

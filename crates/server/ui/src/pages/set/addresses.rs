@@ -52,11 +52,35 @@ pub(super) async fn list(client: &Client, units: &[&UnitStatus]) -> Markup {
     )
     .await;
     html! {
+        (domains(client, units).await)
         @if !rows.is_empty() {
             section #addresses {
                 h2 { "Addresses" }
                 (table(["Service", "Address", "DNS name", "Endpoints"], rows, ""))
                 (more(services.len(), LISTED, None))
+            }
+        }
+    }
+}
+
+async fn domains(client: &Client, units: &[&UnitStatus]) -> Markup {
+    let mut domains = client.front().await.unwrap_or_default().domains;
+    let names = BTreeSet::from_iter(units.iter().map(|it| &it.name));
+    domains.retain(|it| it.units.keys().any(|unit| names.contains(unit)));
+    let now = os::time::unix_time().as_secs();
+    let rows = domains.iter().take(LISTED).map(|it| {
+        [
+            html! { a href=(it.url) rel="noreferrer" { (it.url) } },
+            html! { (it.ready()) },
+            html! { (it.certificate(now)) p.reason { (it.problem) } },
+        ]
+    });
+    html! {
+        @if !domains.is_empty() {
+            section #domains {
+                h2 { "Domains" }
+                (table(["URL", "Ready", "Certificate"], rows, ""))
+                (more(domains.len(), LISTED, None))
             }
         }
     }

@@ -1,0 +1,217 @@
+//! `fleetctl cluster front`: runs Caddy for the domains of units.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use api_types::v2::{FrontMachine, FrontSettings, FrontStatus, SiteChange};
+use clap::{Args, Subcommand};
+use client::Client;
+use model::address::IpNetwork;
+use terminal::{confirm, format, output, table};
+
+use crate::domains;
+
+/// Serve the domains of units with HTTPS
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(crate) struct Options {
+    /// Without a command, fleetctl shows the status.
+    #[command(subcommand)]
+    command: Option<Command>,
+}
+
+#[derive(Debug, Subcommand)]
+enum Command {
+    /// Show the machines of the front
+    Status,
+    /// Start Caddy, or change settings; the others stay
+    Enable(Settings),
+    /// Stop Caddy on all machines; the cluster keeps the certificates
+    Disable {
+        /// Do not ask
+        #[arg(short = 'y', long)]
+        yes: bool,
+    },
+    /// Give a host name your own directives or certificate; /dev/null removes them
+    Set {
+        /// Host name
+        host: String,
+        /// Directives of a Caddyfile, which see each request before the units
+        #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
+        directives: Option<PathBuf>,
+        /// Files with the certificate, its chain and its private key, in PEM
+        #[arg(long, value_name = "FILE", num_args = 1..)]
+        certificate: Vec<PathBuf>,
+    },
+    /// Print the directives of a host name
+    Cat {
+        /// Host name
+        host: String,
+    },
+    /// Order a certificate now, such as after correcting a DNS record
+    Renew {
+        /// Host name
+        host: String,
+    },
+}
+
+/// An empty value returns to the default.
+#[derive(Debug, Default, Args)]
+pub(super) struct Settings {
+    /// Machines that run Caddy, as in Constraint= [default: all]
+    #[arg(long, value_name = "EXPRESSION")]
+    machines: Option<String>,
+    /// ACME directory of the certificate authority [default: Let's Encrypt]
+    #[arg(long, value_name = "URL")]
+    authority: Option<String>,
+    /// CA of that server, if the machines do not trust it
+    #[arg(long, value_name = "FILE")]
+    authority_ca: Option<PathBuf>,
+    /// Networks of load balancers whose X-Forwarded-For counts
+    #[arg(long, value_name = "NETWORK", num_args = 0.., value_delimiter = ',')]
+    trusted_proxies: Option<Vec<IpNetwork>>,
+    /// Log each request to the machine's journal [default: no]
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    access_log: Option<bool>,
+}
+
+const HELP: &str = "\
+Each machine of the front serves every Domain= on its ports 80 and 443, and needs the package caddy.
+By enabling the front, you accept the terms of the certificate authority.
+
+Examples:
+  fleetctl cluster front enable
+  fleetctl cluster front set shop.example.com --directives shop.caddy
+  fleetctl list-domains";
+
+pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
+    let front = client
+        .front()
+        .await
+        .context("Unable to get the state of the front")?;
+    match options.command.as_ref().unwrap_or(&Command::Status) {
+        Command::Status => output::print(&describe(&front)),
+        Command::Enable(settings) => enable(client, settings).await?,
+        Command::Disable { yes } => {
+            if !yes && !front.domains.is_empty() {
+                confirm::ask("All domains stop answering. Continue?")?;
+            }
+            client
+                .set_front(&FrontSettings {
+                    enabled: false,
+                    ..front.settings
+                })
+                .await
+                .context("Unable to disable the front")?;
+            output::print("Front disabled");
+        }
+        Command::Set {
+            host,
+            directives,
+            certificate,
+        } => {
+            let change = SiteChange {
+                directives: read(directives.as_slice())?,
+                certificate: read(certificate)?,
+            };
+            client
+                .change_site(host, &change)
+                .await
+                .with_context(|| format!("Unable to change {host}"))?;
+            let front =
+                domains::settled(client, |it| it.url.split('/').nth(2) == Some(host)).await?;
+            output::print(&format!("Site {host} changed"));
+            output::eprint(&domains::problem_lines(&front));
+        }
+        Command::Cat { host } => output::print(
+            &client
+                .change_site(host, &SiteChange::default())
+                .await?
+                .directives
+                .unwrap_or_default(),
+        ),
+        Command::Renew { host } => {
+            client
+                .renew_certificate(host)
+                .await
+                .with_context(|| format!("Unable to renew {host}"))?;
+            output::print(&format!(
+                "Certificate of {host} requested; \"fleetctl list-domains\" shows the outcome"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Waits until all its machines serve.
+pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
+    let old = client.front().await?.settings;
+    let settings = FrontSettings {
+        enabled: true,
+        machines: new.machines.clone().unwrap_or(old.machines),
+        authority: new.authority.clone().unwrap_or(old.authority),
+        authority_ca: read(new.authority_ca.as_slice())?.unwrap_or(old.authority_ca),
+        trusted_proxies: new.trusted_proxies.clone().unwrap_or(old.trusted_proxies),
+        access_log: new.access_log.unwrap_or(old.access_log),
+    };
+    client
+        .set_front(&settings)
+        .await
+        .context("Unable to enable the front")?;
+    let front = domains::settled(client, |_| false).await?;
+    output::print(&describe(&front));
+    ensure!(
+        front
+            .machines
+            .iter()
+            .all(|it| !it.changing && it.problem.is_empty()),
+        "The front is enabled, but not all of its machines serve; they keep trying"
+    );
+    Ok(())
+}
+
+/// Joins files; none if there are none.
+fn read(paths: &[PathBuf]) -> Result<Option<String>> {
+    let texts = paths.iter().map(|it| {
+        std::fs::read(it)
+            .map(|it| unitfile::decode_lossy(&it))
+            .with_context(|| format!("cannot read {}", it.display()))
+    });
+    Ok(Some(
+        texts
+            .collect::<Result<Vec<_>>>()?
+            .join("\n")
+            .trim_end()
+            .to_owned(),
+    )
+    .filter(|_| !paths.is_empty()))
+}
+
+fn describe(front: &FrontStatus) -> String {
+    if !front.settings.enabled {
+        return "The cluster has no front; \"fleetctl cluster front enable\" starts one".to_owned();
+    }
+    let row = |it: &FrontMachine| {
+        let state = match it {
+            _ if !it.problem.is_empty() => "failed",
+            FrontMachine { changing: true, .. } => "changing",
+            _ => "serving",
+        };
+        [
+            format::machine_id(&it.machine_id, false),
+            it.address.clone(),
+            state.to_owned(),
+        ]
+    };
+    let authority = Some(front.settings.authority.as_str())
+        .filter(|it| !it.is_empty())
+        .unwrap_or("Let's Encrypt");
+    let machines = table::with_header(
+        ["MACHINE", "ADDRESS", "FRONT"],
+        front.machines.iter().map(row),
+    );
+    format!(
+        "{machines}Certificates come from {authority}\n{}",
+        domains::problem_lines(front)
+    )
+}

@@ -1,0 +1,54 @@
+//! `fleetctl list-domains`: lists what the front serves.
+
+use std::process::ExitCode;
+
+use anyhow::Context as _;
+use api_types::v2::DomainStatus;
+use clap::Args;
+use client::Client;
+use terminal::format::or_dash;
+use terminal::output;
+
+use crate::args::TableOptions;
+use crate::domains;
+use crate::listing::{Column, Listing};
+
+/// List the domains with their units and certificates
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fleetctl list-domains --fields=url,certificate")]
+pub(crate) struct Options {
+    /// Comma-separated columns
+    #[arg(long, default_value = "url,set,ready,certificate,units")]
+    fields: String,
+    /// Table format.
+    #[command(flatten)]
+    table: TableOptions,
+}
+
+const COLUMNS: [Column<DomainStatus>; 5] = [
+    ("url", |it, _| it.url.clone()),
+    ("set", |it, _| or_dash(&it.set)),
+    ("ready", |it, _| it.ready()),
+    ("certificate", |it, _| domains::certificate(it)),
+    ("units", |it, _| {
+        or_dash(&model::text::names(&Vec::from_iter(
+            it.units.keys().map(String::as_str),
+        )))
+    }),
+];
+
+pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    let listing = Listing::new(&COLUMNS, &options.table).select(&options.fields)?;
+    let mut front = client.front().await.context("Error retrieving domains")?;
+    if let Some(namespace) = client.namespace().get() {
+        front
+            .domains
+            .retain(|it| it.units.keys().any(|unit| namespace.contains(unit)));
+    }
+    listing.print_objects(
+        &front.domains,
+        "No domains; a service gets one with Domain= in [X-Fleet]",
+    )?;
+    output::eprint(&domains::problem_lines(&front));
+    Ok(ExitCode::SUCCESS)
+}

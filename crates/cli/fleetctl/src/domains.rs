@@ -1,0 +1,85 @@
+//! What `apply` and `why` say about domains.
+
+use std::time::Duration;
+
+use api_types::v2::{DomainStatus, FrontStatus};
+use api_types::warning::WarningKind;
+use client::{Client, ClientError};
+use terminal::format::short_id;
+use terminal::{output, warnings};
+use tokio::time::{Instant, sleep};
+
+const TIMEOUT: Duration = Duration::from_secs(30);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// Returns the front with the selected domains, when they are served, have a problem, or the time is up.
+pub(crate) async fn settled(
+    client: &Client,
+    is_selected: impl Fn(&DomainStatus) -> bool,
+) -> Result<FrontStatus, ClientError> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let mut front = client.front().await?;
+        front.domains.retain(&is_selected);
+        let orders = front.machines.iter().any(|it| it.problem.is_empty())
+            && front.domains.iter().any(DomainStatus::awaits_certificate);
+        if !(orders || front.machines.iter().any(|it| it.changing)) || Instant::now() > deadline {
+            output::set_status_line("");
+            return Ok(front);
+        }
+        output::set_status_line(if orders {
+            "Waiting for certificates"
+        } else {
+            "Waiting for the front"
+        });
+        sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Prints the URLs of a set. The outcome of its deployment does not depend on them.
+pub(crate) async fn announce(client: &Client, set: &str) {
+    if let Ok(front) = settled(client, |it| it.set == set).await
+        && !front.domains.is_empty()
+    {
+        for domain in front
+            .domains
+            .iter()
+            .filter(|it| it.problem.is_empty() && !front.machines.is_empty())
+        {
+            let note = if domain.awaits_certificate() {
+                " as soon as it has a certificate"
+            } else {
+                ""
+            };
+            output::print(&format!("Serving {}{note}", domain.url));
+        }
+        output::eprint(&problem_lines(&front));
+    }
+}
+
+/// Describes the domains of a unit.
+pub(crate) async fn describe(client: &Client, unit: &str) -> String {
+    let mut front = client.front().await.unwrap_or_default();
+    front.domains.retain(|it| it.units.contains_key(unit));
+    let lines = front.domains.iter().map(|it| {
+        format!(
+            "Domain {}: {} units ready; certificate: {}\n",
+            it.url,
+            it.ready(),
+            certificate(it)
+        )
+    });
+    String::from_iter(lines) + &problem_lines(&front)
+}
+
+pub(crate) fn certificate(domain: &DomainStatus) -> String {
+    domain.certificate(os::time::unix_time().as_secs())
+}
+
+pub(crate) fn problem_lines(front: &FrontStatus) -> String {
+    let problems = front.problems(|id| short_id(id).to_owned());
+    problems
+        .iter()
+        .map(|it| warnings::line(&WarningKind::ClusterProblem.says(it)))
+        .collect()
+}

@@ -1,0 +1,11 @@
+# The package's own service would take port 80.
+systemctl mask --quiet caddy.service
+if command -v apt-get; then
+    DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
+        apt-get install --yes --no-remove -o DPkg::Lock::Timeout=600 caddy ca-certificates
+else
+    dnf install --assumeyes caddy
+fi || {
+    echo 'if the distribution lacks Caddy, install 2.6 or later, and repeat this command' >&2
+    exit 1
+}

@@ -1,0 +1,131 @@
+//! Flotilla's own secrets, such as the certificates of the front.
+//!
+//! They are encrypted and backed up as credentials are, but no unit and no request can name them.
+
+use std::io;
+
+use identity::{CredentialCipher, credential_label};
+use records::{IdentityRecords, VaultEntry};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tokio::sync::watch;
+
+/// Values in JSON, by name. Each method fails if the records do not answer, or cannot be decrypted.
+#[derive(Debug, Clone)]
+pub struct Vault(pub IdentityRecords);
+
+/// Enters the value with a name into a view of several, or removes it.
+pub type Enter<T> = fn(&mut T, &str, Option<&[u8]>);
+
+impl Vault {
+    /// Returns a view of the values whose names begin with `prefix`.
+    pub async fn read<T: Default>(&self, prefix: &str, enter: Enter<T>) -> io::Result<T> {
+        let mut view = T::default();
+        for entry in self.entries(prefix).await? {
+            enter(&mut view, &entry.name, entry.value.as_deref());
+        }
+        Ok(view)
+    }
+
+    /// Keeps such a view up to date.
+    pub async fn follow<T: Default>(
+        &self,
+        prefix: &str,
+        enter: Enter<T>,
+        view: &watch::Sender<T>,
+    ) -> io::Result<()> {
+        let mut watch = self.0.watch_vault(prefix);
+        loop {
+            let (entries, is_complete) = watch.next().await;
+            let entries = self.decrypt(entries).await?;
+            view.send_modify(|view| {
+                if is_complete {
+                    *view = T::default();
+                }
+                entries
+                    .iter()
+                    .for_each(|it| enter(view, &it.name, it.value.as_deref()));
+            });
+        }
+    }
+
+    /// Creates, changes or deletes a value. `change` runs again if another machine has written meanwhile.
+    pub async fn update<T, R>(
+        &self,
+        name: &str,
+        change: impl Fn(&mut Option<T>) -> R,
+    ) -> io::Result<R>
+    where
+        T: Serialize + DeserializeOwned,
+    {
+        loop {
+            let stored = self
+                .entries(name)
+                .await?
+                .into_iter()
+                .find(|it| it.name == name);
+            let (revision, before) = stored.map_or((0, None), |it| (it.revision, it.value));
+            let mut value = before.as_deref().map(serde_json::from_slice).transpose()?;
+            let result = change(&mut value);
+            let after = value.as_ref().map(serde_json::to_vec).transpose()?;
+            if after == before || self.write(name, revision, after).await? {
+                return Ok(result);
+            }
+        }
+    }
+
+    async fn write(&self, name: &str, revision: i64, plain: Option<Vec<u8>>) -> io::Result<bool> {
+        let cipher = self.cipher().await?;
+        let value = plain
+            .map(|it| cipher.encrypt(&label(name), &it))
+            .transpose()
+            .map_err(io::Error::other)?;
+        let entry = VaultEntry {
+            name: name.to_owned(),
+            revision,
+            value,
+        };
+        self.0
+            .put_vault_entry(entry)
+            .await
+            .map_err(io::Error::other)
+    }
+
+    async fn entries(&self, prefix: &str) -> io::Result<Vec<VaultEntry>> {
+        self.decrypt(
+            self.0
+                .vault_entries(prefix)
+                .await
+                .map_err(io::Error::other)?,
+        )
+        .await
+    }
+
+    async fn decrypt(&self, mut entries: Vec<VaultEntry>) -> io::Result<Vec<VaultEntry>> {
+        if entries.is_empty() {
+            return Ok(entries);
+        }
+        let cipher = self.cipher().await?;
+        for VaultEntry { name, value, .. } in &mut entries {
+            if let Some(value) = value {
+                *value = cipher
+                    .decrypt(&label(name), value)
+                    .map_err(io::Error::other)?;
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn cipher(&self) -> io::Result<CredentialCipher> {
+        let authority = self.0.authority().await.map_err(io::Error::other)?;
+        let authority =
+            authority.ok_or_else(|| io::Error::other("the cluster's store has no CA yet"))?;
+        CredentialCipher::new(&authority.key, &authority.retired_credential_keys)
+            .map_err(io::Error::other)
+    }
+}
+
+/// No credential has a colon in its name.
+fn label(name: &str) -> String {
+    credential_label("fleet:vault", name)
+}

@@ -1,0 +1,133 @@
+//! The front, and the domains that it serves.
+
+use std::collections::BTreeMap;
+
+use model::address::IpNetwork;
+use serde::{Deserialize, Serialize};
+
+/// How the front runs.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct FrontSettings {
+    /// Whether it runs.
+    pub enabled: bool,
+    /// An expression over metadata that selects its machines, as in `Constraint=`; empty for all.
+    pub machines: String,
+    /// The URL of the ACME directory; empty for Let's Encrypt.
+    pub authority: String,
+    /// The CA of that server (PEM), if the machines do not trust it.
+    pub authority_ca: String,
+    /// The load balancers whose `X-Forwarded-For` counts.
+    pub trusted_proxies: Vec<IpNetwork>,
+    /// Whether each request is logged.
+    pub access_log: bool,
+}
+
+/// The state of the front.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct FrontStatus {
+    /// Its settings.
+    pub settings: FrontSettings,
+    /// Its machines that are online.
+    pub machines: Vec<FrontMachine>,
+    /// The domains, by host name and path.
+    pub domains: Vec<DomainStatus>,
+}
+
+/// A machine of the front.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct FrontMachine {
+    /// Its ID.
+    #[serde(rename = "machineID")]
+    pub machine_id: String,
+    /// Its address.
+    pub address: String,
+    /// Whether it has yet to follow the latest settings, domains and certificates.
+    pub changing: bool,
+    /// Why it does not serve them; empty if it does.
+    pub problem: String,
+}
+
+/// A host name, or a path below one.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct DomainStatus {
+    /// Where it is served.
+    pub url: String,
+    /// The set to which it belongs; may be empty.
+    pub set: String,
+    /// Its units, and whether each gets requests.
+    pub units: BTreeMap<String, bool>,
+    /// When its certificate expires, in seconds since the Unix epoch.
+    pub expires: Option<u64>,
+    /// When a certificate is ordered next, in seconds since the Unix epoch.
+    pub next_order: Option<u64>,
+    /// What is wrong with its certificate or its directives, such as the authority's last complaint.
+    pub problem: String,
+}
+
+/// Changes what an administrator has added to a host name. A missing field stays, and an empty one is removed.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct SiteChange {
+    /// Directives of a Caddyfile.
+    pub directives: Option<String>,
+    /// A certificate with its chain and its private key, PEM.
+    pub certificate: Option<String>,
+}
+
+impl FrontStatus {
+    /// Describes what is wrong. `name` returns what people call the machine with an ID.
+    pub fn problems(&self, name: impl Fn(&str) -> String) -> Vec<String> {
+        if self.machines.is_empty() && !self.domains.is_empty() {
+            return vec![
+                "No machine serves the domains: see \"fleetctl cluster front enable --help\"."
+                    .to_owned(),
+            ];
+        }
+        let machines = self.machines.iter().map(|it| {
+            (
+                format!("The front on {}", name(&it.machine_id)),
+                &it.problem,
+            )
+        });
+        let domains = self.domains.iter().map(|it| (it.url.clone(), &it.problem));
+        let failing = machines.chain(domains).filter(|it| !it.1.is_empty());
+        failing
+            .map(|(subject, problem)| format!("{subject}: {problem}"))
+            .collect()
+    }
+}
+
+impl DomainStatus {
+    /// Says how many units get requests: `1 of 2`.
+    pub fn ready(&self) -> String {
+        format!(
+            "{} of {}",
+            self.units.values().filter(|it| **it).count(),
+            self.units.len()
+        )
+    }
+
+    /// Says how long the certificate lasts. `now` is in seconds since the Unix epoch.
+    pub fn certificate(&self, now: u64) -> String {
+        match self.expires {
+            Some(end) if end > now => format!("expires in {}", model::text::age(now, end)),
+            Some(_) => "expired".to_owned(),
+            None if self.awaits_certificate() => "ordered".to_owned(),
+            None => "none".to_owned(),
+        }
+    }
+
+    /// Whether the first order of a certificate has no outcome yet.
+    pub fn awaits_certificate(&self) -> bool {
+        self.expires.is_none() && self.next_order.is_some() && self.problem.is_empty()
+    }
+}

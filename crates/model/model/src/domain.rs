@@ -1,0 +1,163 @@
+//! `Domain=`: the host names and paths at which the front serves a unit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use unitfile::UnitName;
+
+use crate::content::Digest;
+use crate::{Cluster, DesiredState, Rollout};
+
+/// What `Domain=` accepts, for error messages.
+pub const EXPECTED: &str =
+    "host names such as shop.example.com or example.com/api, in ASCII and without wildcards";
+
+/// The name of the `Port=` that gets the requests.
+pub const PORT_NAME: &str = "http";
+
+/// A host name, or a path below one. It has no character that means anything to Caddy.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Domain {
+    host: String,
+    path: String,
+    is_plain: bool,
+}
+
+impl Domain {
+    /// Parses `[http://|https://]HOST[/PATH]`.
+    pub fn parse(text: &str) -> Option<Domain> {
+        let text = text.to_ascii_lowercase();
+        let plain = text.strip_prefix("http://");
+        let rest = plain
+            .or(text.strip_prefix("https://"))
+            .unwrap_or(&text)
+            .trim_end_matches('/');
+        let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let is_segment = |it: &str| it.contains(|c| c != '.') && consists_of(it, "-._~");
+        (is_host(host) && path.split('/').skip(1).all(is_segment)).then(|| Domain {
+            host: host.to_owned(),
+            path: path.to_owned(),
+            is_plain: plain.is_some(),
+        })
+    }
+
+    /// The host name, in lower case.
+    pub fn host(&self) -> &str {
+        &self.host
+    }
+
+    /// The path without a slash at its end; empty for the whole host.
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Whether it is served with HTTP, and needs no certificate.
+    pub fn is_plain(&self) -> bool {
+        self.is_plain
+    }
+
+    /// The [name](crate::names) that has the ports of its ready units. No unit's name has an underscore.
+    pub fn dns_name(&self) -> String {
+        format!(
+            "{:.32}._domain",
+            Digest::of(self.to_string().as_bytes()).to_string()
+        )
+    }
+}
+
+/// The URL.
+impl fmt::Display for Domain {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let scheme = if self.is_plain { "http" } else { "https" };
+        write!(f, "{scheme}://{}{}", self.host, self.path)
+    }
+}
+
+fn is_host(text: &str) -> bool {
+    let is_label = |it: &str| {
+        (1..=63).contains(&it.len()) && consists_of(it, "-") && it.trim_matches('-') == it
+    };
+    let has_top_level = text
+        .rsplit_once('.')
+        .is_some_and(|it| it.1.starts_with(|c: char| c.is_ascii_alphabetic()));
+    text.len() <= 253 && has_top_level && text.split('.').all(is_label)
+}
+
+fn consists_of(text: &str, others: &str) -> bool {
+    text.chars()
+        .all(|c| c.is_ascii_alphanumeric() || others.contains(c))
+}
+
+/// To what a host name belongs.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Owner {
+    /// The units of a set.
+    Set(String),
+    /// A service that is in no set.
+    Service(UnitName),
+}
+
+impl Owner {
+    /// The owner of a unit's host names.
+    pub fn of(unit: &UnitName, set: Option<&str>) -> Owner {
+        set.map_or_else(
+            || Owner::Service(Rollout::service(unit)),
+            |it| Owner::Set(it.to_owned()),
+        )
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Owner::Set(name) => write!(f, "the set {name}"),
+            Owner::Service(name) => name.fmt(f),
+        }
+    }
+}
+
+impl Cluster {
+    /// The domains to serve, with their units: those of the records, and of the versions that still run.
+    pub fn domains(&self) -> BTreeMap<Domain, BTreeSet<&UnitName>> {
+        let placed = self
+            .units
+            .values()
+            .filter(|it| it.desired != DesiredState::Inactive);
+        let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
+        let running = self
+            .copies()
+            .into_iter()
+            .filter(|it| it.availability.is_listed());
+        let mut domains: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (unit, requirements) in recorded.chain(running.map(|it| (it.unit, it.requirements))) {
+            for domain in &requirements.domains {
+                domains.entry(domain.clone()).or_default().insert(unit);
+            }
+        }
+        domains
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Domain;
+
+    #[test]
+    fn spellings_of_one_domain_are_equal() {
+        for text in ["Shop.Example.com/API/", "https://shop.example.com/api"] {
+            assert_eq!(
+                Domain::parse(text).expect(text).to_string(),
+                "https://shop.example.com/api"
+            );
+        }
+    }
+
+    #[test]
+    fn nothing_passes_that_caddy_would_interpret() {
+        let texts = "*.example.com {env.HOME}.com a.com/{x} a.com/* a.com:8443 a.com/../b a.com//b a.com/%2f \
+                     10.0.0.1 localhost -a.com a..com a.com. bücher.de a.com?x ftp://a.com";
+        for text in texts.split(' ') {
+            assert_eq!(Domain::parse(text), None, "{text}");
+        }
+    }
+}

@@ -1,0 +1,84 @@
+//! `UpdateOrder=start-first`: an extra instance serves while the units of a service restart.
+//!
+//! systemd cannot run one unit twice. So a rollout starts `web@stand-in.service` with the next version,
+//! changes `web.service` or `web@1.service` as usual, and destroys the stand-in. The stand-in is an
+//! ordinary unit with the names and domains of its service.
+
+use unitfile::{UnitFile, UnitName};
+
+use crate::Unit;
+use crate::files::DIRECTORY;
+use crate::requirements::{PORT, QUADLET, Requirements, SECTION};
+
+const INSTANCE: &str = "stand-in";
+
+/// The options that name something of which each running copy needs its own.
+const EXCLUSIVE: [&str; 5] = [
+    "BusName",
+    "ContainerName",
+    "PIDFile",
+    "Pod",
+    "RuntimeDirectory",
+];
+
+/// The name of the stand-in for a unit or template; none if it would be too long.
+pub fn name(unit: &UnitName) -> Option<UnitName> {
+    UnitName::parse(&format!("{}@{INSTANCE}.service", unit.prefix())).ok()
+}
+
+/// Whether a unit has the name of a stand-in.
+pub fn has_name(unit: &UnitName) -> bool {
+    unit.instance() == Some(INSTANCE)
+}
+
+impl Unit {
+    /// Whether the leader has created the unit for a rollout.
+    pub fn is_stand_in(&self) -> bool {
+        has_name(&self.name) && self.requirements.as_ref().is_some_and(|it| it.has_stand_in)
+    }
+}
+
+/// Why a unit cannot run beside its stand-in.
+pub(crate) fn refusal(unit: &UnitName, file: &UnitFile, it: &Requirements) -> Option<String> {
+    let kind = file.values(SECTION, QUADLET).last();
+    let is_service = unit.suffix() == "service"
+        && !it.is_job
+        && kind.is_none_or(|it| it.ends_with(".container"));
+    let rules = [
+        (
+            !is_service,
+            "it is no service or container that keeps running",
+        ),
+        (
+            !it.volume_names().is_empty(),
+            "two copies would write to its volume",
+        ),
+        (it.fence, "Fence=yes forbids a second copy"),
+        (it.global, "Global=yes allows one copy on each machine"),
+        (
+            !it.addresses.is_empty(),
+            "only one copy can have its Address=",
+        ),
+        (
+            it.machine_id.is_some() && !it.ports.is_empty(),
+            "two copies on its machine would need the same port; use Port=NAME:auto",
+        ),
+        (
+            file.values(SECTION, PORT).any(|it| it.contains('%')),
+            "the second copy has no number for its Port=; use Port=NAME:auto",
+        ),
+    ];
+    if let Some((_, reason)) = rules.iter().find(|it| it.0) {
+        return Some((*reason).to_owned());
+    }
+    let own_files = format!("{DIRECTORY}/{}", unit.prefix());
+    file.read_options().iter().find_map(|option| {
+        let (name, value) = (&option.name, &option.value);
+        let is_constant =
+            !value.is_empty() && !["%N", "%n", "%i"].iter().any(|it| value.contains(it));
+        let mut rests = value.split(&own_files).skip(1);
+        let names_files = rests.any(|it| it.is_empty() || it.starts_with(['/', ' ', ':', '"']));
+        (names_files || (EXCLUSIVE.contains(&name.as_str()) && is_constant))
+            .then(|| format!("two copies would share {name}={value}; put %N in place of the name"))
+    })
+}

@@ -1,0 +1,151 @@
+//! Turns the labels of Traefik and caddy-docker-proxy into `Domain=`.
+//!
+//! A label that is not understood may be what keeps strangers out. The service then gets no domain.
+
+use std::collections::BTreeSet;
+
+use model::domain::Domain;
+
+use crate::Converter;
+use crate::unit::Unit;
+use crate::variables::{CLOSE, OPEN};
+use crate::yaml::Node;
+
+/// What a label asks of its proxy.
+enum Label<'a> {
+    Domains(Vec<String>),
+    Port(&'a str),
+    /// The front does it anyway, or the label is for another program.
+    Nothing,
+}
+
+impl Converter<'_> {
+    pub(crate) fn convert_domains(&mut self, name: &str, service: &Node, unit: &mut Unit) {
+        let places = [Some(service), service.get("deploy")].into_iter().flatten();
+        let labels = Vec::from_iter(
+            places
+                .filter_map(|it| it.get("labels").cloned())
+                .flat_map(Node::into_entries),
+        );
+        let is_off = labels
+            .iter()
+            .any(|(key, value)| key == "traefik.enable" && !value.is_true());
+        let first = labels.iter().find(|(key, _)| {
+            matches!(
+                words(key)[..],
+                ["caddy"] | ["traefik", _, "routers", _, "rule"]
+            )
+        });
+        let Some((_, first)) = first.filter(|_| !is_off) else {
+            return;
+        };
+        if !self.project.uses_front() {
+            return self.note(first, "with --front, this label becomes Domain=, and the service needs no proxy of its own");
+        }
+        let (mut domains, mut ports) = (BTreeSet::new(), BTreeSet::new());
+        for (key, value) in &labels {
+            match read(&key.to_lowercase(), value.text()) {
+                Some(Label::Domains(named)) if named.iter().all(|it| Domain::parse(it).is_some()) => domains.extend(named),
+                Some(Label::Port(port)) if port.parse::<u16>().is_ok() => drop(ports.insert(port)),
+                Some(Label::Nothing) => {}
+                _ => return self.report(value, format!("the label {key} is not converted, so {name} has no Domain=; remove it, and give the host name directives with \"fleetctl cluster front set\"")),
+            }
+        }
+        if ports.is_empty() {
+            ports.extend(
+                service
+                    .get("expose")
+                    .into_iter()
+                    .flat_map(Node::children)
+                    .map(Node::text),
+            );
+        }
+        let [port] = Vec::from_iter(ports)[..] else {
+            return self.report(first, format!("{name} has no Domain=, which needs exactly one port; name it in a label or in \"expose\""));
+        };
+        if service
+            .get("network_mode")
+            .is_some_and(|it| it.text() == "host")
+        {
+            unit.add_to("X-Fleet", "Port", &format!("http:{port}"));
+        } else {
+            unit.add("PublishPort", &format!("{OPEN}PORT_HTTP{CLOSE}:{port}"));
+            unit.add_to("X-Fleet", "Port", "http:auto");
+        }
+        unit.add_to("X-Fleet", "Domain", &Vec::from_iter(domains).join(" "));
+    }
+}
+
+/// The parts of a key, without the number in `caddy_1`.
+fn words(key: &str) -> Vec<&str> {
+    key.split('.')
+        .map(|it| {
+            if it.starts_with("caddy_") {
+                "caddy"
+            } else {
+                it
+            }
+        })
+        .collect()
+}
+
+fn read<'a>(key: &str, value: &'a str) -> Option<Label<'a>> {
+    Some(match words(key)[..] {
+        ["traefik", "http", "routers", _, "rule"] => Label::Domains(rule(value)?),
+        [
+            "traefik",
+            "http",
+            "services",
+            _,
+            "loadbalancer",
+            "server",
+            "port",
+        ] => Label::Port(value),
+        ["traefik", "enable" | "docker" | "swarm", ..]
+        | [
+            "traefik",
+            "http",
+            "routers",
+            _,
+            "entrypoints" | "service" | "priority" | "tls",
+        ]
+        | ["traefik", "http", "routers", _, "tls", "certresolver"] => Label::Nothing,
+        ["caddy"] => Label::Domains(
+            value
+                .replace(',', " ")
+                .split_whitespace()
+                .map(str::to_owned)
+                .collect(),
+        ),
+        ["caddy", "reverse_proxy"] => match Vec::from_iter(
+            value
+                .strip_prefix("{{")?
+                .strip_suffix("}}")?
+                .split_whitespace(),
+        )[..]
+        {
+            ["upstreams"] | ["upstreams", "http"] => Label::Port("80"),
+            ["upstreams", port] | ["upstreams", "http", port] => Label::Port(port),
+            _ => return None,
+        },
+        ["traefik" | "caddy", ..] => return None,
+        _ => Label::Nothing,
+    })
+}
+
+/// Reads alternatives of `Host(...)`, each with an optional `PathPrefix(...)`.
+fn rule(text: &str) -> Option<Vec<String>> {
+    let mut domains = Vec::new();
+    for alternative in text.replace([' ', '\n', '`', '"'], "").split("||") {
+        let bare = alternative
+            .strip_prefix('(')
+            .and_then(|it| it.strip_suffix(')'))
+            .unwrap_or(alternative);
+        let arguments = bare.strip_prefix("Host(")?.strip_suffix(')')?;
+        let (hosts, path) = arguments
+            .split_once(")&&PathPrefix(")
+            .unwrap_or((arguments, ""));
+        domains.extend(hosts.split(',').map(|host| format!("{host}{path}")));
+    }
+    Some(domains)
+}

@@ -1,0 +1,125 @@
+//! The records of the front. They have private keys, so they are in the vault and cannot be printed.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::v2::FrontSettings;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::Orders;
+
+/// How the names of the records begin.
+pub const PREFIX: &str = "front/";
+
+/// Names a record.
+#[derive(Clone, Copy)]
+pub enum Key<'a> {
+    /// The API writes the settings.
+    Settings,
+    /// The API writes the [`Account`], once.
+    Account,
+    /// The API writes the [`OwnSite`] of a host name.
+    Site(&'a str),
+    /// The leader writes the [`Orders`] of a host name, and the API may ask for another.
+    Orders(&'a str),
+    /// Each machine writes its [`Report`].
+    Report(&'a str),
+}
+
+/// All records of the front.
+#[derive(Clone, Default)]
+pub struct Records {
+    /// None until the front is first enabled, and if the records were lost.
+    pub settings: Option<FrontSettings>,
+    /// The account at the authority.
+    pub account: Option<Account>,
+    /// By host name.
+    pub sites: BTreeMap<String, OwnSite>,
+    /// By host name.
+    pub orders: BTreeMap<String, Orders>,
+    /// By machine ID.
+    pub reports: BTreeMap<String, Report>,
+}
+
+/// The key with which the cluster orders certificates.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Account {
+    /// The private key, PEM.
+    pub key: String,
+    /// The public half of each answer to a challenge (RFC 8555, section 8.1).
+    pub thumbprint: String,
+}
+
+/// A certificate that was checked against its key and its host name.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Certificate {
+    /// The chain and the private key.
+    pub pem: String,
+    /// The beginning of its life, in seconds since the Unix epoch.
+    pub begins: u64,
+    /// The end of its life.
+    pub expires: u64,
+}
+
+/// What an administrator has added to a host name.
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct OwnSite {
+    /// Directives of a Caddyfile.
+    pub directives: String,
+    /// It is served in place of an ordered one.
+    pub certificate: Option<Certificate>,
+}
+
+/// What a machine has made of the records.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Report {
+    /// The [version](crate::Front::version) that it has tried.
+    pub version: String,
+    /// Why Caddy does not serve that.
+    pub problem: String,
+    /// The host names whose directives its Caddy refuses. The reason may quote a password, and is only logged.
+    pub refused: BTreeSet<String>,
+}
+
+impl Key<'_> {
+    /// The name in the vault.
+    pub fn name(self) -> String {
+        match self {
+            Key::Settings => format!("{PREFIX}settings"),
+            Key::Account => format!("{PREFIX}account"),
+            Key::Site(host) => format!("{PREFIX}site/{host}"),
+            Key::Orders(host) => format!("{PREFIX}orders/{host}"),
+            Key::Report(machine) => format!("{PREFIX}report/{machine}"),
+        }
+    }
+}
+
+impl Records {
+    /// Adds, replaces or removes the record with a name.
+    pub fn enter(&mut self, name: &str, value: Option<&[u8]>) {
+        match Vec::from_iter(name.split('/').skip(1))[..] {
+            ["settings"] => self.settings = decode(value),
+            ["account"] => self.account = decode(value),
+            ["site", host] => set(&mut self.sites, host, value),
+            ["orders", host] => set(&mut self.orders, host, value),
+            ["report", machine] => set(&mut self.reports, machine, value),
+            _ => {}
+        }
+    }
+
+    /// Whether the front is to run.
+    pub fn is_enabled(&self) -> bool {
+        self.settings.as_ref().is_some_and(|it| it.enabled)
+    }
+}
+
+fn decode<T: DeserializeOwned>(value: Option<&[u8]>) -> Option<T> {
+    serde_json::from_slice(value?).ok()
+}
+
+fn set<T: DeserializeOwned>(map: &mut BTreeMap<String, T>, key: &str, value: Option<&[u8]>) {
+    map.remove(key);
+    map.extend(decode(value).map(|it| (key.to_owned(), it)));
+}

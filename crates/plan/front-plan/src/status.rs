@@ -1,0 +1,87 @@
+//! Describes the front to operators.
+
+use std::collections::BTreeSet;
+
+use api_types::v2::{DomainStatus, FrontMachine, FrontStatus};
+use model::Cluster;
+use model::domain::Domain;
+
+use crate::Front;
+
+/// How many seconds before its end an own certificate is a problem, at most.
+const NOTICE: u64 = 21 * 86_400;
+
+impl Front {
+    /// `now` is in seconds since the Unix epoch.
+    pub fn status(&self, cluster: &Cluster, now: u64) -> FrontStatus {
+        let version = self.version();
+        let machines = cluster
+            .machines
+            .values()
+            .filter(|it| self.machines.contains(&it.id))
+            .map(|machine| {
+                let report = self.records.reports.get(machine.id.as_str());
+                FrontMachine {
+                    machine_id: machine.id.to_string(),
+                    address: machine.address.clone(),
+                    changing: report.is_none_or(|it| it.version != version),
+                    problem: report.map(|it| it.problem.clone()).unwrap_or_default(),
+                }
+            });
+        let copies = cluster
+            .copies()
+            .into_iter()
+            .filter(|it| it.availability.is_listed());
+        let ready = BTreeSet::from_iter(copies.map(|it| it.unit));
+        let mut domains = cluster.domains();
+        let without_units = self.hosts.iter().filter(|it| it.1.is_empty());
+        domains
+            .extend(without_units.filter_map(|it| Some((Domain::parse(it.0)?, BTreeSet::new()))));
+        let domains = domains.iter().map(|(domain, units)| DomainStatus {
+            url: domain.to_string(),
+            set: units
+                .iter()
+                .find_map(|it| cluster.units.get(*it)?.set.as_deref())
+                .unwrap_or_default()
+                .to_owned(),
+            units: units
+                .iter()
+                .map(|it| (it.to_string(), ready.contains(it)))
+                .collect(),
+            expires: self.certificate(domain.host()).map(|it| it.expires),
+            next_order: self.due(domain.host(), now),
+            problem: self.problem(domain.host(), now).unwrap_or_default(),
+        });
+        FrontStatus {
+            settings: self.settings.clone(),
+            machines: machines.collect(),
+            domains: domains.collect(),
+        }
+    }
+
+    fn problem(&self, host: &str, now: u64) -> Option<String> {
+        let mut reports = self
+            .machines
+            .iter()
+            .filter_map(|it| self.records.reports.get(it.as_str()));
+        if reports.any(|it| it.refused.contains(host)) {
+            return Some("a Caddy refuses its directives; see \"journalctl -u fleet\" on the front's machines".to_owned());
+        }
+        if let Some(own) = self.own_certificate(host) {
+            let state = if own.expires > now {
+                "expires soon"
+            } else {
+                "has expired"
+            };
+            return (own.renewal() < now && own.expires < now + NOTICE).then(|| {
+                format!(
+                    "its own certificate {state}; replace it with \"fleetctl cluster front set\""
+                )
+            });
+        }
+        let complaint = &self.records.orders.get(host)?.complaint;
+        (self.is_secure(host) && !complaint.is_empty()).then(|| {
+            format!("no certificate was issued: {complaint}; \"fleetctl cluster front renew {host}\" tries again")
+        })
+    }
+}

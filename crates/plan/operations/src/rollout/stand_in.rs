@@ -1,0 +1,167 @@
+//! Starts and destroys the [stand-ins](model::stand_in) of rollouts.
+//!
+//! A rollout names its stand-in in each plan for as long as it needs it. All others are destroyed, so
+//! none outlives a rollout that was replaced, cancelled or lost.
+
+use std::collections::BTreeMap;
+
+use model::operation::Edit;
+use model::requirements::Exposure;
+use model::rollout::{RolloutFailure, RolloutPhase, TargetId, TargetState, TargetUpdate};
+use model::{Cluster, DesiredState, Readiness, Requirements, Unit, stand_in};
+use unitfile::{Hash, UnitName};
+
+use super::step::Step;
+use super::turn::{is_stopped_by, readiness};
+use crate::observe::{Observer, Verdict, failure};
+
+/// The stand-ins that the rollouts need, with their versions.
+pub(super) type StandIns = BTreeMap<UnitName, Hash>;
+
+impl Step<'_> {
+    /// Returns whether targets may change: no ready one is to stop, or the stand-in is healthy. A stand-in
+    /// that fails does so for the rollout.
+    pub(super) fn has_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> bool {
+        let Some(name) = stand_in::name(self.service) else {
+            return true;
+        };
+        let present = self.cluster.units.get(&name);
+        if present.is_some_and(|it| !it.is_stand_in()) {
+            return true;
+        }
+        let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
+        let is_changing = self
+            .rollout
+            .targets
+            .values()
+            .any(|it| matches!(it.state, TargetState::Updating | TargetState::Restoring));
+        let next = self.next_stop();
+        // whatever its version, it may be all that serves
+        if let Some(present) = present
+            && (is_changing || (next.is_none() && self.is_due()))
+        {
+            needed.insert(name, present.hash);
+            return true;
+        }
+        let Some((unit, version)) = next else {
+            return true;
+        };
+        needed.insert(name, version);
+        let Some(present) =
+            present.filter(|it| it.hash == version && it.desired == DesiredState::Launched)
+        else {
+            return false;
+        };
+        let verdict = taken_port(self.cluster, present, &unit).map_or_else(
+            || observer.judge(present, self.rollout.settle_time),
+            Verdict::Failed,
+        );
+        match verdict {
+            Verdict::Healthy => true,
+            Verdict::Unsettled => false,
+            // a rollback must end
+            _ if is_restoring => true,
+            Verdict::Failed(it) | Verdict::Pending(it) => {
+                self.begin();
+                self.fail(RolloutFailure {
+                    reason: format!("{}: {}", it.unit, it.reason),
+                    unit,
+                    ..it
+                });
+                false
+            }
+        }
+    }
+
+    /// Whether the stand-in is gone, so that the command after the rollout does not find it.
+    pub(super) fn is_without_stand_in(&self, observer: &Observer<'_>) -> bool {
+        stand_in::name(self.service).is_none_or(|name| match self.cluster.units.get(&name) {
+            Some(unit) => !unit.is_stand_in(),
+            None => observer.is_removed(&name),
+        })
+    }
+
+    /// The version with which a target is yet to start.
+    fn next_version(&self, target: &TargetUpdate) -> Option<Hash> {
+        match (self.rollout.phase, target.state) {
+            (_, TargetState::Skipped) => None,
+            (RolloutPhase::Restoring, _) => (target.current != target.from).then_some(target.from),
+            (_, TargetState::Waiting) if !self.is_paused() => Some(target.to),
+            _ => None,
+        }
+    }
+
+    fn is_due(&self) -> bool {
+        self.rollout
+            .targets
+            .values()
+            .any(|it| self.next_version(it).is_some())
+    }
+
+    /// A ready unit that is yet to stop, and its next version, if that asks for a stand-in.
+    fn next_stop(&self) -> Option<(UnitName, Hash)> {
+        let cluster = self.cluster;
+        let stops = |id: &TargetId| {
+            readiness(cluster, id) == Readiness::Ready
+                && cluster
+                    .units
+                    .get(&id.unit)
+                    .is_some_and(|it| it.desired == DesiredState::Launched)
+                && is_stopped_by(cluster, &self.rollout, id) == Some(true)
+        };
+        self.rollout.targets.iter().find_map(|(id, target)| {
+            let version = self.next_version(target)?;
+            let file = &cluster.files.get(&version)?.file;
+            (Requirements::asks_for_stand_in(file) && stops(id)).then(|| (id.unit.clone(), version))
+        })
+    }
+}
+
+/// The scheduler puts equal ports on one machine only if it has no other.
+fn taken_port(cluster: &Cluster, stand_in: &Unit, unit: &UnitName) -> Option<RolloutFailure> {
+    let machine = cluster.targets.get(&stand_in.name)?;
+    let ports = |name, version| {
+        Some(Exposure::of(
+            name,
+            &cluster.files.get(version)?.file,
+            &Default::default(),
+        ))
+    };
+    let own = ports(&stand_in.name, &stand_in.hash)?;
+    let mut beside = cluster.schedule.get(machine)?.iter().filter(|(name, _)| {
+        name.prefix() == unit.prefix() && **name != stand_in.name && !name.is_template()
+    });
+    let port = beside.find_map(|(name, it)| own.common_port(&ports(name, &it.hash)?))?;
+    Some(failure(
+        &stand_in.name,
+        format!("the port {port} is taken on its machine; use Port=NAME:auto"),
+    ))
+}
+
+/// One of another version is destroyed first. Its state would otherwise pass for that of the next.
+pub(super) fn converge(observer: &Observer<'_>, needed: &StandIns) -> Vec<Edit> {
+    let cluster = observer.cluster;
+    let present = cluster
+        .stand_ins
+        .iter()
+        .filter_map(|name| cluster.units.get(name));
+    let unneeded = present.filter(|it| {
+        needed.get(&it.name) != Some(&it.hash) || it.desired != DesiredState::Launched
+    });
+    let missing = needed
+        .iter()
+        .filter(|(name, _)| !cluster.units.contains_key(*name) && observer.is_removed(name));
+    let new = missing.filter_map(|(name, version)| {
+        Some((
+            name.clone(),
+            Some((*cluster.files.get(version)?.file).clone()),
+        ))
+    });
+    let changes = unneeded.map(|it| (it.name.clone(), None)).chain(new);
+    changes
+        .map(|change| Edit {
+            units: [change].into(),
+            ..Edit::default()
+        })
+        .collect()
+}

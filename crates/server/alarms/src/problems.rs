@@ -1,0 +1,204 @@
+//! What counts as a problem, and when two are the same.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use api_types::v2::{ClusterStatus, UnitStatus};
+use client::{Client, ClientError};
+use model::deployment::Phase;
+
+/// The texts of problems, by what stays the same while each lasts.
+pub(crate) type Problems = BTreeMap<String, String>;
+
+/// The note of what was sent must fit into a record.
+const MAX_PROBLEMS: usize = 200;
+const MAX_CHARACTERS: usize = 400;
+
+/// For how many seconds after its latest restart a unit that has crashed is a problem.
+const RECENT_RESTART: u64 = 300;
+
+pub(crate) async fn find(client: &Client) -> Result<Problems, ClientError> {
+    let status = ClusterStatus {
+        alarm_failure: None,
+        ..client.diagnose_cluster().await?
+    };
+    let (machines, units, sets) = tokio::try_join!(
+        client.machine_summaries(),
+        client.unit_statuses(),
+        client.brief_sets()
+    )?;
+    let (runs, load) = tokio::try_join!(client.runs(&[], 1), client.load_summary())?;
+    let name = |id: &str| name(&status, id);
+
+    let mut found = Vec::new();
+    for machine in &machines {
+        let name = name(&machine.machine_id);
+        found
+            .extend((!machine.live).then(|| (format!("Machine {name} is offline"), String::new())));
+        found.extend(
+            machine
+                .unstable
+                .map(|it| (format!("Machine {name} is unstable"), it.describe(&name))),
+        );
+    }
+    for member in status.members.iter().filter(|it| !it.copies.is_empty()) {
+        found.push((
+            format!("Machine {} has a clone", name(&member.machine_id)),
+            member.copies.join(", "),
+        ));
+    }
+    found.extend(load.nearly_full_disks().map(|(id, disk)| {
+        (
+            format!("The disk {} of {} is nearly full", disk.path, name(id)),
+            disk.room_text(),
+        )
+    }));
+    let failed = sets
+        .iter()
+        .filter_map(|it| it.deployment.as_ref())
+        .filter(|it| it.state == Phase::Failed);
+    found.extend(failed.map(|it| {
+        (
+            format!("The latest deployment of {} has failed", it.set),
+            it.failures
+                .first()
+                .map(|it| format!("{}: {}", it.unit, it.reason))
+                .unwrap_or_default(),
+        )
+    }));
+    found.extend(
+        units
+            .iter()
+            .filter_map(|it| Some((about(&it.name), trouble(it, name)?))),
+    );
+    // the state of a job no longer shows its failure after a move or a reboot
+    let placed = BTreeSet::from_iter(
+        units
+            .iter()
+            .filter(|it| !it.states.is_empty())
+            .map(|it| &it.name),
+    );
+    let failed = runs
+        .iter()
+        .filter(|it| it.run.result.is_failure() && placed.contains(&it.unit));
+    found.extend(failed.map(|it| {
+        (
+            about(&it.unit),
+            format!("its last run has failed: {}", it.run.message()),
+        )
+    }));
+
+    let diagnosed = status
+        .diagnose(name)
+        .into_iter()
+        .chain(status.etcd_problems.clone())
+        .map(|it| (subject(&it), it));
+    let found = found
+        .into_iter()
+        .map(|(subject, detail)| (subject.clone(), joined(&subject, &detail)));
+    let mut all = diagnosed.chain(found).map(|(key, text)| {
+        (
+            format!("{key:.MAX_CHARACTERS$}"),
+            format!("{text:.MAX_CHARACTERS$}"),
+        )
+    });
+    let mut problems = Problems::from_iter(all.by_ref().take(MAX_PROBLEMS));
+    problems.extend(
+        all.next()
+            .map(|_| (String::new(), format!("More than {MAX_PROBLEMS} problems"))),
+    );
+    Ok(problems)
+}
+
+/// A store that takes no writes, unless the other machines have a leader, which reports this one.
+pub(crate) fn outage(status: &ClusterStatus) -> Problems {
+    let is_alone = status.reports.iter().any(|it| it.writable) || !status.removed_by.is_empty();
+    let text = format!(
+        "Machine {} reports: {}",
+        name(status, &status.machine_id),
+        status.describe(|id| name(status, id))
+    );
+    Problems::from_iter((!status.writable && !is_alone).then(|| ("outage".to_owned(), text)))
+}
+
+fn about(unit: &str) -> String {
+    format!("Unit {unit}")
+}
+
+fn trouble(unit: &UnitStatus, name: impl Fn(&str) -> String) -> Option<String> {
+    if !unit.pending_reason.is_empty() && !unit.skipped {
+        return Some(joined("pending", &unit.pending_reason));
+    }
+    let now = os::time::unix_time().as_secs();
+    unit.states.iter().find_map(|state| {
+        let (what, why) = match state.activity() {
+            it if it.needs_attention(state.reason()) => (it.as_str(), state.reason()),
+            _ if state.all_restarts() > 1
+                && !state.crash.is_empty()
+                && now.saturating_sub(state.since) < RECENT_RESTART =>
+            {
+                ("restarted repeatedly", &*state.crash)
+            }
+            _ => return None,
+        };
+        Some(joined(
+            &format!("{what} on {}", name(&state.machine_id)),
+            why,
+        ))
+    })
+}
+
+fn joined(subject: &str, detail: &str) -> String {
+    if detail.is_empty() {
+        subject.to_owned()
+    } else {
+        format!("{subject}: {detail}")
+    }
+}
+
+/// A diagnosis has the form "what: cause; remedy". Its cause, ages and sizes may change while it lasts.
+fn subject(diagnosis: &str) -> String {
+    let words = diagnosis.split(": ").next().unwrap_or_default().split(' ');
+    let is_figure = |it: &str| {
+        it.trim_start_matches('(')
+            .starts_with(|c: char| c.is_ascii_digit())
+            && it.len() < 8
+    };
+    Vec::from_iter(words.filter(|it| !is_figure(it))).join(" ")
+}
+
+fn name(status: &ClusterStatus, id: &str) -> String {
+    let own = status
+        .members
+        .iter()
+        .find(|it| it.machine_id == id)
+        .map(|it| &it.hostname);
+    let is_unique = |name: &&String| {
+        !name.is_empty()
+            && status
+                .members
+                .iter()
+                .filter(|it| it.hostname == **name)
+                .count()
+                == 1
+    };
+    own.filter(is_unique)
+        .cloned()
+        .unwrap_or_else(|| format!("{id:.8}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::subject;
+
+    #[test]
+    fn a_problem_stays_the_same_while_it_ages() {
+        let disk = |machine, age| {
+            subject(&format!(
+                "The disk of {machine} has not finished a write for {age}."
+            ))
+        };
+        assert_eq!(disk("n1", "9s"), disk("n1", "1min 9s"));
+        assert_ne!(disk("n1", "9s"), disk("n2", "9s"));
+        assert_ne!(disk("1f8dd964", "9s"), disk("2abd0c11", "9s"));
+    }
+}

@@ -1,0 +1,65 @@
+//! `/fleet/v2/cluster/alarms`: the webhook that gets the cluster's problems.
+
+use std::io;
+use std::sync::Arc;
+
+use api_types::v2::AlarmTarget;
+use axum::body::Body;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::Response;
+use model::protocol::VAULT;
+
+use crate::error::ApiError;
+use crate::request::read_small_json;
+use crate::{Api, json, router, web_page};
+
+pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let found = alarms::read(&api.vault()?).await.map_err(ApiError::vault)?;
+    Ok(json::response(&found.unwrap_or_default().1))
+}
+
+pub(crate) async fn put(State(api): State<Arc<Api>>, body: Body) -> Result<StatusCode, ApiError> {
+    let (vault, target): (_, AlarmTarget) = (api.vault()?, read_small_json(body).await?);
+    api.capabilities().await?.require(VAULT, "alarms")?;
+    alarms::test(&target).await.map_err(ApiError::conflict)?;
+    alarms::set(&vault, Some(target))
+        .await
+        .map_err(ApiError::vault)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
+    alarms::set(&api.vault()?, None)
+        .await
+        .map_err(ApiError::vault)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+pub(crate) async fn test(State(api): State<Arc<Api>>) -> Result<StatusCode, ApiError> {
+    let found = alarms::read(&api.vault()?).await.map_err(ApiError::vault)?;
+    let (target, _) = found.ok_or_else(|| ApiError::conflict("the cluster has no webhook"))?;
+    alarms::test(&target).await.map_err(ApiError::conflict)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// Why the latest message has not arrived.
+pub(super) async fn failure(api: &Api) -> Option<String> {
+    let (_, status) = alarms::read(&api.vault().ok()?).await.ok()??;
+    Some(status.failure).filter(|it| !it.is_empty())
+}
+
+impl Api {
+    /// Sends alarms whenever that is this machine's task.
+    ///
+    /// # Errors
+    /// The vault cannot be read.
+    pub async fn send_alarms(self) -> io::Result<()> {
+        let (Ok(vault), is_leader) = (self.vault(), self.is_leader.clone()) else {
+            return Ok(());
+        };
+        let client = web_page::own_client(router::routes(Arc::new(self)))
+            .ok_or(io::ErrorKind::InvalidInput)?;
+        alarms::run(vault, client, move || is_leader()).await
+    }
+}

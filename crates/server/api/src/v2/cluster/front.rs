@@ -1,0 +1,182 @@
+//! `/fleet/v2/cluster/front`: the front's settings, and what administrators add to host names.
+
+use std::sync::Arc;
+
+use api_types::v2::{FrontSettings, FrontStatus, SiteChange};
+use axum::body::Body;
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::Response;
+use front_plan::{Front, Key, Orders, OwnSite, PREFIX, Records};
+use model::domain::Domain;
+use model::limits::SITE;
+use model::protocol::VAULT;
+use model::requirements::Expression;
+
+use crate::error::ApiError;
+use crate::reach::Reach;
+use crate::request::read_json;
+use crate::{Api, clock, json};
+
+/// `GET /fleet/v2/domains`
+pub(crate) async fn get(State(api): State<Arc<Api>>, reach: Reach) -> Result<Response, ApiError> {
+    Ok(json::response(
+        &status(&api, records(&api).await?, &reach).await?,
+    ))
+}
+
+pub(crate) async fn put(State(api): State<Arc<Api>>, body: Body) -> Result<StatusCode, ApiError> {
+    let settings: FrontSettings = read_json(body).await?;
+    if settings.enabled {
+        api.capabilities().await?.require(VAULT, "the front")?;
+    }
+    check(&settings).map_err(invalid)?;
+    let next = Records {
+        settings: Some(settings.clone()),
+        ..Records::default()
+    };
+    if settings.enabled
+        && api
+            .query(|it| Front::new(next, it.cluster()).machines.is_empty())
+            .await?
+    {
+        return Err(ApiError::conflict(format!(
+            "no machine matches {:?}",
+            settings.machines
+        )));
+    }
+    let (vault, new) = (api.vault()?, front::new_account().map_err(invalid)?);
+    vault
+        .update(&Key::Account.name(), |it| _ = it.get_or_insert(new.clone()))
+        .await
+        .map_err(ApiError::vault)?;
+    vault
+        .update(&Key::Settings.name(), |it| *it = Some(settings.clone()))
+        .await
+        .map_err(ApiError::vault)?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+fn check(settings: &FrontSettings) -> anyhow::Result<()> {
+    let FrontSettings {
+        machines,
+        authority,
+        authority_ca,
+        ..
+    } = settings;
+    SITE.check(serde_json::to_vec(settings)?.len())?;
+    if !machines.is_empty() {
+        Expression::parse(machines)
+            .map_err(|it| anyhow::anyhow!("invalid machines {machines:?}: {it}"))?;
+    }
+    anyhow::ensure!(
+        authority.is_empty() || authority.starts_with("https://"),
+        "invalid authority {authority:?}: expected https://HOST/PATH"
+    );
+    https::Client::new(authority_ca).map(drop)
+}
+
+/// Answers with the directives. No request returns a private key.
+pub(crate) async fn put_site(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let host = host(&name)?;
+    let SiteChange {
+        directives,
+        certificate,
+    } = read_json(body).await?;
+    SITE.check(directives.iter().chain(&certificate).map(String::len).sum())
+        .map_err(ApiError::too_large)?;
+    // without Caddy here, the machines of the front find the mistake
+    if let Some(text) = &directives
+        && let Ok(Err(refusal)) = front::adapt(text).await
+    {
+        return Err(ApiError::bad_request(refusal));
+    }
+    let new = certificate.clone().filter(|it| !it.is_empty());
+    let new = new
+        .map(|it| front::check_certificate(&host, it))
+        .transpose()
+        .map_err(invalid)?;
+    let change = |stored: &mut Option<OwnSite>| {
+        let mut site = stored.take().unwrap_or_default();
+        site.directives = directives.clone().unwrap_or(site.directives);
+        site.certificate = if certificate.is_some() {
+            new.clone()
+        } else {
+            site.certificate
+        };
+        *stored =
+            Some(site.clone()).filter(|it| !it.directives.is_empty() || it.certificate.is_some());
+        SiteChange {
+            directives: Some(site.directives),
+            certificate: None,
+        }
+    };
+    Ok(json::response(
+        &api.vault()?
+            .update(&Key::Site(&host).name(), change)
+            .await
+            .map_err(ApiError::vault)?,
+    ))
+}
+
+pub(crate) async fn renew(
+    State(api): State<Arc<Api>>,
+    Path(name): Path<String>,
+) -> Result<StatusCode, ApiError> {
+    let request = |it: &mut Option<Orders>| it.as_mut().map(|it| it.requested = true);
+    let found = api
+        .vault()?
+        .update(&Key::Orders(&host(&name)?).name(), request)
+        .await
+        .map_err(ApiError::vault)?;
+    found
+        .map(|()| StatusCode::NO_CONTENT)
+        .ok_or_else(|| ApiError::not_found("no certificate was ordered for this host name"))
+}
+
+/// Describes the front if it is enabled.
+pub(super) async fn diagnose(api: &Api, reach: &Reach) -> Option<FrontStatus> {
+    status(
+        api,
+        records(api).await.ok().filter(Records::is_enabled)?,
+        reach,
+    )
+    .await
+    .ok()
+}
+
+async fn records(api: &Api) -> Result<Records, ApiError> {
+    match api.vault() {
+        Ok(vault) => vault
+            .read(PREFIX, Records::enter)
+            .await
+            .map_err(ApiError::vault),
+        Err(_) => Ok(Records::default()),
+    }
+}
+
+async fn status(api: &Api, records: Records, reach: &Reach) -> Result<FrontStatus, ApiError> {
+    let now = clock::unix_time().as_secs();
+    let mut status = api
+        .query(move |it| Front::new(records, it.cluster()).status(it.cluster(), now))
+        .await?;
+    status
+        .domains
+        .retain(|it| !reach.is_limited() || it.units.keys().any(|unit| reach.contains(unit)));
+    Ok(status)
+}
+
+fn host(name: &str) -> Result<String, ApiError> {
+    let domain = Domain::parse(name).filter(|it| it.path().is_empty());
+    domain
+        .map(|it| it.host().to_owned())
+        .ok_or_else(|| ApiError::bad_request(format!("invalid host name {name:?}")))
+}
+
+fn invalid(error: impl std::fmt::Display) -> ApiError {
+    ApiError::bad_request(format!("{error:#}"))
+}

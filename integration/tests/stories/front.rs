@@ -1,0 +1,261 @@
+//! The front with Debian's Caddy, and updates that start before they stop. Pebble is the authority.
+
+use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::{fs, thread};
+
+use anyhow::{Result, anyhow, ensure};
+use integration::{Backing, Cluster, Lab, Machine};
+
+use crate::eventually::{wait_for_output, wait_for_text};
+use crate::support::{ensure_failed_with, run_story, stderr_of};
+
+/// Runs the authority at `$1`, with a name server that has the address `$2` for `example.com`. `root.pem` is
+/// the root of the certificates that it issues.
+const AUTHORITY: &str = r#"
+openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=pebble \
+    -addext subjectAltName=IP:$1 -addext basicConstraints=CA:FALSE -keyout pebble.key -out pebble.pem
+echo '{"pebble": {"listenAddress": "'$1':14000", "httpPort": 80, "tlsPort": 443,
+    "managementListenAddress": "'$1':15000", "certificate": "pebble.pem",
+    "privateKey": "pebble.key"}}' >pebble.json
+dnsmasq --conf-file=/dev/null --pid-file= --no-resolv --no-hosts --bind-interfaces \
+    --listen-address=127.0.0.1 --local=/com/org/ --address=/example.com/$2
+PEBBLE_VA_NOSLEEP=1 PEBBLE_WFE_NONCEREJECT=0 pebble -config pebble.json -dnsserver 127.0.0.1:53 >pebble.log 2>&1 &
+curl --silent --show-error --fail --noproxy '*' --retry 30 --retry-delay 1 --retry-connrefused \
+    --cacert pebble.pem --output root.pem https://$1:15000/roots/0
+"#;
+
+pub(crate) const SERVER: &str = include_str!("front/server.py");
+pub(crate) const SHOP: &str = "https://shop.example.com";
+
+/// A unit for [`SERVER`]. The version `bad` never becomes ready.
+pub(crate) fn application(version: &str, domains: &str) -> String {
+    let patience = if version == "bad" { 1 } else { 90 };
+    format!(
+        "[Service]\nExecStart=/usr/bin/python3 /opt/fleet/%N/server.py {version}\nStandardError=null\n\
+         [X-Fleet]\nFiles=server.py\nPort=http:auto\nDomain={domains}\nUpdateOrder=start-first\n\
+         HealthCheck=http://localhost:${{PORT_HTTP}}/\nHealthCheckStartSec={patience}\nUpdateSettleSec=0\n"
+    )
+}
+
+/// Runs a command in the lab's network, in the directory that the machines have at `/mnt/shared`.
+fn read(lab: &Lab, command: &mut Command) -> Result<String> {
+    let output = command
+        .current_dir(lab.machines()[0].shared_storage())
+        .output()?;
+    ensure!(output.status.success(), "{}", stderr_of(&output));
+    Ok(String::from_utf8(output.stdout)?)
+}
+
+/// Starts the authority, which ends with the lab. Its challenges go to one machine.
+pub(crate) fn start_authority(lab: &Lab, address: &str, front: &Machine) -> Result<()> {
+    read(
+        lab,
+        lab.command("sh").args([
+            "-euc",
+            AUTHORITY,
+            "sh",
+            address,
+            &front.address().to_string(),
+        ]),
+    )
+    .map(drop)
+}
+
+pub(crate) fn enable(cluster: &Cluster) -> Result<()> {
+    start_authority(
+        &cluster.lab,
+        "10.99.0.1",
+        cluster.lab.machines().last().unwrap(),
+    )?;
+    cluster.fleetctl("cluster front enable --authority https://10.99.0.1:14000/dir --authority-ca /mnt/shared/pebble.pem").map(drop)
+}
+
+/// Runs curl against one machine. It follows redirects, and verifies the certificates.
+pub(crate) fn get(lab: &Lab, front: &Machine, arguments: &str) -> Result<String> {
+    let line = format!(
+        "-sSfL --noproxy * --max-time 60 --cacert root.pem --connect-to ::{}: {arguments}",
+        front.address()
+    );
+    read(lab, lab.command("curl").args(line.split(' ')))
+}
+
+pub(crate) fn issued_certificates(lab: &Lab) -> Result<usize> {
+    Ok(
+        fs::read_to_string(lab.machines()[0].shared_storage().join("pebble.log"))?
+            .matches("Issued certificate")
+            .count(),
+    )
+}
+
+/// Checks that the shop answers during a change. Caddy cannot repeat these requests, and some are slow.
+pub(crate) fn loses_no_request(lab: &Lab, change: impl FnOnce() -> Result<()>) -> Result<()> {
+    let is_done = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        let clients = [
+            "--rate 20/s --fail-early https://shop.example.com/[1-20]",
+            "-H Sleep:5 https://shop.example.com",
+        ]
+        .map(|requests| {
+            scope.spawn(move || {
+                while !is_done.load(Ordering::Relaxed) {
+                    get(lab, &lab.machines()[0], &format!("--data order {requests}"))?;
+                }
+                Ok(())
+            })
+        });
+        let changed = change();
+        is_done.store(true, Ordering::Relaxed);
+        changed.and(
+            clients
+                .into_iter()
+                .try_for_each(|it| it.join().map_err(|_| anyhow!("a client has panicked"))?),
+        )
+    })
+}
+
+fn deploy(cluster: &Cluster, version: &str) -> Result<String> {
+    cluster.write_unit("shop/server.py", SERVER)?;
+    cluster.write_unit(
+        "shop/web.service",
+        &application(version, "shop.example.com"),
+    )?;
+    cluster.fleetctl("apply shop")
+}
+
+#[test]
+fn one_unit_on_one_machine_is_served_with_https_and_updated_without_a_gap() -> Result<()> {
+    run_story("front", 1, Backing::EmbeddedStore, |cluster| {
+        enable(cluster)?;
+        let said = deploy(cluster, "v1")?;
+        ensure!(said.contains("Serving https://shop.example.com"), "{said}");
+        let get = |line| get(&cluster.lab, cluster.machine("m1")?, line);
+        wait_for_text(&["v1 /a?b 10.99.0.1 0"], || {
+            get("-H X-Forwarded-For:192.0.2.1 http://shop.example.com/a?b")
+        })?;
+        ensure_failed_with(
+            &cluster.try_fleetctl("apply --namespace staging --allow-shared shop")?,
+            "belongs to the set shop",
+        )?;
+        loses_no_request(&cluster.lab, || {
+            ensure!(deploy(cluster, "bad").is_err());
+            deploy(cluster, "v2").map(drop)
+        })?;
+        ensure!(get(SHOP)?.starts_with("v2"));
+        ensure!(!cluster.fleetctl("list-unit-files")?.contains("stand-in"));
+        wait_for_output(
+            cluster,
+            "why web",
+            "1 of 1 units ready; certificate: expires in",
+        )
+    })
+}
+
+fn planned_changes_cost_no_request() -> Result<()> {
+    run_story("front-changes", 3, Backing::EmbeddedStore, |cluster| {
+        enable(cluster)?;
+        deploy(cluster, "v1")?;
+        loses_no_request(&cluster.lab, || {
+            deploy(cluster, "v2")?;
+            for command in [
+                "undo --set shop",
+                "restart web",
+                "move web m2",
+                "move web m3",
+                "drain m3",
+            ] {
+                cluster.fleetctl(command)?;
+            }
+            cluster
+                .machine("m1")?
+                .read(["systemctl", "restart", "fleet"])
+                .map(drop)
+        })
+    })
+}
+
+fn sites_have_paths_and_their_own_directives_and_certificates() -> Result<()> {
+    const OWN: &str = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -days 90 \
+        -addext subjectAltName=DNS:own.example.org -keyout own.key -out own.pem; truncate -s 50M upload";
+    const ECHO: &str = r"exec 3<>/dev/tcp/10.99.0.11/80
+        printf 'GET / HTTP/1.1\r\nHost: plain.example.org\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n' >&3
+        while read -r line && [ ${#line} -gt 1 ]; do :; done <&3; echo ping >&3; head -1 <&3";
+    run_story("front-sites", 2, Backing::EmbeddedStore, |cluster| {
+        let (lab, m1) = (&cluster.lab, cluster.machine("m1")?);
+        enable(cluster)?;
+        cluster.write_unit(
+            "shop/api.service",
+            &application(
+                "api",
+                "shop.example.com/api own.example.org http://plain.example.org",
+            ),
+        )?;
+        deploy(cluster, "v1")?;
+        read(lab, lab.command("sh").args(["-ec", OWN]))?;
+        let expect = |line: &str, text| {
+            wait_for_text(&[text], || {
+                get(lab, m1, line).or_else(|it| Ok(it.to_string()))
+            })
+            .map(drop)
+        };
+        expect("https://shop.example.com/api/x", "api /api/x")?;
+        expect("https://shop.example.com/apiary", "v1 /apiary")?;
+        expect(
+            "--data-binary @upload https://shop.example.com",
+            " 52428800",
+        )?;
+        expect("http://other.example.com", "404")?;
+        ensure!(read(lab, lab.command("bash").args(["-ec", ECHO]))? == "ping\n");
+
+        wait_for_output(
+            cluster,
+            "cluster status",
+            "https://own.example.org: no certificate was issued",
+        )?;
+        let own = |host| {
+            cluster.try_fleetctl(&format!(
+                "cluster front set {host} --certificate /mnt/shared/own.pem /mnt/shared/own.key"
+            ))
+        };
+        ensure_failed_with(&own("shop.example.com")?, "not valid for name")?;
+        ensure!(own("own.example.org")?.status.success());
+        expect("--cacert own.pem https://own.example.org", "api /")?;
+
+        let direct = |host, text| {
+            cluster.write_unit("directives", text)?;
+            cluster.try_fleetctl(&format!("cluster front set {host} --directives directives"))
+        };
+        ensure_failed_with(
+            &direct("shop.example.com", "encode gzip\nrespnod 403")?,
+            "directives:2",
+        )?;
+        ensure!(
+            !direct("shop.example.com", "}\nown.example.org {\nrespond 403")?
+                .status
+                .success()
+        );
+        direct("shop.example.com", "respond /admin* 403")?;
+        direct("www.example.com", "redir https://shop.example.com{uri}")?;
+        expect("https://www.example.com/admin", "403")?;
+
+        for command in [
+            "backup saved",
+            "front disable --yes",
+            "restore --yes saved",
+            "replace-ca --yes",
+            "front enable",
+        ] {
+            cluster.fleetctl(&format!("cluster {command}"))?;
+        }
+        expect("https://www.example.com/", "v1 /")?;
+        ensure!(issued_certificates(lab)? == 2);
+        Ok(())
+    })
+}
+
+mod long {
+    crate::support::tests! {
+        planned_changes_cost_no_request,
+        sites_have_paths_and_their_own_directives_and_certificates,
+    }
+}

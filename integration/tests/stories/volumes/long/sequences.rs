@@ -159,8 +159,9 @@ fn replicas_keep_what_a_holder_has_lost_in_a_rollback_of_its_disk() -> Result<()
 
 #[test]
 fn a_copy_that_is_stopped_does_not_count_as_complete() -> Result<()> {
-    // the last copy of the move stops its own service once, before it has the file `last`
+    // the last copy of the move stops its own service once, before it has the file `last`; reloads do no harm
     const RSYNC: &str = r#"#!/bin/sh
+        systemctl daemon-reload
         /usr/bin/rsync "$@" || exit
         for it in /var/lib/.fleet/db/*/last; do
             if test -e $it && mkdir /run/stopped; then

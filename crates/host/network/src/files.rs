@@ -6,6 +6,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use address::Readable;
+use model::address::IpNetwork;
 use model::network::NetworkState;
 use model::requirements::Exposure;
 use network_plan::{Holders, Mesh, Paths};
@@ -52,6 +53,11 @@ impl NetworkFiles {
     /// The claims of addresses, which are outdated after a boot.
     pub fn holders(self) -> JsonFile<Holders> {
         JsonFile::new(RUNTIME, "holders.json")
+    }
+
+    /// The range that the machine has used, also before this boot.
+    pub(crate) fn used_range(self) -> JsonFile<IpNetwork> {
+        JsonFile::new(LASTING, "range.json")
     }
 
     pub(crate) fn report(self) -> JsonFile<Report> {

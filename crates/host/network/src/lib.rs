@@ -27,5 +27,5 @@ pub use files::{FileWatch, JsonFile, NetworkFiles};
 pub use service::serve;
 pub use units::{install, uninstall};
 
-/// The time limit of wg, nft and systemctl.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+/// The time limit of wg and nft.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);

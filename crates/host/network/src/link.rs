@@ -5,7 +5,7 @@ use std::io;
 use address::netlink::{change, dump, enable_ipv4_option, set_own_address};
 use model::address::IpNetwork;
 use model::network::INTERFACE;
-use netlink_packet_core::NLM_F_CREATE;
+use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use netlink_packet_route::route::{
     RouteAddress, RouteAttribute, RouteHeader, RouteMessage, RouteProtocol, RouteType,
@@ -32,18 +32,20 @@ pub(crate) fn index() -> Option<u32> {
 }
 
 /// Returns a route of the machine that collides with the range.
-pub(crate) fn collision(mesh: &Mesh) -> io::Result<Option<IpNetwork>> {
+pub(crate) fn collision(mesh: &Mesh, has_used: bool) -> io::Result<Option<IpNetwork>> {
     // the interface may vanish in between, so its index is read first
     let own = index().map(RouteAttribute::Oif);
     let mut routes = routes()?;
     routes.retain(|it| {
-        it.header.kind != RouteType::Unreachable
-            && own.as_ref().is_none_or(|own| !it.attributes.contains(own))
+        !matches!(
+            it.header.kind,
+            RouteType::Unreachable | RouteType::BlackHole | RouteType::Prohibit
+        ) && own.as_ref().is_none_or(|own| !it.attributes.contains(own))
     });
     Ok(routes
         .iter()
         .filter_map(destination)
-        .find(|it| mesh.collides_with(it)))
+        .find(|it| mesh.collides_with(it, has_used)))
 }
 
 /// Makes `range` the only range with a guard: an `unreachable` route, without which packets would
@@ -55,18 +57,21 @@ pub(crate) fn guard(range: Option<IpNetwork>) -> io::Result<()> {
             change(RouteNetlinkMessage::DelRoute(route), 0, &[Errno::ESRCH])?;
         }
     }
-    let Some(range) = range else { return Ok(()) };
+    range.map_or(Ok(()), |it| add_route(it, RouteType::Unreachable, metric))
+}
+
+fn add_route(range: IpNetwork, kind: RouteType, detail: RouteAttribute) -> io::Result<()> {
     let mut route = RouteMessage::default();
     route.header.address_family = AddressFamily::Inet;
     route.header.destination_prefix_length = range.prefix;
     route.header.table = RouteHeader::RT_TABLE_MAIN;
     // network managers leave the kernel's routes alone
     route.header.protocol = RouteProtocol::Kernel;
-    route.header.kind = RouteType::Unreachable;
-    route.attributes = vec![RouteAttribute::Destination(range.ip.into()), metric];
+    route.header.kind = kind;
+    route.attributes = vec![RouteAttribute::Destination(range.ip.into()), detail];
     change(
         RouteNetlinkMessage::NewRoute(route),
-        NLM_F_CREATE,
+        NLM_F_CREATE | NLM_F_EXCL,
         &[Errno::EEXIST],
     )
 }
@@ -87,6 +92,12 @@ pub(crate) async fn set_up(mesh: &Mesh) -> io::Result<u32> {
             ip: mesh.own.address,
             ..mesh.network.range
         },
+    )?;
+    // it comes with the address, but another program may have deleted it
+    add_route(
+        mesh.network.range,
+        RouteType::Unicast,
+        RouteAttribute::Oif(index),
     )?;
     // each such request is announced as a change, which would start the next round
     let forwarding = format!("/proc/sys/net/ipv4/conf/{INTERFACE}/forwarding");

@@ -27,6 +27,8 @@ impl Table {
         if self.source != source
             || (self.may_differ && !list().await.is_ok_and(|it| it == self.listing))
         {
+            // a failure may leave either table
+            self.source.clear();
             replace(&source).await?;
             (self.listing, self.source) = (list().await?, source);
         }

@@ -9,12 +9,14 @@ use model::requirements::Exposure;
 use network_plan::{Holders, Mesh, PathState, Paths, Tunnels, filter, tunnel_changes};
 use nix::libc;
 use nix::sys::socket::SockProtocol;
+use os::own_service::systemctl;
 use sd_notify::NotifyState;
 use tokio::time::{Instant, sleep_until};
 
 use crate::echo::Echo;
 use crate::files::Report;
 use crate::nftables::{self, Table};
+use crate::units::USERSPACE_SERVICE;
 use crate::{NetworkFiles, link, wireguard};
 
 /// WireGuard announces no changes. While all paths work, its peers are compared this often.
@@ -81,9 +83,10 @@ type TunnelInputs = (u32, Mesh, Holders, Vec<PathState>);
 impl Service {
     async fn reconcile(&mut self, files: NetworkFiles, mesh: &Mesh) -> io::Result<()> {
         let ports: Exposure = files.ports().read()?.unwrap_or_default();
-        let collision = link::collision(mesh)?;
+        let has_used = files.used_range().read()? == Some(mesh.network.range);
+        let collision = link::collision(mesh, has_used)?;
         // a route that appears later does not end a network that works
-        let owns_range = collision.is_none() || link::index().is_some();
+        let owns_range = collision.is_none() || has_used;
         // the administrator may come by the colliding route, so its packets are not filtered
         let table = filter(mesh, &ports, &nftables::ssh_ports(), collision.is_none());
         let filtered = self.table.ensure(table).await;
@@ -93,6 +96,13 @@ impl Service {
         } else {
             Ok(())
         };
+        if connected
+            .as_ref()
+            .is_err_and(|it| it.kind() == io::ErrorKind::TimedOut)
+        {
+            // wireguard-go hangs; the next round starts it again
+            _ = systemctl(&["stop", USERSPACE_SERVICE.0]).await;
+        }
         let problem = match (filtered.and(connected), collision) {
             (Err(error), _) => error.to_string(),
             (_, Some(route)) => format!(
@@ -132,7 +142,7 @@ impl Service {
             self.tunnels = present;
         }
         self.compared = Some((inputs, Instant::now()));
-        Ok(())
+        files.used_range().write(&mesh.network.range)
     }
 
     fn probe(&self, mesh: &Mesh, is_due: impl Fn(PathState) -> bool) {

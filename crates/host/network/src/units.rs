@@ -43,9 +43,13 @@ pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     // without the mesh, the service is ready when it has removed the interface, the route and the table
     systemctl(&["restart", SERVICE.0]).await?;
     USERSPACE_SERVICE.uninstall().await?;
-    [files.ports().path, files.holders().path]
-        .into_iter()
-        .try_for_each(os::file::remove)?;
+    [
+        files.ports().path,
+        files.holders().path,
+        files.used_range().path,
+    ]
+    .into_iter()
+    .try_for_each(os::file::remove)?;
     SERVICE.uninstall().await
 }
 
@@ -69,7 +73,9 @@ fn units(files: NetworkFiles) -> [(OwnService, String); 2] {
         report.display()
     );
     // it forks when the interface and its control socket exist
-    let userspace = format!("Type=forking\nExecStart=wireguard-go {INTERFACE}");
+    let userspace = format!(
+        "Type=forking\nEnvironment=LOG_LEVEL=error\nTimeoutStopSec=2\nExecStart=wireguard-go {INTERFACE}"
+    );
     [
         (
             USERSPACE_SERVICE,

@@ -1,6 +1,6 @@
 //! Configures WireGuard with wg(8), which speaks to both the kernel and wireguard-go.
 
-use std::io;
+use std::io::{self, Write};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::Path;
 
@@ -32,7 +32,12 @@ pub(crate) async fn open(mesh: &Mesh, key: &Path) -> io::Result<Tunnels> {
             .await?;
     }
     if device.get(1) != Some(&mesh.own.key.as_str()) {
-        command!("wg", "set", INTERFACE, "private-key", key)
+        // Ubuntu's AppArmor profile lets wg open only the files in /etc/wireguard
+        let (input, mut writer) = io::pipe()?;
+        writer.write_all(&std::fs::read(key)?)?;
+        drop(writer);
+        command!("wg", "set", INTERFACE, "private-key", "/dev/stdin")
+            .stdin(input)
             .run(COMMAND_TIMEOUT)
             .await?;
     }

@@ -16,7 +16,7 @@ pub const TABLE: &str = "inet fleet";
 const BRIDGES: [&str; 2] = ["podman*", "cni-podman*"];
 
 /// Returns the table in the syntax of nft(8). Without `owns_range`, the machine has another use for the
-/// addresses of the network, and only ports close.
+/// range, and only the addresses of members are protected.
 pub fn filter(
     mesh: &Mesh,
     ports: &Exposure,
@@ -28,12 +28,20 @@ pub fn filter(
     let inside = Vec::from_iter(inside.map(|it| format!("iifname \"{it}\" accept")));
     let (mut arriving, mut forwarded, mut leaving) = (inside.clone(), inside, Vec::new());
     if owns_range {
+        // the answers of a container on a bridge with another name
+        arriving.push("ct status dnat ct direction reply accept".to_owned());
         arriving.push(format!("ip daddr {range} drop"));
         arriving.push(format!("ip saddr {range} drop"));
         // a relay would tell both ends to talk directly
         leaving.push(format!("oifname \"{INTERFACE}\" icmp type redirect drop"));
         leaving.push(format!(
             "ip daddr {range} oifname != {{ \"lo\", \"{INTERFACE}\" }} drop"
+        ));
+    } else if mesh.network.active
+        && let Some(members) = set(mesh.others.values().map(|it| it.peer.address))
+    {
+        leaving.push(format!(
+            "ip daddr {members} oifname != \"{INTERFACE}\" ct direction original drop"
         ));
     }
     if mesh.network.active {
@@ -42,9 +50,9 @@ pub fn filter(
         if let Some(closed) = set(ports.private().filter(|it| !is_vital(it))) {
             arriving.push("ct direction reply accept".to_owned());
             arriving.extend(admit_members(mesh));
-            // the ports of the hosts behind a machine that is a router stay open
+            // the ports of the hosts behind a machine that is a router stay open; 132 is SCTP
             arriving.push(format!(
-                "meta l4proto {{ tcp, udp }} th dport {closed} fib daddr type != unicast drop"
+                "meta l4proto {{ tcp, udp, 132 }} th dport {closed} fib daddr type != unicast drop"
             ));
         }
         // a neighbor could send packets straight to the address of a container

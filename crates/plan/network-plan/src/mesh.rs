@@ -39,9 +39,12 @@ pub struct Remote {
 pub type Holders = BTreeMap<IpAddr, MachineId>;
 
 impl Mesh {
-    /// Whether the range would hide a route of the machine, or be hidden by it.
-    pub fn collides_with(&self, route: &IpNetwork) -> bool {
-        route.prefix >= WIDEST_ROUTE && route.overlaps(&self.network.range)
+    /// Whether the range would hide a route of the machine, or be hidden by it. Once the machine
+    /// `has_used` the range, a wider route that appears does no harm.
+    pub fn collides_with(&self, route: &IpNetwork, has_used: bool) -> bool {
+        let range = &self.network.range;
+        route.prefix >= (if has_used { range.prefix } else { WIDEST_ROUTE })
+            && route.overlaps(range)
     }
 
     /// Whether machines behind NAT may send their packets for each other through this one.

@@ -59,12 +59,15 @@ impl Machine {
             }
             ["route", to] => {
                 return format!(
-                    "{to} collides: {}\n",
-                    mesh.collides_with(&to.parse().unwrap())
+                    "{to} collides: {}; when it appears later: {}\n",
+                    mesh.collides_with(&to.parse().unwrap(), false),
+                    mesh.collides_with(&to.parse().unwrap(), true)
                 );
             }
             ["state"] => return format!("{:?}\n", self.paths.state(mesh, String::new())),
-            ["filter"] => return filter(mesh, &self.ports, &[2222].into(), true),
+            ["filter", ref how @ ..] => {
+                return filter(mesh, &self.ports, &[2222].into(), how != ["colliding"]);
+            }
             ["plan"] => {
                 let text = self.apply(mesh);
                 assert_eq!(self.apply(mesh), "", "the second plan changes nothing");

@@ -97,12 +97,12 @@ fn describe(fault: &Fault, sources: &[&Host], target: &Host) -> PathProblem {
         Fault::Translated(ip) => (
             format!("{from} cannot reach {to} at its own address, but through NAT at {ip}"),
             format!(
-                "On {to}, run: echo public_ip={ip} >>/etc/fleet/fleet.conf && systemctl reload fleet"
+                "If that address forwards all ports to {to}, run there: echo public_ip={ip} >>/etc/fleet/fleet.conf && systemctl reload fleet"
             ),
         ),
         Fault::LargePacketsLost => (
             format!("Large packets are lost on the way from {from} to {to}, or back"),
-            "Let ICMP pass, or lower the MTU on these machines: ip link set INTERFACE mtu 1400"
+            "Let ICMP pass, or lower the MTU on these machines: ip link set INTERFACE mtu 1360"
                 .to_owned(),
         ),
     };

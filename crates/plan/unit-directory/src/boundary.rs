@@ -23,7 +23,7 @@ use model::{Cluster, DesiredState, Namespace, Requirements};
 use quadlet::{NAMES_NETWORK, QuadletKind, QuadletName};
 use unitfile::{UnitFile, UnitName};
 
-use footprint::{Usage, expanded};
+use footprint::Usage;
 use resource::Resource;
 use tenant::{Tenant, Use, add_names_of_copies, share_networks};
 
@@ -146,7 +146,8 @@ impl<'a> Boundary<'a> {
     }
 
     fn add_mentions(&self, unit: &mut Tenant<'_>) {
-        unit.footprint.add_mentions(&expanded(unit.name, unit.file));
+        unit.footprint
+            .add_mentions(&model::expanded(unit.name, unit.file));
         let used = used_credentials(unit.file);
         for value in used.iter().filter_map(|it| self.credentials.get(&it.name)) {
             let text = String::from_utf8_lossy(value);

@@ -99,6 +99,15 @@ fn the_network_outlasts_its_processes_and_the_quorum() -> Result<()> {
         )?;
         expect_page(m1, &format!("{a2}:8000"), m2)?;
 
+        println!(
+            "a deleted route returns; a wider one, even from before the interface, does no harm"
+        );
+        for change in ["ip route del 10.213.0.0/16 dev fleet0", "systemctl stop fleet:network; ip link delete fleet0; ip route add 10.0.0.0/8 via 10.99.0.1
+             ip route add 192.0.2.0/24 via 10.99.0.1 congctl reno; systemctl start fleet:network"] {
+ sh(m2, change)?;
+ expect_page(m2, &format!("{a1}:8000"), m1)?;
+}
+
         println!("an address follows its unit");
         cluster.start("kv.service", &server("8001", "Address=10.213.255.1/16"))?;
         for holder in [m2, m3] {

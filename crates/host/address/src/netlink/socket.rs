@@ -68,10 +68,14 @@ fn request(message: RouteNetlinkMessage, flags: u16) -> io::Result<Vec<RouteNetl
             if header.flags() & NLM_F_DUMP_INTR != 0 {
                 return Err(io::ErrorKind::Interrupted.into());
             }
-            let answer = NetlinkMessage::deserialize(rest).map_err(io::Error::other)?;
-            match answer.payload {
-                NetlinkPayload::InnerMessage(answer) => answers.push(answer),
-                NetlinkPayload::Error(error) if error.code.is_some() => return Err(error.to_io()),
+            match NetlinkMessage::deserialize(rest).map(|it| it.payload) {
+                Ok(NetlinkPayload::InnerMessage(answer)) => answers.push(answer),
+                Ok(NetlinkPayload::Error(error)) if error.code.is_some() => {
+                    return Err(error.to_io());
+                }
+                // an entry of another program, with an attribute that the library misreads
+                Err(_) if i32::from(header.message_type()) >= libc::NLMSG_MIN_TYPE => {}
+                Err(error) => return Err(io::Error::other(error)),
                 // an acknowledgement, or the end of a list
                 _ => return Ok(answers),
             }

@@ -32,12 +32,12 @@ impl Exposure {
         let mut exposure = Exposure::default();
         exposure.declared.extend(ports.iter().map(|it| it.number));
         for kind in ["Container", "Pod", "Kube"] {
-            let values = file.values(kind, "PublishPort");
-            exposure.declared.extend(
-                values
-                    .filter_map(|it| published(&section.expand(it)))
-                    .flatten(),
-            );
+            if file.has_section(kind) {
+                let mappings = mappings(&crate::expanded(unit, file), kind);
+                exposure
+                    .declared
+                    .extend(mappings.iter().filter_map(|it| published(it)).flatten());
+            }
         }
         for word in public_words(&section) {
             let named = ports.iter().filter(|it| it.name == word);
@@ -84,6 +84,21 @@ fn public_words(section: &Section<'_>) -> Vec<String> {
         .flat_map(|it| it.split_whitespace())
         .map(str::to_owned)
         .collect()
+}
+
+/// The values that podman gets for `--publish`.
+fn mappings(file: &UnitFile, kind: &str) -> Vec<String> {
+    let mut all = Vec::from_iter(file.values(kind, "PublishPort").map(str::to_owned));
+    let mut arguments = file
+        .values(kind, "PodmanArgs")
+        .flat_map(crate::files::words);
+    while let Some(word) = arguments.next() {
+        match word.strip_prefix("--publish").or(word.strip_prefix("-p")) {
+            Some("") => all.extend(arguments.next()),
+            value => all.extend(value.map(|it| it.trim_start_matches('=').to_owned())),
+        }
+    }
+    all
 }
 
 /// The machine's ports in `[[ADDRESS:]PORTS:]PORTS`, unless the address is a loopback address.

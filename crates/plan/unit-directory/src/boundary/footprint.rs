@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::Requirements;
 use model::files::words;
 use quadlet::{Invocation, Mount, MountSource, NETWORK_MODES, Quadlet, QuadletKind};
-use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
+use unitfile::{UnitFile, UnitName, UnitOption};
 
 use super::resource::Resource;
 use crate::namespace::directory_root;
@@ -38,7 +38,7 @@ pub(super) struct Footprint {
 
 impl Footprint {
     pub(super) fn of(unit: &UnitName, file: &UnitFile) -> Footprint {
-        let (mut found, file) = (Footprint::default(), &expanded(unit, file));
+        let (mut found, file) = (Footprint::default(), &model::expanded(unit, file));
         found.claim([Resource::Unit(unit.to_string())]);
         file.read_options()
             .iter()
@@ -279,36 +279,4 @@ fn is_opaque(command: &str) -> bool {
 /// The name of a unit without the prefix of its namespace.
 pub(super) fn written_name<'a>(unit: &'a UnitName, file: &UnitFile) -> &'a str {
     model::Namespace::of(file).map_or(unit.as_str(), |it| it.plain(unit.as_str()))
-}
-
-/// A file as systemd uses it: without the values that an empty one resets, and with the values of
-/// specifiers and of the variables that it sets itself.
-pub(super) fn expanded(unit: &UnitName, file: &UnitFile) -> UnitFile {
-    let assignments = Vec::from_iter(file.values("Service", "Environment").flat_map(words));
-    // a name or a path is short, and long values could multiply the size of the file
-    let short = assignments.iter().filter(|it| it.len() < 256);
-    let variables = BTreeMap::from_iter(short.filter_map(|it| it.split_once('=')));
-    let (mut options, mut reset) = (Vec::new(), BTreeSet::new());
-    for option in file.read_options().iter().rev() {
-        let key = (&option.section, &option.name);
-        // systemd cannot reset dependencies
-        reset.extend((option.value.is_empty() && option.section != "Unit").then_some(key));
-        if reset.contains(&key) {
-            continue;
-        }
-        let mut parts = option.value.split("${");
-        let mut value = parts.next().unwrap_or_default().to_owned();
-        for part in parts {
-            let known = part
-                .split_once('}')
-                .and_then(|(name, rest)| Some([*variables.get(name)?, rest]));
-            value.extend(known.unwrap_or(["${", part]));
-        }
-        options.push(UnitOption {
-            value: expand_specifiers(&value, unit),
-            ..option.clone()
-        });
-    }
-    options.reverse();
-    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
 }

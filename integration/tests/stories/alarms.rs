@@ -96,6 +96,11 @@ fn each_problem_is_sent_once_through_failures_of_the_webhook_the_leader_and_the_
             cluster,
             "Problem: Machine m3 reports: The cluster is not writable",
         )?;
+        cluster.machine("m3")?.read([
+            "sh",
+            "-c",
+            "until test -e /var/lib/fleet/outage.json; do sleep 0.1; done; systemctl restart fleet",
+        ])?;
         ["m2", "m1"]
             .into_iter()
             .try_for_each(|it| cluster.machine(it)?.boot())?;

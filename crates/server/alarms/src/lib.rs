@@ -35,7 +35,12 @@ const TARGET: &str = "alarms/target";
 /// The leader writes this one.
 const SENT: &str = "alarms/sent";
 
+/// What this machine has sent while the store took no note.
+const SENT_OUTAGE: &str = "/var/lib/fleet/outage.json";
+
 const INTERVAL: Duration = Duration::from_secs(10);
+/// The longest pause for a webhook that keeps failing. Public services ban those who do not slow down.
+const MAX_INTERVALS: u32 = 30;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(50);
 
 #[derive(Clone, Default)]
@@ -106,7 +111,11 @@ pub async fn set(vault: &Vault, target: Option<AlarmTarget>) -> io::Result<()> {
 /// The vault cannot be read.
 pub async fn run(vault: Vault, client: Client, is_leader: impl Fn() -> bool) -> io::Result<()> {
     let (sender, mut records) = watch::channel(Records::default());
-    let mut watcher = Watcher::default();
+    let mut watcher = Watcher {
+        sent_outage: serde_json::from_slice(&std::fs::read(SENT_OUTAGE).unwrap_or_default())
+            .unwrap_or_default(),
+        ..Watcher::default()
+    };
     let rounds = async {
         while let Ok(Records {
             target: Some(target),
@@ -124,13 +133,13 @@ pub async fn run(vault: Vault, client: Client, is_leader: impl Fn() -> bool) -> 
                         .report_problems(&client, &target, &vault, sent)
                         .await;
                 }
-                (watcher.problems, watcher.unrecorded) = Default::default();
+                (watcher.problems, watcher.unrecorded, watcher.refusals) = Default::default();
                 Ok(())
             };
             if let Err(error) = round.await {
                 tracing::warn!(error = format!("{error:#}"), "cannot send alarms");
             }
-            sleep(INTERVAL).await;
+            sleep(INTERVAL * watcher.refusals.clamp(1, MAX_INTERVALS)).await;
         }
     };
     tokio::select! {
@@ -146,6 +155,8 @@ struct Watcher {
     unrecorded: Option<Sent>,
     outage: Changes,
     sent_outage: Problems,
+    /// The rounds in a row in which the webhook has failed.
+    refusals: u32,
     last_heartbeat: Option<Instant>,
 }
 
@@ -167,6 +178,11 @@ impl Watcher {
         if let Some(message) = self.outage.observe(&self.sent_outage, &present) {
             webhook::send(target, &message).await?;
             message.note_in(&mut self.sent_outage);
+            os::file::replace_durably(
+                SENT_OUTAGE.as_ref(),
+                serde_json::to_vec(&self.sent_outage)?,
+                0o600,
+            )?;
         }
         Ok(())
     }
@@ -178,7 +194,7 @@ impl Watcher {
         vault: &Vault,
         recorded: Sent,
     ) -> Result<()> {
-        let present = Box::pin(problems::find(client)).await?;
+        let present = Box::pin(problems::find(client, &recorded.open)).await?;
         let sent = self.unrecorded.get_or_insert_with(|| recorded.clone());
         if let Some(message) = self.problems.observe(&sent.open, &present) {
             let result = webhook::send(target, &message)
@@ -191,6 +207,11 @@ impl Watcher {
         {
             sent.failure.clear();
         }
+        self.refusals = if sent.failure.is_empty() {
+            0
+        } else {
+            self.refusals + 1
+        };
         if *sent != recorded {
             vault.update(SENT, |it| *it = Some(sent.clone())).await?;
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::v2::{ClusterStatus, UnitStatus};
 use client::{Client, ClientError};
 use model::deployment::Phase;
+use model::maintenance::REBOOT_JOB;
 
 /// The texts of problems, by what stays the same while each lasts.
 pub(crate) type Problems = BTreeMap<String, String>;
@@ -16,7 +17,8 @@ const MAX_CHARACTERS: usize = 400;
 /// For how many seconds after its latest restart a unit that has crashed is a problem.
 const RECENT_RESTART: u64 = 300;
 
-pub(crate) async fn find(client: &Client) -> Result<Problems, ClientError> {
+/// A machine in a planned reboot gets no problems beyond those that are `open`. That step has a time limit.
+pub(crate) async fn find(client: &Client, open: &Problems) -> Result<Problems, ClientError> {
     let status = ClusterStatus {
         alarm_failure: None,
         ..client.diagnose_cluster().await?
@@ -58,7 +60,7 @@ pub(crate) async fn find(client: &Client) -> Result<Problems, ClientError> {
         .filter(|it| it.state == Phase::Failed);
     found.extend(failed.map(|it| {
         (
-            format!("The latest deployment of {} has failed", it.set),
+            format!("Deployment {} of {} has failed", it.number, it.set),
             it.failures
                 .first()
                 .map(|it| format!("{}: {}", it.unit, it.reason))
@@ -68,7 +70,8 @@ pub(crate) async fn find(client: &Client) -> Result<Problems, ClientError> {
     found.extend(
         units
             .iter()
-            .filter_map(|it| Some((about(&it.name), trouble(it, name)?))),
+            .filter(|it| it.name != REBOOT_JOB)
+            .flat_map(|it| troubles(it, name)),
     );
     // the state of a job no longer shows its failure after a move or a reboot
     let placed = BTreeSet::from_iter(
@@ -106,6 +109,18 @@ pub(crate) async fn find(client: &Client) -> Result<Problems, ClientError> {
         all.next()
             .map(|_| (String::new(), format!("More than {MAX_PROBLEMS} problems"))),
     );
+    if let Ok(reboot) = client.reboot().await
+        && ["rebooting", "returning"].contains(&reboot.step.as_str())
+        && let Some(id) = reboot.machine_ids.get(reboot.done)
+    {
+        let names = [name(id), format!("{id:.8}")];
+        let is_name = |word: &str| {
+            names
+                .iter()
+                .any(|it| it == word.trim_matches(|c: char| !c.is_alphanumeric()))
+        };
+        problems.retain(|key, text| open.contains_key(key) || !text.split(' ').any(is_name));
+    }
     Ok(problems)
 }
 
@@ -124,27 +139,33 @@ fn about(unit: &str) -> String {
     format!("Unit {unit}")
 }
 
-fn trouble(unit: &UnitStatus, name: impl Fn(&str) -> String) -> Option<String> {
+/// Each machine of a global unit has a problem of its own.
+fn troubles(unit: &UnitStatus, name: impl Fn(&str) -> String) -> Vec<(String, String)> {
     if !unit.pending_reason.is_empty() && !unit.skipped {
-        return Some(joined("pending", &unit.pending_reason));
+        return vec![(about(&unit.name), joined("pending", &unit.pending_reason))];
     }
     let now = os::time::unix_time().as_secs();
-    unit.states.iter().find_map(|state| {
-        let (what, why) = match state.activity() {
-            it if it.needs_attention(state.reason()) => (it.as_str(), state.reason()),
-            _ if state.all_restarts() > 1
-                && !state.crash.is_empty()
-                && now.saturating_sub(state.since) < RECENT_RESTART =>
-            {
-                ("restarted repeatedly", &*state.crash)
-            }
-            _ => return None,
-        };
-        Some(joined(
-            &format!("{what} on {}", name(&state.machine_id)),
-            why,
-        ))
-    })
+    unit.states
+        .iter()
+        .filter_map(|state| {
+            let (what, why) = match state.activity() {
+                it if it.needs_attention(state.reason()) => (it.as_str(), state.reason()),
+                _ if state.all_restarts() > 1
+                    && !state.crash.is_empty()
+                    && now.saturating_sub(state.since) < RECENT_RESTART =>
+                {
+                    ("restarted repeatedly", &*state.crash)
+                }
+                _ => return None,
+            };
+            let (subject, machine) = (about(&unit.name), name(&state.machine_id));
+            Some(if unit.global {
+                (format!("{subject} on {machine}"), joined(what, why))
+            } else {
+                (subject, joined(&format!("{what} on {machine}"), why))
+            })
+        })
+        .collect()
 }
 
 fn joined(subject: &str, detail: &str) -> String {

@@ -136,6 +136,7 @@ impl Connection {
                 .keep_alive_timeout(PING_TIMEOUT)
                 .initial_stream_window_size(windows.stream)
                 .initial_connection_window_size(windows.connection)
+                .max_frame_size(windows.stream / 4)
                 .max_header_list_size(MAX_HEADER_BYTES);
             if is_member {
                 // each watch of a client of the store is a stream, and must not delay its requests

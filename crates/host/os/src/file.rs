@@ -81,6 +81,15 @@ pub fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = DirEntry> {
     fs::read_dir(directory).into_iter().flatten().flatten()
 }
 
+/// Lets a pipe hold `bytes`, so that its ends wake each other less often. Other files stay as they are.
+pub fn widen_pipe(pipe: impl std::os::fd::AsFd, bytes: usize) {
+    #[cfg(target_os = "linux")]
+    let _ = nix::fcntl::fcntl(
+        pipe,
+        nix::fcntl::F_SETPIPE_SZ(bytes.try_into().unwrap_or(0)),
+    );
+}
+
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::MetadataExt;

@@ -66,6 +66,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Err(unit_not_found(client, &unit).await);
     }
     let mut command = started.with_context(context)?;
+    os::file::widen_pipe(io::stdin(), MAX_FRAME_BYTES);
+    os::file::widen_pipe(io::stdout(), MAX_FRAME_BYTES);
     let input = command.input();
     let terminal = has_terminal.then(|| RawTerminal::new(input.clone()));
     let _terminal = terminal

@@ -8,7 +8,7 @@ use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 
-use api_types::v2::exec::{Terminal, WindowSize};
+use api_types::v2::exec::{MAX_FRAME_BYTES, Terminal, WindowSize};
 use nix::fcntl::OFlag;
 use nix::pty::{grantpt, posix_openpt, ptsname_r, unlockpt};
 use rustix::termios::{Winsize, tcsetwinsize};
@@ -45,6 +45,7 @@ fn open_pipes() -> io::Result<(Streams, CommandEnds)> {
     for (stream, file) in ["Input", "Output", "Error"].into_iter().zip(&files) {
         // only a process that has the pipe can reach it in /proc
         file.set_permissions(Permissions::from_mode(0o666))?;
+        os::file::widen_pipe(file, MAX_FRAME_BYTES);
         let (process, number) = (std::process::id(), file.as_raw_fd());
         options += &format!("Standard{stream}=file:/proc/{process}/fd/{number}\n");
     }

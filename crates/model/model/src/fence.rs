@@ -29,8 +29,9 @@ use crate::{Machine, MachineId};
 /// stop timeout, in case the machine is configured otherwise.
 pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The time that systemd needs for its jobs and the inaccuracy of its timers.
-const STOP_OVERHEAD: Duration = Duration::from_secs(2);
+/// The time that systemd needs for its jobs and the inaccuracy of its timers. With the drift of a
+/// short lease, it stays below two seconds: claims count whole seconds.
+const STOP_OVERHEAD: Duration = Duration::from_millis(1900);
 
 /// How long a unit with `VolumeMode=replicate` may take to stop when the lease has ended. It is killed
 /// after that: the next machine continues without its last writes in any case.
@@ -227,7 +228,7 @@ mod tests {
     #[test]
     fn stopped_after_adds_overhead_and_clock_drift_without_overflow() {
         let seconds = Duration::from_secs;
-        assert_eq!(stopped_after(seconds(30), seconds(70)), seconds(73));
+        assert_eq!(stopped_after(seconds(30), seconds(70)).as_millis(), 72_900);
         assert_eq!(
             stopped_after(seconds(30), seconds(u64::MAX - 1)),
             Duration::MAX

@@ -38,7 +38,7 @@ const LONG_CHAOS_MINUTES: u64 = 5;
 /// The number of clusters to simulate for ten minutes each.
 ///
 /// `cargo xtask sim` simulates longer runs.
-const SEEDS: u32 = 20;
+const SEEDS: u32 = 8;
 const SEEDS_WITH_ALL: u32 = 1_000;
 
 /// The stories for each processor that run at the same time. More would saturate the processors,

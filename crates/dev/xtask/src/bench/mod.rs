@@ -8,8 +8,10 @@ mod cpu;
 mod detect;
 mod exec;
 mod files;
+mod growth;
 mod health;
 mod idle;
+mod images;
 mod journal;
 mod names;
 mod network;
@@ -36,6 +38,9 @@ use crate::deps;
 
 /// The time limit for a cluster to recover from a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
+
+/// The domains of benchmarks are plain HTTP, so no authority is asked.
+const ENABLE_FRONT: &str = "cluster front enable";
 
 /// Options of `cargo xtask bench`.
 #[derive(Args)]
@@ -91,7 +96,15 @@ enum Benchmark {
     /// Throughput and round trip of the cluster's network beside a plain WireGuard, and the cost of a join
     Network(network::Options),
     /// Failed requests behind a load balancer during changes and faults
-    Serve,
+    Serve {
+        /// Measure only the updates of a single instance behind the front
+        #[arg(long)]
+        single: bool,
+    },
+    /// Time of commands with 100 and 1,000 sets and domains, and their namespaces and volumes
+    Growth(growth::Options),
+    /// Time until an image with one new layer runs on three machines, beside a registry
+    Images,
 }
 
 /// Builds and runs a benchmark.
@@ -104,12 +117,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Scale(scale_options) => scale::run(scale_options, options.etcd),
         Benchmark::Units(units_options) => units::run(units_options),
         Benchmark::Containers(own_options) => {
-            deps::ensure()?;
-            deps::ensure_releases()?;
-            containers::run(
-                &boot_in(Lab::unique("bench")?.with_podman()?, 3, options)?,
-                own_options,
-            )
+            containers::run(&boot_with_podman(3, options)?, own_options)
         }
         Benchmark::Cluster(own_options) => {
             deps::ensure()?;
@@ -140,9 +148,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             deps::ensure_applications()?;
             replicate::run(|| boot_cluster(options), own_options)
         }
-        Benchmark::Serve => {
+        Benchmark::Growth(own_options) => {
             deps::ensure_applications()?;
-            serve::run(&boot_cluster(options)?)
+            growth::run(&boot_cluster(options)?, own_options)
+        }
+        Benchmark::Images => images::run(&boot_with_podman(4, options)?),
+        Benchmark::Serve { single } => {
+            deps::ensure_applications()?;
+            serve::run(&boot_cluster(options)?, *single)
         }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
         Benchmark::Apply(apply_options) => apply::run(&boot_cluster(options)?, apply_options),
@@ -168,6 +181,12 @@ fn programs() -> Result<Fleet> {
 fn boot_cluster(options: &Options) -> Result<Cluster> {
     deps::ensure()?;
     boot_in(Lab::unique("bench")?, 3, options)
+}
+
+fn boot_with_podman(machines: usize, options: &Options) -> Result<Cluster> {
+    deps::ensure()?;
+    deps::ensure_releases()?;
+    boot_in(Lab::unique("bench")?.with_podman()?, machines, options)
 }
 
 fn boot_in(lab: Lab, machines: usize, options: &Options) -> Result<Cluster> {

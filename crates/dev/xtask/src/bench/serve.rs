@@ -5,6 +5,8 @@
 //! the endpoints, without checks and without a delay before a stop. Docker Swarm's routing needs IPVS,
 //! which the kernels of many virtual machines lack.
 
+mod single;
+
 use std::fs::{self, File};
 use std::thread::sleep;
 use std::time::Duration;
@@ -74,7 +76,11 @@ const LAST_READY: [(&str, Disruption, Disruption); 2] = [
     ),
 ];
 
-pub(crate) fn run(cluster: &Cluster) -> Result<()> {
+pub(crate) fn run(cluster: &Cluster, only_single: bool) -> Result<()> {
+    single::run(cluster)?;
+    if only_single {
+        return Ok(());
+    }
     deploy(cluster, 1, THREE)?;
     start_fronts(cluster)?;
     let log = cluster.lab.folder().join("failed-requests");

@@ -99,8 +99,11 @@ pub(super) fn compare(
     println!("\n{units} units on {machines} machines, {rounds} rounds");
     for round in 0..rounds {
         fleet_times.push(start_with_fleet(cluster, round, units)?);
-        systemctl_times.push(start_with_systemctl(cluster, round, units)?);
+        systemctl_times.push(start_with_systemctl(cluster, round, units, "")?);
     }
+    // the cost of the system bus, which systemctl bypasses as root
+    start_with_systemctl(cluster, rounds, units, "SYSTEMCTL_FORCE_BUS=1 ")?;
+
     Ok((median(fleet_times), median(systemctl_times)))
 }
 
@@ -131,7 +134,12 @@ fn start_with_fleet(cluster: &Cluster, round: usize, units: usize) -> Result<Dur
 }
 
 /// Starts an equal share of the units on each machine with systemctl, without fleetd, then removes them.
-fn start_with_systemctl(cluster: &Cluster, round: usize, units: usize) -> Result<Duration> {
+fn start_with_systemctl(
+    cluster: &Cluster,
+    round: usize,
+    units: usize,
+    variables: &str,
+) -> Result<Duration> {
     let names = (0..units / cluster.lab.machines().len())
         .map(|number| format!("loop{round}x{number}.service"))
         .collect::<Vec<_>>()
@@ -147,11 +155,11 @@ fn start_with_systemctl(cluster: &Cluster, round: usize, units: usize) -> Result
     let start = Instant::now();
     run_on_all_machines(
         cluster,
-        &format!("systemctl daemon-reload && systemctl start {names}"),
+        &format!("systemctl daemon-reload && {variables}systemctl start {names}"),
     )?;
     let duration = start.elapsed();
     println!(
-        "  systemctl start on each machine: {:.0} ms; {}",
+        "  {variables}systemctl start on each machine: {:.0} ms; {}",
         millis(duration),
         CpuTimes::read(cluster).since(&cpu_before)
     );

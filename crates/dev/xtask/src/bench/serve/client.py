@@ -6,7 +6,7 @@ import asyncio, itertools, sys, time
 async def succeeds(address):
     reader, writer = await asyncio.open_connection(address, 80)
     try:
-        writer.write(b"GET /hostname HTTP/1.0\r\n\r\n")
+        writer.write(b"GET /hostname HTTP/1.0\r\nHost: example.com\r\n\r\n")
         return (await reader.read())[8:13] == b" 200 "
     finally:
         writer.close()

@@ -1,0 +1,56 @@
+//! `bench images`: an image with one new layer reaches three machines, with its unit and through a registry.
+
+use anyhow::Result;
+use integration::{Cluster, ImageRegistry};
+
+use super::median_and_worst;
+use super::start::run_script;
+
+const BASE_MIB: u32 = 200;
+const LAYER_MIB: u32 = 20;
+
+/// `m1` builds the images, and runs no unit.
+pub(crate) fn run(cluster: &Cluster) -> Result<()> {
+    let (registry, laptop) = (
+        ImageRegistry::start(&cluster.lab, false)?,
+        cluster.machine("m1")?,
+    );
+    let address = ImageRegistry::address();
+    registry.push(laptop, "base:1", "exec sleep 1000000", BASE_MIB)?;
+    println!("\nSeconds for {LAYER_MIB} new MiB on {BASE_MIB} known ones, median / worst");
+    for (way, option, send) in [
+        ("sent", "ImageFrom=podman", ":"),
+        ("pushed", "", "podman push -q"),
+    ] {
+        let update = |tag| {
+            let image = format!("{address}/{way}:{tag}");
+            laptop.write_file(
+                "/root/image/Containerfile",
+                format!("FROM {address}/base:1\nCOPY layer /\n"),
+            )?;
+            laptop.write_file(
+                format!("/root/{way}/{way}.container"),
+                format!(
+                    "[Container]\nImage={image}\nRunInit=true\n[X-Fleet]\n{option}\nGlobal=yes\n\
+                 MachineMetadata=name=m2 name=m3 name=m4\nUpdateParallelism=3\nUpdateSettleSec=0\n"
+                ),
+            )?;
+            run_script(
+                laptop,
+                &format!(
+                    "cd /root/image; head -c {LAYER_MIB}M /dev/urandom >layer; podman build -qt {image} . && sync"
+                ),
+            )?;
+            run_script(
+                laptop,
+                &format!("{send} {image} && fleetctl apply /root/{way}"),
+            )
+        };
+        update(0)?;
+        println!(
+            "  {way:8}{}",
+            median_and_worst(&(1..=3).map(update).collect::<Result<Vec<_>>>()?)
+        );
+    }
+    Ok(())
+}

@@ -6,7 +6,7 @@ License: Apache-2.0
 Group: System Environment/Daemons
 Packager: @maintainer@
 Requires: systemd, dbus
-Recommends: rsync, btrfs-progs, restic, wireguard-tools, nftables
+Recommends: rsync, btrfs-progs, restic, wireguard-tools, nftables, ca-certificates
 Conflicts: fleet
 
 # the programs are stripped already

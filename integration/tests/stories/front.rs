@@ -166,6 +166,12 @@ fn planned_changes_cost_no_request() -> Result<()> {
             ] {
                 cluster.fleetctl(command)?;
             }
+            cluster.write_unit("renamed/server.py", SERVER)?;
+            cluster.write_unit(
+                "renamed/site.service",
+                &application("v1", "shop.example.com"),
+            )?;
+            cluster.fleetctl("apply --prune --set shop renamed")?;
             cluster
                 .machine("m1")?
                 .read(["systemctl", "restart", "fleet"])
@@ -176,7 +182,7 @@ fn planned_changes_cost_no_request() -> Result<()> {
 
 fn sites_have_paths_and_their_own_directives_and_certificates() -> Result<()> {
     const OWN: &str = "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=own -days 90 \
-        -addext subjectAltName=DNS:own.example.org -keyout own.key -out own.pem; truncate -s 50M upload";
+        -addext subjectAltName=DNS:own.example.org,DNS:www.example.com -keyout own.key -out own.pem; truncate -s 50M upload";
     const ECHO: &str = r"exec 3<>/dev/tcp/10.99.0.11/80
         printf 'GET / HTTP/1.1\r\nHost: plain.example.org\r\nConnection: Upgrade\r\nUpgrade: websocket\r\n\r\n' >&3
         while read -r line && [ ${#line} -gt 1 ]; do :; done <&3; echo ping >&3; head -1 <&3";
@@ -234,7 +240,11 @@ fn sites_have_paths_and_their_own_directives_and_certificates() -> Result<()> {
                 .status
                 .success()
         );
-        direct("shop.example.com", "respond /admin* 403")?;
+        // an error that has no page must not reach the unit
+        direct(
+            "shop.example.com",
+            "error /admin* 403\nhandle_errors {\nrespond /other down\n}",
+        )?;
         direct("www.example.com", "redir https://shop.example.com{uri}")?;
         expect("https://www.example.com/admin", "403")?;
 

@@ -74,6 +74,23 @@ impl Vault {
         }
     }
 
+    /// Encrypts all values with the present key. One that is written meanwhile has it already.
+    pub(crate) async fn encrypt_again(&self) -> io::Result<()> {
+        let cipher = self.cipher().await?;
+        for entry in self.0.vault_entries("").await.map_err(io::Error::other)? {
+            // a damaged one is reported by its reader
+            if let Some(stored) = &entry.value
+                && let Ok(value @ Some(_)) = cipher.encrypt_again(&label(&entry.name), stored)
+            {
+                self.0
+                    .put_vault_entry(VaultEntry { value, ..entry })
+                    .await
+                    .map_err(io::Error::other)?;
+            }
+        }
+        Ok(())
+    }
+
     async fn write(&self, name: &str, revision: i64, plain: Option<Vec<u8>>) -> io::Result<bool> {
         let cipher = self.cipher().await?;
         let value = plain

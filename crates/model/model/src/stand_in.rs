@@ -67,6 +67,14 @@ pub(crate) fn refusal(unit: &UnitName, file: &UnitFile, it: &Requirements) -> Op
             file.values(SECTION, PORT).any(|it| it.contains('%')),
             "the second copy has no number for its Port=; use Port=NAME:auto",
         ),
+        (
+            file.values(SECTION, "Domain").any(|it| it.contains('%')),
+            "the second copy would have another Domain=",
+        ),
+        (
+            file.values(SECTION, "Domain").any(|it| !it.is_empty()) && !tells_readiness(file),
+            "the second copy would get requests before it listens; add HealthCheck=",
+        ),
     ];
     if let Some((_, reason)) = rules.iter().find(|it| it.0) {
         return Some((*reason).to_owned());
@@ -80,5 +88,12 @@ pub(crate) fn refusal(unit: &UnitName, file: &UnitFile, it: &Requirements) -> Op
         let names_files = rests.any(|it| it.is_empty() || it.starts_with(['/', ' ', ':', '"']));
         (names_files || (EXCLUSIVE.contains(&name.as_str()) && is_constant))
             .then(|| format!("two copies would share {name}={value}; put %N in place of the name"))
+    })
+}
+
+fn tells_readiness(file: &UnitFile) -> bool {
+    file.read_options().iter().any(|it| match it.name.as_str() {
+        "Type" => it.value.starts_with("notify") || it.value == "forking",
+        name => ["HealthCheck", "HealthCmd", "Notify", "ExecStartPost"].contains(&name),
     })
 }

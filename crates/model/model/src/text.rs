@@ -37,10 +37,14 @@ pub fn age(since: u64, now: u64) -> String {
     if since == 0 {
         return String::new();
     }
-    let seconds = now.saturating_sub(since);
+    format!("{} ago", rough_span(now.saturating_sub(since)))
+}
+
+/// A number of seconds in its largest unit: `3h`.
+pub fn rough_span(seconds: u64) -> String {
     let units = [86_400, 3_600, 60];
     let unit = units.into_iter().find(|unit| seconds >= *unit).unwrap_or(1);
-    format!("{} ago", format_time_span(seconds - seconds % unit))
+    format_time_span(seconds - seconds % unit)
 }
 
 /// Quotes a word for a shell if necessary.

@@ -9,7 +9,10 @@ use model::domain::Domain;
 use crate::Converter;
 use crate::unit::Unit;
 use crate::variables::{CLOSE, OPEN};
-use crate::yaml::Node;
+use crate::yaml::{Node, Value};
+
+/// The usual names of ports 80 and 443 in Traefik. Another one may be private.
+const PUBLIC_ENTRIES: [&str; 5] = ["web", "websecure", "web-secure", "http", "https"];
 
 /// What a label asks of its proxy.
 enum Label<'a> {
@@ -20,8 +23,10 @@ enum Label<'a> {
 }
 
 impl Converter<'_> {
-    pub(crate) fn convert_domains(&mut self, name: &str, service: &Node, unit: &mut Unit) {
-        let places = [Some(service), service.get("deploy")].into_iter().flatten();
+    pub(crate) fn convert_domains(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
+        let places = [Some(&*service), service.get("deploy")]
+            .into_iter()
+            .flatten();
         let labels = Vec::from_iter(
             places
                 .filter_map(|it| it.get("labels").cloned())
@@ -63,16 +68,28 @@ impl Converter<'_> {
         let [port] = Vec::from_iter(ports)[..] else {
             return self.report(first, format!("{name} has no Domain=, which needs exactly one port; name it in a label or in \"expose\""));
         };
-        if service
-            .get("network_mode")
-            .is_some_and(|it| it.text() == "host")
-        {
-            unit.add_to("X-Fleet", "Port", &format!("http:{port}"));
-        } else {
-            unit.add("PublishPort", &format!("{OPEN}PORT_HTTP{CLOSE}:{port}"));
-            unit.add_to("X-Fleet", "Port", "http:auto");
-        }
+        match service.get("network_mode").map_or("", Node::text) {
+"host" => unit.add_to("X-Fleet", "Port", &format!("http:{port}")),
+"" | "bridge" | "default" => { unit.add("PublishPort", &format!("{OPEN}PORT_HTTP{CLOSE}:{port}")); unit.add_to("X-Fleet", "Port", "http:auto"); }
+_ => return self.report(first, format!("{name} has no Domain=, as its network_mode publishes no port; move the labels to the service that has the network")),
+}
         unit.add_to("X-Fleet", "Domain", &Vec::from_iter(domains).join(" "));
+        remove_labels(service);
+        service
+            .get_mut("deploy")
+            .into_iter()
+            .for_each(remove_labels);
+    }
+}
+
+/// `apply` would take `{{upstreams}}` for a variable.
+fn remove_labels(place: &mut Node) {
+    let stays =
+        |key: &str| !["caddy", "traefik"].contains(&words(key.split('=').next().unwrap_or(key))[0]);
+    match place.get_mut("labels").map(|it| &mut it.value) {
+        Some(Value::Map(entries)) => entries.retain(|it| stays(&it.0)),
+        Some(Value::List(items)) => items.retain(|it| stays(it.text())),
+        _ => {}
     }
 }
 
@@ -101,14 +118,16 @@ fn read<'a>(key: &str, value: &'a str) -> Option<Label<'a>> {
             "server",
             "port",
         ] => Label::Port(value),
+        ["traefik", "http", "routers", _, "service"] if !value.contains('@') => Label::Nothing,
+        ["traefik", "http", "routers", _, "entrypoints"]
+            if value
+                .split(',')
+                .all(|it| PUBLIC_ENTRIES.contains(&it.trim())) =>
+        {
+            Label::Nothing
+        }
         ["traefik", "enable" | "docker" | "swarm", ..]
-        | [
-            "traefik",
-            "http",
-            "routers",
-            _,
-            "entrypoints" | "service" | "priority" | "tls",
-        ]
+        | ["traefik", "http", "routers", _, "priority" | "tls"]
         | ["traefik", "http", "routers", _, "tls", "certresolver"] => Label::Nothing,
         ["caddy"] => Label::Domains(
             value

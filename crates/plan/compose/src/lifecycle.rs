@@ -202,7 +202,7 @@ impl Converter<'_> {
         if let Some(order) = updates.take("order").filter(|it| it.text() != "stop-first") {
             self.note(
                 &order,
-                "an update stops each instance before it starts its new version",
+                "an update stops each instance before it starts its new version, unless you add UpdateOrder=start-first in [X-Fleet]",
             );
         }
         let mut placement = deploy.take("placement").unwrap_or_default();

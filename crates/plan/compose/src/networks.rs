@@ -24,6 +24,9 @@ impl Converter<'_> {
             if !has_own_ports {
                 self.note(&port, "podman ignores this port, because of network_mode");
             }
+            if self.project.uses_front() && matches!(text.rsplit(':').nth(1), Some("80" | "443")) {
+                self.report(&port, "the front has this port; remove the project's own proxy, or give the service a Domain= instead");
+            }
             if let Some((address, target)) = without_published_port(&text) {
                 if has_own_ports {
                     self.publish_automatic_port(&port, address, target, unit);

@@ -42,7 +42,7 @@ impl Converter<'_> {
         }
         self.convert_command_secrets(name, &service, &mut unit);
         self.convert_command(&mut service, &mut unit);
-        self.convert_domains(name, &service, &mut unit);
+        self.convert_domains(name, &mut service, &mut unit);
         self.convert_networks(name, &mut service, &mut unit);
         self.convert_mounts(name, &mut service, &mut unit);
         self.convert_secrets(&mut service, &mut unit);

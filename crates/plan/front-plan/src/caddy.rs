@@ -34,11 +34,28 @@ pub fn own_handler(adapted: &Value) -> Result<Value, String> {
                 .to_owned(),
         );
     }
-    Ok(json!({"handler": "subroute", "routes": server["routes"], "errors": server["errors"]}))
+    let mut errors = server["errors"].clone();
+    if let Some(Value::Array(routes)) = errors.get_mut("routes") {
+        // a request whose error has no answer, such as a wrong password, would go on to the unit
+        routes.push(json!({"handle": [status("{http.error.status_code}")]}));
+    }
+    Ok(json!({"handler": "subroute", "routes": server["routes"], "errors": errors}))
 }
 
 /// The whole configuration.
 pub fn configuration(front: &Front, own: &OwnHandlers) -> Value {
+    let (mut certificates, mut policies) = (Vec::new(), Vec::new());
+    for host in front.hosts.keys() {
+        if let Some(it) = front.certificate(host) {
+            // A certificate may also name other hosts. Caddy 2.6 keeps one tag of those that are equal.
+            let tags = [format!("{}-{}", it.begins, it.expires)];
+            certificates.push(json!({"certificate": it.pem, "key": it.pem, "tags": tags}));
+            policies.push(
+                json!({"match": {"sni": [host]}, "certificate_selection": {"any_tag": tags}}),
+            );
+        }
+    }
+    policies.push(json!({}));
     let server = |port: &str, is_plain| {
         let sites = front
             .hosts
@@ -55,15 +72,9 @@ pub fn configuration(front: &Front, own: &OwnHandlers) -> Value {
             "protocols": ["h1", "h2"],
             "read_header_timeout": "1m",
             "logs": front.settings.access_log.then(|| json!({})),
-            "tls_connection_policies": (!is_plain).then(|| json!([{}])),
+            "tls_connection_policies": (!is_plain).then_some(&policies),
         })
     };
-    let certificates = front
-        .hosts
-        .keys()
-        .filter_map(|host| front.certificate(host));
-    let certificates =
-        Vec::from_iter(certificates.map(|it| json!({"certificate": it.pem, "key": it.pem})));
     json!({
         "admin": {"listen": ADMIN, "config": {"persist": false}},
         "apps": {
@@ -139,6 +150,6 @@ fn proxy(front: &Front, domain: &Domain) -> Value {
     })
 }
 
-fn status(code: u16) -> Value {
+fn status(code: impl serde::Serialize) -> Value {
     json!({"handler": "static_response", "status_code": code})
 }

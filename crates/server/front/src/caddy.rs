@@ -1,14 +1,16 @@
 //! Drives Caddy, and its service `fleet:front.service`.
 
+use std::io;
 use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
 use front_plan::caddy::{ADMIN, own_handler};
 use os::command;
 use os::own_service::{OwnService, systemctl};
-use os::program::{Run, find, service};
+use os::program::{Run, find, service, service_with_input};
 use serde_json::Value;
+use tokio::io::AsyncWriteExt;
+use tokio::time::timeout;
 
 const SERVICE: OwnService = OwnService("fleet:front.service");
 
@@ -18,29 +20,39 @@ const NEXT_CONFIGURATION: &str = "/run/fleet/front.json";
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Runs the Caddy `$0` on the directives in its input. It has a `/tmp` of its own.
+const ADAPT: &str = "cd /tmp; cat >directives; echo ':80 {\n\timport directives\n}' >Caddyfile
+    HOME=/tmp $0 adapt --validate --config Caddyfile || exit 65";
+
 /// Returns the handler for the directives of one site, or why Caddy refuses them.
 ///
 /// # Errors
 /// Caddy cannot be run.
 pub async fn adapt(directives: &str) -> io::Result<Result<Value, String>> {
-    let directory = tempfile::tempdir()?;
-    let path = directory.path();
-    fs::write(path.join("Caddyfile"), ":80 {\n\timport directives\n}\n")?;
-    fs::write(path.join("directives"), format!("{directives}\n"))?;
-    let mut adapt = command!("caddy", "adapt", "--validate", "--config", "Caddyfile");
-    let ended = adapt
-        .current_dir(path)
-        .env("HOME", path)
-        .start()?
-        .wait(TIMEOUT)
-        .await?;
-    let without_path = |text: &str| text.replace(&format!("{}/", path.display()), "");
-    if !ended.status.success() {
-        return Ok(Err(without_path(&complaint(&ended.errors))));
+    let caddy = find("caddy")?.display().to_string();
+    // with more rights than the front, it would accept files that the front cannot read
+    let options = ["--property=DynamicUser=yes".to_owned()];
+    let mut process = service_with_input(
+        "systemd-run",
+        "Check directives",
+        &options,
+        &["/bin/sh", "-ec", ADAPT, &caddy],
+    )
+    .start()?;
+    if let Some(mut input) = process.input.take() {
+        timeout(
+            TIMEOUT,
+            input.write_all(format!("{directives}\n").as_bytes()),
+        )
+        .await??;
     }
-    Ok(own_handler(&serde_json::from_str(&without_path(
-        &ended.output,
-    ))?))
+    let ended = process.wait(TIMEOUT).await?;
+    if ended.status.code() == Some(65) {
+        return Ok(Err(
+            complaint(&ended.errors).replace("/tmp/directives", "directives")
+        ));
+    }
+    Ok(own_handler(&serde_json::from_str(&ended.checked()?)?))
 }
 
 /// systemd removes the socket when the service ends.

@@ -83,8 +83,20 @@ async fn order(front: &Front, host: &str) -> Result<Certificate> {
     order
         .finalize_csr(request.serialize_request(&key)?.der())
         .await?;
-    let chain = order.poll_certificate(&POLLING).await?;
+    let chain = download(&mut order).await?;
     check_certificate(host, format!("{chain}\n{}", key.serialize_pem()))
+}
+
+/// The certificate counts against the authority's limit, even if it is never fetched.
+async fn download(order: &mut Order) -> Result<String> {
+    for pause in [2, 10, 30] {
+        match order.poll_certificate(&POLLING).await {
+            Err(Error::Timeout(_)) => break,
+            Err(_) => tokio::time::sleep(Duration::from_secs(pause)).await,
+            Ok(chain) => return Ok(chain),
+        }
+    }
+    Ok(order.poll_certificate(&POLLING).await?)
 }
 
 /// The authority creates the account, or returns the one that has this key.

@@ -42,6 +42,10 @@ pub fn check_certificate(host: &str, pem: String) -> Result<Certificate> {
         .context("the private key is not that of the first certificate")?;
     rustls::client::verify_server_name(&(&leaf).try_into()?, &host.try_into()?)?;
     let (_, parsed) = x509_parser::parse_x509_certificate(&leaf)?;
+    anyhow::ensure!(
+        parsed.raw_serial() < &[0x80][..],
+        "Caddy refuses a certificate with a negative serial number"
+    );
     let life = parsed.validity();
     Ok(Certificate {
         pem,

@@ -1,6 +1,7 @@
 # The package's own service would take port 80.
 systemctl mask --quiet caddy.service
 if command -v apt-get; then
+    apt-get update || :
     DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 \
         apt-get install --yes --no-remove -o DPkg::Lock::Timeout=600 caddy ca-certificates
 else

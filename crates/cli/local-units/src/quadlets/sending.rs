@@ -1,9 +1,9 @@
 //! Sends images from this computer's podman or Docker (`ImageFrom=`).
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context, Result, bail};
 use api_types::warning::WarningKind;
@@ -157,14 +157,23 @@ async fn inspect(engine: &str, name: &str) -> Result<(Digest, String)> {
 
 /// Writes the configuration and the layers to the [`IMAGE_DIRECTORY`]. Both programs write this kind of archive.
 async fn save(engine: &str, id: Digest, directory: &Path) -> Result<()> {
-    let [archive, unpacked, image] =
-        ["archive", "unpacked", IMAGE_DIRECTORY].map(|it| directory.join(it));
-    command!(engine, "save", id.to_string())
-        .stdout(File::create(&archive)?)
+    let [unpacked, image] = ["unpacked", IMAGE_DIRECTORY].map(|it| directory.join(it));
+    let ((mut archive, output), target) = (io::pipe()?, unpacked.clone());
+    os::file::widen_pipe(&archive, 1 << 20);
+    let unpacking = tokio::task::spawn_blocking(move || {
+        tar::Archive::new(&mut archive).unpack(target)?;
+        io::copy(&mut archive, &mut io::sink())
+    });
+    // Docker with containerd's store needs the prefix
+    let written = command!(engine, "save", format!("sha256:{id}"))
+        .stdout(output)
         .run(NO_LIMIT)
-        .await?;
-    tar::Archive::new(File::open(&archive)?).unpack(&unpacked)?;
-    fs::remove_file(archive)?;
+        .await;
+    // either failure causes the other
+    match (written, unpacking.await?) {
+        (Err(first), Err(second)) => return Err(second).context(first),
+        (written, read) => written.and(read)?,
+    };
     let [saved]: [Saved; 1] = serde_json::from_slice(&fs::read(unpacked.join("manifest.json"))?)?;
     fs::create_dir(&image)?;
     for (index, file) in [saved.config].iter().chain(&saved.layers).enumerate() {

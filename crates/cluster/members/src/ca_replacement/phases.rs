@@ -114,7 +114,7 @@ async fn participants(
     Ok(described.collect().await)
 }
 
-/// Encrypts all versions of all credentials with the key of the new CA.
+/// Encrypts all versions of all credentials, and the vault, with the key of the new CA.
 pub(super) async fn encrypt_credentials_again(records: &IdentityRecords) -> anyhow::Result<()> {
     let authority = records.authority().await?.context("the store has no CA")?;
     let cipher = CredentialCipher::new(&authority.key, &authority.retired_credential_keys)?;
@@ -129,5 +129,5 @@ pub(super) async fn encrypt_credentials_again(records: &IdentityRecords) -> anyh
         let updated = records.update_credential_value(&name, &version, encrypt);
         updated.await?;
     }
-    Ok(())
+    Ok(crate::Vault(records.clone()).encrypt_again().await?)
 }

@@ -119,7 +119,7 @@ impl DomainStatus {
     /// Says how long the certificate lasts. `now` is in seconds since the Unix epoch.
     pub fn certificate(&self, now: u64) -> String {
         match self.expires {
-            Some(end) if end > now => format!("expires in {}", model::text::age(now, end)),
+            Some(end) if end > now => format!("expires in {}", model::text::rough_span(end - now)),
             Some(_) => "expired".to_owned(),
             None if self.awaits_certificate() => "ordered".to_owned(),
             None => "none".to_owned(),

@@ -59,6 +59,14 @@ impl Step<'_> {
         match verdict {
             Verdict::Healthy => true,
             Verdict::Unsettled => false,
+            // without room for a stand-in, the other instances cover for this one
+            Verdict::Pending(_)
+                if self.rollout.targets.keys().any(|it| {
+                    it.unit != unit && readiness(self.cluster, it) == Readiness::Ready
+                }) =>
+            {
+                true
+            }
             // a rollback must end
             _ if is_restoring => true,
             Verdict::Failed(it) | Verdict::Pending(it) => {

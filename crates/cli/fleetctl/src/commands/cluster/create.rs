@@ -72,7 +72,13 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         hosts = Host::inspect_all(&options.hosts).await?;
     }
     let client = new_client(global, Servers::of_user_file(&file)?, Arc::new(Direct))?;
-    let members = client.cluster_status().await.with_context(|| format!("Unable to reach the cluster of {shown} (open its port for this computer; for another cluster, choose a --name)"))?.members;
+    // as a context, the advice for a fleetd that is down would replace this one
+    let unreachable = |error| {
+        anyhow::anyhow!(
+            "Unable to reach the cluster of {shown}: {error}\nOpen its port for this computer. For a new cluster, delete that file or choose a --name."
+        )
+    };
+    let members = client.cluster_status().await.map_err(unreachable)?.members;
     anyhow::ensure!(
         hosts
             .iter()

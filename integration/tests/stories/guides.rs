@@ -19,6 +19,15 @@ mod long {
         sections.iter().try_for_each(follow)
     }
 
+    /// Starts a service that a page takes for granted on this machine.
+    fn start_on(cluster: &Cluster, machine: &str, unit: &str, options: &str) -> Result<()> {
+        cluster.write_unit(unit, &format!("{SLEEP}{options}"))?;
+        cluster.fleetctl("cordon m1 m2 m3")?;
+        cluster.fleetctl(&format!("uncordon {machine}"))?;
+        cluster.fleetctl(&format!("start {unit}"))?;
+        cluster.fleetctl("uncordon m1 m2 m3").map(drop)
+    }
+
     /// Copies the examples, with addresses in the lab's network.
     fn copy_examples(cluster: &Cluster) -> Result<()> {
         copy_unit_files(cluster, "examples")?;
@@ -47,11 +56,15 @@ mod long {
         files: "guides/files.md",
         health: "guides/health-checks.md",
         jobs: "guides/jobs.md",
-        load: "guides/load.md",
-        drain: "guides/maintenance.md",
         placement: "guides/placement.md",
-        storage: "guides/file-storage.md",
         page: "guides/web-page.md",
+    }
+
+    #[test]
+    fn drain() -> Result<()> {
+        let cluster = boot("guide-drain")?;
+        start_on(&cluster, "m2", "api.service", "")?;
+        guide::follow(&cluster, "guides/maintenance.md")
     }
 
     #[test]
@@ -67,9 +80,7 @@ mod long {
         let cluster = boot("guide-volumes")?;
         follow(&cluster, "volumes", &["Let the data follow"])?;
         let sections = [
-            "Back up now",
-            "Verify",
-            "Restore",
+            "Back up, verify and restore",
             "Delete backups",
             "Keep backups outside of the cluster",
         ];
@@ -81,7 +92,11 @@ mod long {
     #[test]
     fn replication() -> Result<()> {
         let cluster = boot("guide-replicas")?;
-        follow(&cluster, "replication", &["Replicate a volume"])?;
+        follow(
+            &cluster,
+            "volumes",
+            &["Let the data follow", "Replicate a volume"],
+        )?;
         let find = [
             "grep",
             "-rh",
@@ -95,7 +110,7 @@ mod long {
         cluster.wait_for_replicas("db")?;
         cluster.machine("m2")?.kill()?;
         wait_for_output(&cluster, "exec db redis-cli ping", "PONG")?;
-        follow(&cluster, "replication", &["When the machine is lost"])
+        follow(&cluster, "volumes", &["After a failover"])
     }
 
     #[test]
@@ -110,11 +125,8 @@ mod long {
     fn migrate_from_fleet() -> Result<()> {
         let lab = crate::migration::two_clusters()?;
         let old = lab.machine("m2")?;
-        let unit = format!("{SLEEP}[X-Fleet]\nMachineMetadata=role=web\n");
-        old.write_file("/root/web.service", unit)?;
-        let start = "echo metadata=role=web >>/etc/fleet/fleet.conf; systemctl reload fleet; \
-                     fleetctl start /root/web.service";
-        old.read(["sh", "-ec", start])?;
+        old.write_file("/root/web.service", SLEEP)?;
+        old.read(["fleetctl", "start", "/root/web.service"])?;
         guide::follow_in(&lab, "guides/migrate-from-fleet.md")
     }
 
@@ -126,7 +138,9 @@ mod long {
             "Encrypt backups",
             "Restore all records",
         ];
-        follow(&boot("guide-backup")?, "backup", &sections)
+        let cluster = boot("guide-backup")?;
+        start_on(&cluster, "m2", "api.service", "")?;
+        follow(&cluster, "backup", &sections)
     }
 
     #[test]
@@ -152,8 +166,7 @@ mod long {
     fn etcd() -> Result<()> {
         let cluster = boot("guide-etcd")?;
         cluster.lab.start_etcd()?;
-        follow(&cluster, "etcd", &["Move to a real etcd and back"])?;
-        follow(&cluster, "etcd", &["Move back"])
+        guide::follow(&cluster, "guides/etcd.md")
     }
 
     #[test]
@@ -173,15 +186,18 @@ mod long {
             echo fence_command=/usr/sbin/fence_dummy >>/etc/fleet/fleet.conf; \
             systemctl restart fleet";
         let cluster = boot("guide-fencing")?;
-        follow(&cluster, "fencing", &["By hand"])?;
+        let fenced = "TimeoutStopSec=1h\n[X-Fleet]\nFence=yes\n";
+        start_on(&cluster, "m2", "db.service", fenced)?;
         cluster.machine("m2")?.kill()?;
-        follow(&cluster, "fencing", &["End the wait"])?;
+        wait_for_output(&cluster, "why db", "is lost and may still be running")?;
+        follow(&cluster, "failover", &["Switch lost machines off"])?;
+        wait_for_output(&cluster, "list-units", "running")?;
         cluster.machine("m2")?.boot()?;
         for machine in ["m1", "m3"] {
             cluster.wait_for_votes()?;
             cluster.machine(machine)?.read(["sh", "-ec", AGENT])?;
         }
-        follow(&cluster, "fencing", &["With a fence agent"])
+        follow(&cluster, "failover", &["With a fence agent"])
     }
 
     #[test]
@@ -189,6 +205,7 @@ mod long {
         let cluster = boot("guide-https")?;
 
         prepare_https(&cluster)?;
+        guide::follow(&cluster, "../README.md#Run a site on three servers")?;
         guide::follow(&cluster, "guides/https.md")
     }
 
@@ -201,7 +218,7 @@ mod long {
         for machine in cluster.lab.machines() {
             machine.read(["sh", "-ec", LABEL])?;
         }
-        let sections = ["Deploy it", "Move the primary", "Create a database"];
+        let sections = ["Deploy it", "Move the primary"];
         follow(&cluster, "postgres", &sections)?;
         wait_for_output(&cluster, "resolve pg", "3 of 3 ready")?;
         let hang = ["systemctl", "kill", "--signal=STOP", "pg"];
@@ -214,15 +231,15 @@ mod long {
     fn machine_loss() -> Result<()> {
         let cluster = boot("guide-loss")?;
         follow(&cluster, "monitoring", &["Health of fleetd"])?;
-        follow(&cluster, "machine-loss", &["Try it"])?;
+        start_on(&cluster, "m1", "api.service", "")?;
         cluster.machine("m1")?.kill()?;
-        follow(&cluster, "machine-loss", &["After the power cut"])?;
+        follow(&cluster, "machine-loss", &["What happens"])?;
         cluster.machine("m3")?.kill()?;
-        follow(&cluster, "monitoring", &["When fleetd is not ready"])?;
-        let sections = [
-            "When the cluster is not writable",
-            "When most voters are lost permanently",
-        ];
+        let ready = "curl -s --unix-socket /run/fleet.sock http://fleet/readyz";
+        wait_for_text(&["does not answer"], || {
+            cluster.machine("m2")?.read(ready.split(' '))
+        })?;
+        let sections = ["When most voters are lost permanently"];
         follow(&cluster, "machine-loss", &sections)
     }
 
@@ -254,7 +271,7 @@ mod long {
         cluster.write_unit("prod.env", variables)?;
         for page in [
             "deploy.md#Deploy an application",
-            "exec.md",
+            "../reference/commands.md#Run a command in a unit",
             "namespaces.md",
             "deploy.md#Update it",
             "deploy.md#When an update fails",

@@ -406,7 +406,7 @@ fn v2() -> Vec<Route> {
         /// the users and their roles
         GET "/cluster/users" Admin => cluster::users::list,
             list_users: () => List<User>;
-        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](namespaces.md#limited-users) the user
+        /// adds a user: `{"role":"viewer","certificateRequest":"..."}` (PEM); it expires with `validSeconds`; `namespaces` [limits](../guides/namespaces.md#limited-users) the user
         PUT "/cluster/users/{name}" Admin => cluster::users::put,
             put_user: Json<UserRequest> => Json<UserResponse>;
         /// removes a user and revokes the certificate

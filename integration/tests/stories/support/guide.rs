@@ -5,11 +5,13 @@
 //! | first line `# shop/web.service` | the block is written to this file, if the path has a directory |
 //! | `$ COMMAND` | must succeed, or fail if it ends with `# fails` |
 //! | `n2# COMMAND` | the same on this machine; `TOKEN` is that of the latest printed `cluster join` |
+//! | `all# COMMAND` | the same on one machine after the other |
 //! | lines below a command | its whole output, in any order; without such lines, any output |
-//! | `...` | further lines, or the rest of a line |
+//! | `...` | further lines, or any part of a line |
+//! | `~12K` | a number that varies, with its unit |
 //!
-//! Words that differ from run to run, such as machines, times and hashes, match each other, and lines
-//! that begin with "Waiting for" need not be shown. Other blocks are not run.
+//! All other numbers must be equal. Machines and their roles, timestamps and hashes match each other, and
+//! lines that begin with "Waiting for" need not be shown. Other blocks are not run.
 
 use std::path::Path;
 use std::process::Stdio;
@@ -19,12 +21,12 @@ use anyhow::{Context, Result, bail, ensure};
 use integration::{Cluster, Lab, Machine, wait_for};
 
 /// Commands that change nothing. They are repeated until the cluster has come as far as the guide.
-const OBSERVERS: [&str; 14] = [
+const OBSERVERS: &[&str] = &[
     "curl",
     "dig",
     "fleetctl cluster status",
     "fleetctl events",
-    "fleetctl exec --machine n1 pg patronictl list",
+    "fleetctl exec db redis-cli get",
     "fleetctl fence test",
     "fleetctl journal",
     "fleetctl list-",
@@ -35,18 +37,15 @@ const OBSERVERS: [&str; 14] = [
     "fleetctl why",
     "redis-cli",
 ];
-const PATIENCE: Duration = Duration::from_secs(30);
-
-/// Words without digits that depend on the date, the load or an election.
-const VARYING: &str =
-    "Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec cpu memory io none leader voter";
+const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The machines and the network of the manual, and those of the lab.
-const IN_THE_LAB: [(&str, &str); 7] = [
+const IN_THE_LAB: [(&str, &str); 8] = [
     (" n1", " m1"),
     (" n2", " m2"),
     (" n3", " m3"),
     ("10.0.0.1 ", "10.99.0.11 "),
+    ("10.0.0.1:7443", "10.99.0.11:7443"),
     ("10.0.0.", "10.99.0."),
     ("OLD:", "10.99.0.12:"),
     ("registry.example.com", "10.99.0.1:5000"),
@@ -69,7 +68,7 @@ pub(crate) fn follow_in(lab: &Lab, page: &str) -> Result<()> {
 
 /// Like [`follow_in`], with `terminal` as `$`.
 pub(crate) fn follow_on(lab: &Lab, terminal: &Machine, page: &str) -> Result<()> {
-    let blocks = blocks(&read(page)?);
+    let blocks = blocks(&on_each_machine(&read(page)?, lab.machines().len()));
     let has_commands = blocks.iter().any(|block| !steps(block).is_empty());
     ensure!(has_commands, "{page} has no commands");
     let (mut differences, mut token) = (Vec::new(), String::new());
@@ -116,6 +115,15 @@ fn read(page: &str) -> Result<String> {
     let found = whole.split_once(&format!("## {section}\n"));
     let (_, rest) = found.with_context(|| format!("{page} does not exist"))?;
     Ok(rest.split("\n#").next().unwrap_or_default().to_owned())
+}
+
+/// Repeats the commands with the prompt `all#`.
+fn on_each_machine(text: &str, machines: usize) -> String {
+    let repeat = |line: &str| match line.strip_prefix("    all#") {
+        Some(command) => String::from_iter((1..=machines).map(|it| format!("    n{it}#{command}"))),
+        None => line.to_owned(),
+    };
+    text.split_inclusive('\n').map(repeat).collect()
 }
 
 /// Returns the indented blocks of a page, without their indentation.
@@ -231,43 +239,69 @@ fn matches(shown: &str, screen: &str) -> bool {
     let (mut shown, mut screen) = (lines(shown), lines(screen));
     let is_complete = !shown.iter().any(|line| line == "...");
     shown.retain(|line| line != "...");
+    // a vague line must not take the output that an exact one needs
+    shown.sort_by_key(|line| (line.contains("..."), line.contains('~')));
     let has_all = shown.iter().all(|line| {
-        let found = screen.iter().position(|it| match line.strip_suffix("...") {
-            Some(beginning) => it.starts_with(beginning.trim_end()),
-            None => it == line,
-        });
+        let found = screen.iter().position(|it| fits(line, it));
         found.map(|index| screen.remove(index)).is_some()
     });
     has_all && (!is_complete || screen.iter().all(|it| it.starts_with("Waiting for")))
 }
 
-/// Returns the words of a line, with one `*` for each run of words that vary.
+/// Compares a line of a page, which may have `...` and `~`, with a line of output.
+fn fits(shown: &str, line: &str) -> bool {
+    if let Some(rest) = shown.trim_start().strip_prefix("...") {
+        let mut ends = (0..=line.len()).filter_map(|start| line.get(start..));
+        return ends.any(|end| fits(rest.trim_start(), end));
+    }
+    if let Some(rest) = shown.strip_prefix('~').and_then(after_number) {
+        // a time may have several parts, as in "1min 2s"
+        return after_number(line)
+            .is_some_and(|end| fits(rest, end) || fits(shown, end.trim_start()));
+    }
+    let (mut shown, mut line) = (shown.chars(), line.chars());
+    let first = shown.next();
+    first == line.next() && (first.is_none() || fits(shown.as_str(), line.as_str()))
+}
+
+/// Skips a number and its unit, if the text begins with one.
+fn after_number(text: &str) -> Option<&str> {
+    let rest = text.strip_prefix(|it: char| it.is_ascii_digit())?;
+    let unit = rest.trim_start_matches(|it: char| it.is_ascii_digit() || it == '.');
+    Some(unit.trim_start_matches(char::is_alphabetic))
+}
+
+/// Returns the words of a line, with placeholders for what the scheduler, the clock or chance has chosen.
 fn words(line: &str) -> String {
-    let varies = |word: &str| {
-        let bare = word.trim_matches(|it: char| it.is_ascii_punctuation() && it != '%');
-        let is_count = bare.len() == 1;
-        let is_hash = bare.len() >= 7 && bare.chars().all(|it| it.is_ascii_hexdigit());
-        let has_digit = bare.contains(|it: char| it.is_ascii_digit());
-        let is_unit = bare.contains('@') && bare.contains('.');
-        (has_digit && !is_count && !is_unit) || is_hash || VARYING.split(' ').any(|it| it == bare)
+    let general = |word: &str| {
+        let bare = word.trim_matches(|it: char| it.is_ascii_punctuation());
+        let placeholder = match bare.replace(|it: char| it.is_ascii_digit(), "0").as_str() {
+            "m0" | "n0" => "<machine>",
+            "leader" | "voter" => "<role>",
+            "0000-00-00" | "00:00:00" | "0000-00-00T00:00:00Z" => "<time>",
+            _ if bare.len() >= 7 && bare.chars().all(|it| it.is_ascii_hexdigit()) => "<hash>",
+            _ => bare,
+        };
+        word.replace(bare, placeholder)
     };
-    let words = line.split_whitespace();
-    let mut words = Vec::from_iter(words.map(|word| if varies(word) { "*" } else { word }));
-    words.dedup_by(|word, previous| *word == "*" && *previous == "*");
-    words.join(" ")
+    Vec::from_iter(line.split_whitespace().map(general)).join(" ")
 }
 
 #[test]
 fn only_what_varies_may_differ_from_a_guide() {
-    let output = "Deployment 2\r\nweb: waiting\r\ndb: waiting\r\x1b[K\x1b[A\x1b[K\
+    let output = "Port 8080\r\nweb: waiting\r\ndb: waiting\r\x1b[K\x1b[A\x1b[K\
                   web@1.service  started on m3 after 1min 2s\r\n";
     let screen = screen(output);
     for (shown, is_right) in [
-        ("web@1.service started on n1 after 3s\nDeployment 2", true),
+        ("web@1.service started on n1 after ~3s\nPort 8080", true),
+        ("web@1.service started on n1 after 3s\n...", false),
+        ("web@1.service ... after 1min 2s\n...", true),
         ("web@1.service started ...\n...", true),
         ("web@1.service started ...", false),
-        ("web@2.service started on n1 after 3s\n...", false),
-        ("Deployment 3\n...", false),
+        ("web@2.service started on n1 after ~3s\n...", false),
+        ("Port 8081\n...", false),
+        ("Port 80\n...", false),
+        ("Port ~8081\n...", true),
         ("web: waiting\n...", false),
     ] {
         assert_eq!(matches(shown, &screen), is_right, "{shown}");

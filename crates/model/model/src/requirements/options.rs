@@ -89,7 +89,7 @@ options! {
         /// how many instances of a template `apply` starts
         INSTANCES "Instances": Instances, V1_0, [Places, Literal];
     }
-    "#files" {
+    "../guides/files.md" {
         /// files and directories that travel with a service
         FILES "Files": Paths, V1_2, [Reloads];
         /// the digest of the unit's files
@@ -157,11 +157,11 @@ options! {
         /// how many ready instances a planned stop must leave
         MIN_READY "MinReady": Count, V1_3, [AllMachines];
     }
-    "#running-jobs" {
+    "../guides/jobs.md#running-jobs" {
         /// how long a running job may delay an update or a move
         WAIT_FOR_JOB "WaitForJobSec": Seconds = "1h", V1_1, [];
     }
-    "#health-checks" {
+    "../guides/health-checks.md" {
         /// a URL or a command that shows whether the unit is ready
         HEALTH_CHECK "HealthCheck": Probe, V1_2, [AllMachines, Resets];
         /// time between checks, from 100ms to 1d
@@ -187,11 +187,11 @@ options! {
         /// an IP address that follows the unit
         ADDRESS "Address": Address, V1_1, [Restarts, AllMachines, Places];
     }
-    "names.md#who-can-resolve-them" {
+    "../guides/connect-services.md#who-can-resolve-the-names" {
         /// gives the unit the cluster's names; by default if it mentions them
         RESOLVE_NAMES "ResolveNames": Boolean, V1_2, [Restarts, CheckedEarly];
     }
-    "quadlets.md#implied-options" {
+    "../guides/containers.md#implied-options" {
         /// the earliest version of podman that the machine must have
         PODMAN_VERSION "PodmanVersion": PodmanVersion, V1_2, [Literal];
         /// the name of the unit's Quadlet
@@ -207,11 +207,11 @@ options! {
         /// the digest of the layers of that image
         IMAGE_FILES "ImageFiles": Digest, V1_4, [Restarts, AllMachines, Literal, Generated];
     }
-    "namespaces.md" {
+    "../guides/namespaces.md" {
         /// the namespace of the unit
         NAMESPACE "Namespace": Namespace, V1_3, [Restarts, AllMachines, Literal, Generated];
     }
-    "units.md#credentials" {
+    "../guides/deploy.md#credentials" {
         /// the version of a credential that the unit gets
         CREDENTIAL_VERSION "CredentialVersion": CredentialVersion, V1_0, [Restarts, Generated];
     }

@@ -130,7 +130,7 @@ options! {
     /// Empty for no encryption.
     backup_recipients: Vec<Recipient> = recipients(""), V1_2, RESTART;
 
-    /// Directory for this machine's [copies of the files of units](../guides/file-storage.md)
+    /// Directory for this machine's [copies of the files of units](../guides/files.md#copies-in-the-cluster)
     /// (`Files=`).
     content_dir: PathBuf = directory("/var/lib/fleet/contents"), V1_2, RESTART;
 

@@ -61,6 +61,19 @@ fn links_lead_to_existing_pages_and_sections() -> io::Result<()> {
     Ok(())
 }
 
+/// mdBook leaves out a page that its table of contents lacks, and links to it then lead nowhere.
+#[test]
+fn the_site_has_every_page() -> io::Result<()> {
+    let docs = repository().join("docs");
+    let contents = fs::read_to_string(docs.join("SUMMARY.md"))?;
+    for page in files(&docs, "md")? {
+        let link = format!("({})", page.strip_prefix(&docs).unwrap_or(&page).display());
+        let is_listed = link == "(SUMMARY.md)" || contents.contains(&link);
+        assert!(is_listed, "SUMMARY.md lacks {link}");
+    }
+    Ok(())
+}
+
 #[test]
 fn named_tests_and_files_exist() -> io::Result<()> {
     let sources = files(&repository(), "rs")?;

@@ -86,6 +86,7 @@ impl Graph {
         html! {
             figure {
                 figcaption { span.muted { (self.title) } b { (self.current) } }
+                div.scale { span { ((self.format)(top)) } span { "0" } }
                 svg viewBox={ "0 0 " (WIDTH) " " (HEIGHT) } preserveAspectRatio="none" aria-hidden="true" {
                     @for mark in marks {
                         path.mark d=(format!("M{:.1} 0V{HEIGHT}", period.x(mark.time))) { title { (shortened(&mark.text, 100)) } }

@@ -112,7 +112,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
         @if statuses.is_empty() {
             section { p { "The cluster has no units yet. Start a directory of unit files with " (command("apply", &["DIR"])) "." } }
         }
-        div.columns {
+        div.columns.overview {
             div {
                 section #progress { h2 { "In progress" } (overview.progress(&tiles).list("No unit is starting, stopping or moving.")) }
                 section #tolerance { h2 { "Fault tolerance" } (store::tolerance(status.as_ref(), &machines)) }

@@ -4,8 +4,10 @@ use std::cmp::Reverse;
 
 use api_types::v2::{Figures, Load, MachineLoad, Pressure, Sample, UnitLoad};
 use maud::{Markup, html};
+use model::EventKind;
 use model::resources::format_size;
 
+use crate::Visit;
 use crate::graph::{self, Graph, Line, Mark};
 use crate::links::unit_link;
 use crate::machine_index::MachineIndex;
@@ -16,6 +18,34 @@ use crate::widgets::{Health, excerpt, table};
 const LISTED: usize = 10;
 /// The pressure that a tile names.
 const NOTABLE_PRESSURE: u8 = 10;
+/// The use, in percent, from which a tile highlights a figure.
+const HIGH_USE: u64 = 90;
+/// How many of the latest events the graphs mark.
+const MARKS: usize = 50;
+
+/// Marks for the losses of machines, which shift the load, and for events of `other` kinds.
+pub(crate) async fn marks(
+    visit: &Visit,
+    machines: &MachineIndex,
+    other: &[EventKind],
+) -> Vec<Mark> {
+    let kinds = other.iter().chain(&[EventKind::MachineLost]);
+    let mut query = Vec::from_iter(kinds.map(|kind| ("kind", kind.as_str().to_owned())));
+    query.push(("lines", MARKS.to_string()));
+    let events = visit.client.events(&query).await.unwrap_or_default();
+    Vec::from_iter(events.into_iter().map(|event| Mark {
+        time: event.time / 1000,
+        text: match event.kind.known() {
+            Some(EventKind::MachineLost) if event.count > 1 => {
+                format!("{} machines lost", event.count)
+            }
+            Some(EventKind::MachineLost) => {
+                format!("Machine {} lost", machines.name(&event.machine_id))
+            }
+            _ => event.reason,
+        },
+    }))
+}
 
 /// The graphs of a machine, and its busiest units.
 pub(crate) fn of_machine(load: &Load, marks: &[Mark], machines: &MachineIndex, now: u64) -> Markup {
@@ -71,9 +101,13 @@ fn section<'a>(
 /// The figures of a machine in one line.
 pub(crate) fn summary(machine: &MachineLoad) -> Markup {
     let pressure = machine.current.pressure;
+    let figure = |name, percent| {
+        let text = format!("{name} {percent}%");
+        html! { @if percent >= HIGH_USE { (Health::Warning.badge(&text)) } @else { (text) } }
+    };
     html! {
-        "processor " (machine.cpu_percent()) "% · memory " (machine.memory_percent()) "%"
-        @if let Some(disk) = machine.fullest_disk() { " · disk " (disk.current.used_percent()) "%" }
+        (figure("processor", machine.cpu_percent())) " · " (figure("memory", machine.memory_percent()))
+        @if let Some(disk) = machine.fullest_disk() { " · " (figure("disk", disk.current.used_percent())) }
         @if let Some(it) = pressure.filter(|it| it.highest() >= NOTABLE_PRESSURE) { br; "pressure: " (it) }
     }
 }
@@ -94,13 +128,13 @@ fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
         memory(&sources, machine.memory_text(), machine.memory_total_bytes),
     ];
     graphs.extend(machine.disks.iter().map(|disk| Graph {
-        title: disk.title(),
-        current: disk.room_text(),
+        title: format!("{} ({})", disk.title(), disk.room_text()),
+        current: format!("{}% full", disk.current.used_percent()),
         lines: vec![line("", &disk.history, disk.current, |it| {
             Some(it.used_percent())
         })],
         top: 100,
-        format: |percent| format!("{percent}% full"),
+        format: |percent| format!("{percent}%"),
     }));
     graphs.extend(pressure_graphs(&sources));
     graphs

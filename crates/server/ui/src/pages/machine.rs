@@ -1,6 +1,6 @@
 //! `/machines/NAME`: a machine with its units, its load and its cordon.
 
-use api_types::v2::{Cordon, Load, MachineStatus, SimulationRequest};
+use api_types::v2::{Cordon, MachineStatus, SimulationRequest};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, html};
@@ -10,7 +10,6 @@ use model::text::unit_count;
 
 use super::{events, load, machines};
 use crate::error::Result;
-use crate::graph::Mark;
 use crate::links::with_query;
 use crate::machine_index::{MachineIndex, MachineRow};
 use crate::page::{Page, Section};
@@ -18,8 +17,6 @@ use crate::widgets::{command, fact};
 use crate::{Visit, actions, paging, simulation, unit_row};
 
 const PAGE_SIZE: usize = 100;
-/// How many of the latest deployments the graphs mark.
-const MARKS: usize = 50;
 const EVENTS: usize = 15;
 
 pub(crate) async fn get(
@@ -38,7 +35,8 @@ pub(crate) async fn get(
     // a lost machine has no status
     let status = client.machine(machine.id()).await.unwrap_or_default();
     let load = if status.live {
-        let (load, marks) = load_and_deployments(&visit, machine.id()).await?;
+        let load = client.load_history(&[], Some(machine.id())).await?;
+        let marks = load::marks(&visit, &machines, &[EventKind::DeploymentStarted]).await;
         load::of_machine(&load, &marks, &machines, visit.now)
     } else {
         html! {}
@@ -99,22 +97,6 @@ fn describe_cordon(cordon: &Cordon) -> Markup {
         @if cordon.grace > 0 { " Its units wait for " (format_time_span(cordon.grace)) " while it is down." }
         p.reason { (cordon.reason) }
     }
-}
-
-async fn load_and_deployments(visit: &Visit, machine: &str) -> Result<(Load, Vec<Mark>)> {
-    let query = [
-        ("kind", EventKind::DeploymentStarted.as_str().to_owned()),
-        ("lines", MARKS.to_string()),
-    ];
-    let (load, deployments) = tokio::try_join!(
-        visit.client.load_history(&[], Some(machine)),
-        visit.client.events(&query)
-    )?;
-    let marks = deployments.into_iter().map(|event| Mark {
-        time: event.time / 1000,
-        text: event.reason,
-    });
-    Ok((load, marks.collect()))
 }
 
 fn capacity(status: &MachineStatus, units: usize) -> Markup {

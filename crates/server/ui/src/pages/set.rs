@@ -73,7 +73,8 @@ pub(crate) async fn get(
     let is_paused = set.deployment.as_ref().is_some_and(Deployment::is_paused);
     let promote = is_paused.then_some(Action::Promote).into_iter();
     let offered = Vec::from_iter(promote.chain((history.len() > 1).then_some(Action::Undo)));
-    let marks = Vec::from_iter(history.iter().map(|it| Mark {
+    let mut marks = load::marks(&visit, &machines, &[]).await;
+    marks.extend(history.iter().map(|it| Mark {
         time: it.time,
         text: match it.description() {
             text if text.is_empty() => format!("Deployment {}", it.number),

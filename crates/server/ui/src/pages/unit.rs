@@ -54,7 +54,8 @@ pub(crate) async fn get(
         volumes::of_unit(&visit, unit.name(), &unit.machines),
         client.load_history(&selected, None)
     );
-    let marks = Vec::from_iter(versions.iter().map(|it| Mark {
+    let mut marks = load::marks(&visit, &unit.machines, &[]).await;
+    marks.extend(versions.iter().map(|it| Mark {
         time: it.time,
         text: format!("Version {:.7}", it.hash),
     }));

@@ -184,6 +184,32 @@ async fn judge(response: Response<Incoming>) -> Verdict {
     match String::from_utf8_lossy(&excerpt).trim() {
         _ if has_passed => Ok(()),
         "" => Err(format!("HTTP {}", head.status)),
-        text => Err(format!("HTTP {}: {text}", head.status)),
+        text => Err(format!("HTTP {}: {}", head.status, from_cause(text))),
+    }
+}
+
+/// Leaves out the fields of a long JSON object that would push the cause out of the reported line.
+/// The object may be cut off, so it is not parsed.
+fn from_cause(body: &str) -> String {
+    let keys = ["error", "errors", "reason", "message", "detail"];
+    match keys
+        .iter()
+        .find_map(|key| body.find(&format!("\"{key}\":")))
+    {
+        Some(start @ 40..) if body.starts_with('{') => format!("{{... {}", &body[start..]),
+        _ => body.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::from_cause;
+
+    #[test]
+    fn a_long_object_begins_with_its_cause() {
+        let long = format!(r#"{{"build":"{:200}","error":"no database"}}"#, "");
+        assert_eq!(from_cause(&long), r#"{... "error":"no database"}"#);
+        let short = r#"{"ok":false,"error":"no database"}"#;
+        assert_eq!(from_cause(short), short);
     }
 }

@@ -61,7 +61,7 @@ fn a_broken_link_stops_nothing_and_an_outage_names_what_is_down() -> Result<()> 
             cut_off.address(),
             short(third)
         );
-        let necessary = format!("No failure tolerated: {}.", short(third));
+        let necessary = format!("No failure tolerated: {} must stay online.", short(third));
         let leads = format!("{}:7443\tleader", third.address());
         wait_for_status(third, &[&leads, &broken, &necessary])?;
         let write = ["fleetctl", "credential", "set", "name", "/etc/machine-id"];

@@ -116,7 +116,7 @@ impl ClusterStatus {
 
     fn describe_left_out(&self, machines: &[&str], name: Naming<'_>) -> String {
         let remedy = if self.etcd_servers.is_empty() {
-            "To return a machine, run \"fleetctl cluster token\" here, and the printed command there."
+            "To return a machine, run \"fleetctl cluster token\", and the printed command on that machine."
         } else {
             "A machine gets a new one when it reaches etcd."
         };

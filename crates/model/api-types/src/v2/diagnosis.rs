@@ -266,7 +266,8 @@ mod tests {
         [vec![status.describe(str::to_owned)], status.problems].concat()
     }
 
-    const WITHOUT_M2: &str = "The cluster is writable. No failure tolerated: m1 and m3.";
+    const WITHOUT_M2: &str =
+        "The cluster is writable. No failure tolerated: m1 and m3 must stay online.";
 
     #[test]
     fn a_machine_that_is_off_gets_no_diagnosis() {
@@ -282,7 +283,7 @@ mod tests {
         assert_eq!(
             status(true, [report("m1", ".u+"), report("m3", "++.")]),
             [
-                "The cluster is writable. No failure tolerated: m3.",
+                "The cluster is writable. No failure tolerated: m3 must stay online.",
                 "m1 cannot connect to m2 at 10.0.0.2:7443, but m3 can: check the network and the \
                  firewalls between them."
             ]

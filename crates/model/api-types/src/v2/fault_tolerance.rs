@@ -206,20 +206,22 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
         ),
-        (0, 2) => format!("No failure tolerated: {necessary}. Add a third machine."),
+        (0, 2) => {
+            format!("No failure tolerated: {necessary} must stay online. Add a third machine.")
+        }
         (0, _) if !votes.offline.is_empty() => {
             format!(
-                "No failure tolerated: {necessary}. {}",
+                "No failure tolerated: {necessary} must stay online. {}",
                 remedy(status, &votes.offline, name)
             )
         }
         // the diagnosis names the broken link
-        (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary}."),
+        (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary} must stay online."),
         (0, _) if missing.is_empty() => format!(
-            "No failure tolerated: {necessary}, until the other machines have copied the cluster's store."
+            "No failure tolerated: {necessary} must stay online until the other machines have copied the cluster's store."
         ),
         (0, _) => format!(
-            "No failure tolerated: {necessary}. {}",
+            "No failure tolerated: {necessary} must stay online. {}",
             remedy(status, &missing, name)
         ),
         (spare, all) if missing.is_empty() => {
@@ -244,7 +246,7 @@ fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Memb
 /// What to do about members that are missing.
 fn remedy(status: &ClusterStatus, missing: &[&Member], name: Naming<'_>) -> String {
     let off = maybe_off(status, missing);
-    let (ids, reconnect) = (ids(&off, name), reconnect(&off));
+    let (ids, reconnect) = (ids(&off, name), reconnect(status, &off, name));
     match off[..] {
         [] => String::new(),
         [_] => format!("Start {ids}, or remove it and add another machine. If {reconnect}"),
@@ -338,7 +340,7 @@ fn consequences(down: Option<&LeaseBound>) -> String {
 
 /// What to do about voters that do not answer.
 fn find_or_replace(status: &ClusterStatus, offline: &[&Member], name: Naming<'_>) -> String {
-    let (ids, reconnect) = (ids(offline, name), reconnect(offline));
+    let (ids, reconnect) = (ids(offline, name), reconnect(status, offline, name));
     let recover = if is_from_client(status) {
         "run \"fleetctl cluster recover\" on a voter or standby; this machine has no copy of the store"
     } else {
@@ -357,13 +359,13 @@ fn find_or_replace(status: &ClusterStatus, offline: &[&Member], name: Naming<'_>
 }
 
 /// The end of a sentence about machines that are on, but have got new addresses.
-fn reconnect(missing: &[&Member]) -> &'static str {
-    match missing {
-        [_] => "it is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
-        _ => {
-            "they are on and have new addresses, run \"fleetctl cluster join ADDRESS,ADDRESS\" here."
-        }
-    }
+fn reconnect(status: &ClusterStatus, missing: &[&Member], name: Naming<'_>) -> String {
+    let (condition, addresses) = match missing {
+        [_] => ("it is on and has a new address", "ADDRESS"),
+        _ => ("they are on and have new addresses", "ADDRESS,ADDRESS"),
+    };
+    let machine = name(&status.machine_id);
+    format!("{condition}, run \"fleetctl cluster join {addresses}\" on {machine}.")
 }
 
 fn ids(members: &[&Member], name: Naming<'_>) -> String {
@@ -417,18 +419,21 @@ mod tests {
                 "v",
                 "No failure tolerated: 11110000 has the only copy of the cluster's store. Add two machines.",
             ),
-            ("vs", "No failure tolerated: 11110000. Add a third machine."),
+            (
+                "vs",
+                "No failure tolerated: 11110000 must stay online. Add a third machine.",
+            ),
             (
                 "vss",
-                "No failure tolerated: 11110000, until the other machines have copied the cluster's store.",
+                "No failure tolerated: 11110000 must stay online until the other machines have copied the cluster's store.",
             ),
             ("vvv", "Any 1 of 3 machines may fail."),
             ("vvvss", "Any 1 of 5 machines may fail."),
             ("vvvvv", "Any 2 of 5 machines may fail."),
             (
                 "vvVs",
-                "No failure tolerated: 11110000 and 22220000. Start 33330000, or remove it and add another \
-                 machine. If it is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
+                "No failure tolerated: 11110000 and 22220000 must stay online. Start 33330000, or remove it and add another \
+                 machine. If it is on and has a new address, run \"fleetctl cluster join ADDRESS\" on 11110000.",
             ),
             ("vvvS", "Any 1 of the 3 machines that are online may fail."),
             (
@@ -442,17 +447,23 @@ mod tests {
             ("vvvvV", "Any 1 of the 4 machines that are online may fail."),
             (
                 "v--",
-                "No failure tolerated: 11110000. Start 22220000 and 33330000, or remove them and add other \
+                "No failure tolerated: 11110000 must stay online. Start 22220000 and 33330000, or remove them and add other \
                  machines. If they are on and have new addresses, run \"fleetctl cluster join \
-                 ADDRESS,ADDRESS\" here.",
+                 ADDRESS,ADDRESS\" on 11110000.",
             ),
             (
                 "vsS",
-                "No failure tolerated: 11110000. Start 33330000, or remove it and add another machine. If it \
-                 is on and has a new address, run \"fleetctl cluster join ADDRESS\" here.",
+                "No failure tolerated: 11110000 must stay online. Start 33330000, or remove it and add another machine. If it \
+                 is on and has a new address, run \"fleetctl cluster join ADDRESS\" on 11110000.",
             ),
-            ("vj", "No failure tolerated: 11110000. Add a third machine."),
-            ("vvb", "No failure tolerated: 11110000 and 22220000."),
+            (
+                "vj",
+                "No failure tolerated: 11110000 must stay online. Add a third machine.",
+            ),
+            (
+                "vvb",
+                "No failure tolerated: 11110000 and 22220000 must stay online.",
+            ),
             ("vuu", ""),
         ] {
             let text = format!("The cluster is writable. {expected}");
@@ -467,7 +478,7 @@ mod tests {
             "The cluster is not writable: no leader for 1min 30s. Running units continue. 2 of 3 \
              voters must be online. 22220000 and 33330000 do not answer at their last known addresses. \
              Start them; if they are on and have new addresses, run \"fleetctl cluster join \
-             ADDRESS,ADDRESS\" here. If they are lost for good, run \"fleetctl cluster recover\"."
+             ADDRESS,ADDRESS\" on 11110000. If they are lost for good, run \"fleetctl cluster recover\"."
         );
     }
 

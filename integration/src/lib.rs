@@ -23,7 +23,6 @@
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
-mod backup_programs;
 mod cargo;
 mod cgroup;
 mod cluster;
@@ -51,11 +50,11 @@ mod root;
 mod router;
 mod shell;
 mod ssh;
+mod tools;
 mod virtual_machine;
 mod wait;
 mod web_page;
 
-pub use backup_programs::backup_programs;
 pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use database::{Database, Outcome};
@@ -68,6 +67,7 @@ pub use process::Process;
 pub use record::home;
 pub use router::Uplink;
 pub use ssh::Operator;
+pub use tools::{backup_programs, conda_environment, python_environment};
 pub use virtual_machine::VirtualMachine;
 pub use wait::wait_for;
 pub use web_page::{CHROMIUM_OPTIONS, WebPage};

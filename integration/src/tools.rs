@@ -1,0 +1,68 @@
+//! The programs for stories that Debian 12 lacks. The first call of a function installs them.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::release::home;
+use crate::{Machine, shell};
+
+/// Returns the directory with `restic` 0.18, the S3 server `minio` and its client `mc`.
+///
+/// # Errors
+/// micromamba is missing, or fails.
+pub fn backup_programs() -> Result<PathBuf> {
+    let packages = ["restic=0.18", "minio-server", "minio-client"];
+    Ok(conda_environment("backup-programs", &packages)?.join("bin"))
+}
+
+/// Returns a directory with these packages from conda-forge.
+///
+/// # Errors
+/// micromamba is missing, or fails.
+pub fn conda_environment(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let script = r#"micromamba create --yes --channel=conda-forge --prefix "$0" "$@""#;
+    environment(name, script, packages)
+}
+
+/// Returns a virtual environment with these packages, for the Python that the machines have.
+///
+/// # Errors
+/// `python3-venv` is missing, or pip fails.
+pub fn python_environment(name: &str, packages: &[&str]) -> Result<PathBuf> {
+    let script = r#"/usr/bin/python3 -m venv "$0"; "$0/bin/pip" install "$@""#;
+    environment(name, script, packages)
+}
+
+fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {
+    let prefix = home().join(name);
+    fs::create_dir_all(home())?;
+    let lock = File::create(home().join(format!(".{name}.lock")))?;
+    lock.lock()?;
+    let (installed, wanted) = (prefix.join(".installed"), packages.join(" "));
+    if !fs::read_to_string(&installed).is_ok_and(|it| it == wanted) {
+        let mut install = Command::new("sh");
+        shell::read(install.args(["-ec", script]).arg(&prefix).args(packages))
+            .with_context(|| format!("installing {wanted}"))?;
+        fs::write(installed, wanted)?;
+    }
+    Ok(prefix)
+}
+
+impl Machine {
+    /// Copies a program or an environment of the host, and makes `link` point to it. The copy has the
+    /// same path, because environments contain their own path.
+    ///
+    /// # Errors
+    /// The files cannot be copied.
+    pub fn copy_tool(&self, path: &Path, link: &str) -> Result<()> {
+        let copy = self.root().join(path.strip_prefix("/")?);
+        fs::create_dir_all(copy.with_file_name(""))?;
+        shell::read(Command::new("cp").arg("-aT").arg(path).arg(copy))?;
+        let script = r#"mkdir -p "${1%/*}"; rm -rf "$1"; ln -s "$0" "$1""#;
+        self.read(["sh", "-ec", script, &path.to_string_lossy(), link])
+            .map(drop)
+    }
+}

@@ -62,6 +62,7 @@ mod provisioning;
 mod quadlets;
 mod readiness;
 mod reboots;
+mod recipes;
 mod recovery;
 mod refusals;
 mod releases;

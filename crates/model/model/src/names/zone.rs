@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::MEMBER;
 use super::labels::{UnitNaming, label, machine_names};
 use crate::domain::PORT_NAME;
-use crate::endpoints::UnitCopy;
+use crate::endpoints::{Availability, UnitCopy};
 use crate::{Cluster, Machine};
 
 /// All names of a cluster. Names are in lower case, and without the domain.
@@ -61,25 +61,33 @@ impl Zone {
                 zone.node(&name).addresses.extend(&addresses);
             }
         }
-        for copy in cluster.copies() {
+        let copies = cluster.copies();
+        let ready = copies
+            .iter()
+            .filter(|it| it.availability == Availability::Ready);
+        let served = BTreeSet::from_iter(ready.flat_map(|it| &it.requirements.domains));
+        for copy in &copies {
             let Ok(service) = naming.service(copy.unit) else {
                 continue;
             };
             let instance = naming.instance(copy.unit).and_then(Result::ok);
             if copy.availability.is_listed() {
-                let targets = zone.add(&copy, &service, instance.as_deref());
-                let served = targets.into_iter().filter(|it| it.port_name == PORT_NAME);
+                let targets = zone.add(copy, &service, instance.as_deref());
+                let targets = targets.into_iter().filter(|it| it.port_name == PORT_NAME);
                 for domain in &copy.requirements.domains {
-                    zone.node(&domain.dns_name())
-                        .targets
-                        .extend(served.clone().map(|it| at_machine(&copy, it)));
+                    // after a rename, another service has the ready copies
+                    if copy.availability == Availability::Ready || !served.contains(domain) {
+                        zone.node(&domain.dns_name())
+                            .targets
+                            .extend(targets.clone().map(|it| at_machine(copy, it)));
+                    }
                 }
             }
             if copy.state.occupies_machine()
                 && let Some(service) = naming.any(&service)
             {
                 let instance = instance.and_then(|it| naming.any(&it));
-                zone.add(&copy, &service, instance.as_deref());
+                zone.add(copy, &service, instance.as_deref());
             }
         }
         zone

@@ -7,6 +7,7 @@ pub(super) type Naming<'a> = &'a dyn Fn(&str) -> String;
 
 /// Names some machines, and counts the others.
 pub(super) fn list(ids: &[&str], name: Naming<'_>) -> String {
-    let named: Vec<String> = ids.iter().map(|id| name(id)).collect();
+    let mut named: Vec<String> = ids.iter().map(|id| name(id)).collect();
+    named.sort();
     names(&named.iter().map(String::as_str).collect::<Vec<_>>())
 }

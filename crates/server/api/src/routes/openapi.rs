@@ -127,7 +127,8 @@ fn the_description_has_every_route() {
             "version": env!("CARGO_PKG_VERSION"),
             "description": "Later releases may add routes, fields and values. A missing field is empty, zero or \
                 false. `x-role` is the least role that may use a route. `x-itemSchema` describes each line of a \
-                stream; empty lines show that it is alive.",
+                stream; empty lines show that it is alive. The header `Fleet-Strict: 1` turns warnings into \
+                refusals, except those that `Fleet-Allow` names.",
         },
         "security": [{"user": []}, {}],
         "paths": paths,

@@ -74,6 +74,9 @@ fn a_command_runs_as_its_unit_runs() -> Result<()> {
         ensure_unchanged_bytes(cluster)?;
         ensure_terminal(cluster, "app")?;
         ensure_end_with_client(cluster, "app.service")?;
+        cluster.start("root.service", "[Service]\nExecStart=/bin/sleep infinity\n")?;
+        let upgrade = cluster.try_fleetctl("exec root sh -c 'systemctl daemon-reexec; exit 7'")?;
+        ensure!(upgrade.status.code() == Some(7), "{upgrade:?}");
         let events = cluster.fleetctl("events app.service")?;
         ensure!(events.contains("exec of printf by root@m1"), "{events}");
         ensure!(!events.contains("$HOME"), "{events}");

@@ -13,14 +13,16 @@ mod streams;
 use std::fs;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use agent_plan::Version;
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
+use model::ActiveState;
 use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
-use systemd::{JobResult, Systemd};
+use systemd::{Job, JobResult, Systemd, SystemdError};
 use tokio::sync::mpsc::{Receiver, Sender};
+use tokio::time::sleep;
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use crate::agent::Agent;
@@ -32,6 +34,9 @@ use streams::{CommandEnds, Streams};
 
 /// systemd ends a process with one of these if it cannot set it up; see systemd.exec(5).
 const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
+
+/// How often to ask systemd after the connection to it was lost.
+const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Why a command cannot be run.
 #[derive(Debug, thiserror::Error)]
@@ -141,17 +146,50 @@ impl<S: Systemd> Agent<S> {
         // not cancelled: the stop must reach systemd after the start
         let result = match self.systemd.start(service).await {
             Ok(job) => tokio::select! {
-                result = job.result() => self.result_of(service, result, started_at).await,
+                result = self.follow(service, job) => self.result_of(service, result, started_at).await,
                 _ = killed => Err("the command was ended".to_owned()),
             },
             Err(error) => Err(with_causes(&error)),
         };
-        if let Ok(job) = self.systemd.stop(service).await {
-            job.result().await;
+        // a command that outlived this would take its input for complete
+        while !self.try_stop(service).await {
+            sleep(POLL_PAUSE).await;
         }
         remove_service(&self.files, service);
         drop(ends);
         result.map_or_else(Frame::Failure, Frame::Exit)
+    }
+
+    /// Returns whether systemd has given its last answer.
+    async fn try_stop(&self, service: &UnitName) -> bool {
+        match self.systemd.stop(service).await {
+            Ok(job) => job.result().await != JobResult::Lost,
+            Err(error) => !matches!(error, SystemdError::Unreachable { .. }),
+        }
+    }
+
+    /// Waits for the end of the command, even if systemd leaves the bus meanwhile, as in an upgrade.
+    async fn follow(&self, service: &UnitName, job: Job) -> JobResult {
+        let mut result = job.result().await;
+        while result == JobResult::Lost {
+            sleep(POLL_PAUSE).await;
+            let status = self
+                .systemd
+                .status(std::slice::from_ref(service))
+                .await
+                .unwrap_or_default();
+            result = match status
+                .get(service)
+                .filter(|it| !it.starting)
+                .map(model::Status::active_state)
+            {
+                Some(ActiveState::Active) => JobResult::Done,
+                Some(ActiveState::Failed) => JobResult::Failed("failed".to_owned()),
+                Some(ActiveState::Inactive) => JobResult::Canceled,
+                _ => JobResult::Lost,
+            };
+        }
+        result
     }
 
     async fn result_of(
@@ -164,8 +202,7 @@ impl<S: Systemd> Agent<S> {
         match result {
             JobResult::Done => {}
             JobResult::Failed(reason) => return Err(explanation().await.unwrap_or(reason)),
-            JobResult::Lost => return Err("fleetd has lost its connection to systemd".to_owned()),
-            JobResult::Canceled | JobResult::Skipped => {
+            JobResult::Lost | JobResult::Canceled | JobResult::Skipped => {
                 return Err("the command was stopped on its machine".to_owned());
             }
         }

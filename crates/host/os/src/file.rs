@@ -84,10 +84,13 @@ pub fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = DirEntry> {
 /// Lets a pipe hold `bytes`, so that its ends wake each other less often. Other files stay as they are.
 pub fn widen_pipe(pipe: impl std::os::fd::AsFd, bytes: usize) {
     #[cfg(target_os = "linux")]
-    let _ = nix::fcntl::fcntl(
-        pipe,
-        nix::fcntl::F_SETPIPE_SZ(bytes.try_into().unwrap_or(0)),
-    );
+    {
+        use nix::fcntl::{F_GETPIPE_SZ, F_SETPIPE_SZ, fcntl};
+        let bytes = bytes.try_into().unwrap_or(0);
+        if fcntl(&pipe, F_GETPIPE_SZ).is_ok_and(|it| it < bytes) {
+            let _ = fcntl(pipe, F_SETPIPE_SZ(bytes));
+        }
+    }
 }
 
 #[cfg(test)]

@@ -3,8 +3,8 @@
 //! Signals only add units to the [`ChangeQueue`]; the agent then asks for their status. Match rules
 //! keep all other signals away, because a single start emits a dozen.
 //!
-//! systemctl's private socket would save one hop. It cannot be used: systemd sends from a
-//! well-known name there, and zbus accepts only unique names.
+//! systemctl's private socket would save one hop. But systemd refuses `RefUnit` there, and a client that
+//! stops reading, such as a frozen fleetd, holds back the signals for all others.
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -42,8 +42,8 @@ const SIGNALS: [&str; 4] = [
 /// Timeout of a call. systemd answers nothing during a daemon-reload, which takes tens of seconds
 /// with many thousand units.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);
-const MIN_RECONNECT_DELAY: Duration = Duration::from_millis(100);
-const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(5);
+/// Short, as fenced units stop unless their timer is renewed.
+const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// Number of signals that may wait for the background task.
 const SIGNAL_QUEUE: usize = 4096;
 
@@ -145,9 +145,8 @@ impl BusConnection {
     }
 
     async fn reconnect(&self) -> MessageStream {
-        let mut delay = MIN_RECONNECT_DELAY;
         loop {
-            tokio::time::sleep(delay).await;
+            tokio::time::sleep(RECONNECT_DELAY).await;
             match connect(self.bus).await {
                 Ok((connection, signals)) => {
                     self.connection.send_replace(Some(connection));
@@ -156,7 +155,6 @@ impl BusConnection {
                 }
                 Err(error) => tracing::debug!(%error, "cannot reconnect to systemd yet"),
             }
-            delay = (delay * 2).min(MAX_RECONNECT_DELAY);
         }
     }
 

@@ -40,12 +40,13 @@ fn open_pipes() -> io::Result<(Streams, CommandEnds)> {
     let (stdin, input) = io::pipe()?;
     let (output, stdout) = io::pipe()?;
     let (errors, stderr) = io::pipe()?;
+    os::file::widen_pipe(&stdin, MAX_FRAME_BYTES);
+    os::file::widen_pipe(&stdout, MAX_FRAME_BYTES);
     let files = [OwnedFd::from(stdin), stdout.into(), stderr.into()].map(File::from);
     let mut options = String::new();
     for (stream, file) in ["Input", "Output", "Error"].into_iter().zip(&files) {
         // only a process that has the pipe can reach it in /proc
         file.set_permissions(Permissions::from_mode(0o666))?;
-        os::file::widen_pipe(file, MAX_FRAME_BYTES);
         let (process, number) = (std::process::id(), file.as_raw_fd());
         options += &format!("Standard{stream}=file:/proc/{process}/fd/{number}\n");
     }

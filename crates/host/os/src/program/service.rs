@@ -14,9 +14,8 @@ const END_WITH_INPUT: &str =
 
 /// Fails a service whose program has not exited by itself. To systemd, SIGTERM and SIGINT are a success,
 /// so half a copy would pass for a whole one. It comes last, as a failure skips the later commands.
-/// systemd 257 would escape a `$` in it at the next reload.
-const REQUIRE_EXIT: &str =
-    r#"--property=ExecStopPost=/bin/sh -c "printenv EXIT_CODE | grep -qx exited""#;
+/// systemd 257 would escape a `$` in it at the next reload, and the service may have any `PATH`.
+const REQUIRE_EXIT: &str = r#"--property=ExecStopPost=/bin/sh -c "command -p printenv EXIT_CODE | command -p grep -qx exited""#;
 
 /// Describes a service that runs `line`. `options` are those of the program `systemd_run`.
 pub fn service(

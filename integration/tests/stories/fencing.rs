@@ -213,8 +213,6 @@ stories! {
         ensure_moved_after_kill(cluster, &victim)?;
         cluster.machine(&victim)?.heal()?;
         cluster.wait_for_members(3)?;
-        let printed = cluster.machine(&victim)?.journal("fleet-lease-end@*")?;
-        ensure!(printed.contains("db.service exceeds its stop timeout"), "{printed}");
 
         // the same if the machine reconnects during the stop
         let victim = cluster.wait_active("db.service")?;
@@ -222,7 +220,49 @@ stories! {
         cluster.wait_for_members(2)?;
         ensure!(cluster.machine(&victim)?.property("db.service", "ActiveState")? == "deactivating");
         cluster.machine(&victim)?.heal()?;
-        ensure_moved_after_kill(cluster, &victim)
+        ensure_moved_after_kill(cluster, &victim)?;
+        let printed = cluster.machine(&victim)?.journal("fleet-lease-end@*")?;
+        ensure!(printed.contains("db.service exceeds its stop timeout"), "{printed}");
+        Ok(())
+    }
+
+    /// The stop job waits for another unit, is replaced by a start job, or waits for a reload.
+    a_fenced_unit_ends_even_if_systemd_does_not_stop_it(3, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.fleetctl("cordon m1")?;
+        cluster.start("db.service", "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; exec sleep 4321'\n\
+                                     TimeoutStopSec=1\n[X-Fleet]\nFence=yes\n")?;
+        for obstacle in [
+            "-p Requires=db.service -p After=db.service -p KillSignal=SIGCONT sleep infinity",
+            "sh -c 'while sleep 0.3; do systemctl start --no-block db; done'",
+            "sh -c 'install -D /root/slow /run/systemd/system-generators/slow; exec systemctl daemon-reload'",
+        ] {
+            let victim = cluster.wait_active("db.service")?;
+            let old = cluster.machine(&victim)?;
+            old.write_file("/root/slow", "#!/bin/sh\nexec sleep 80\n")?;
+            wait_for_new_lease_timer(old)?;
+            old.cut()?;
+            old.read(["sh", "-c", &format!("systemd-run --no-block {obstacle}")])?;
+            integration::wait_for("the move", TTL * 12, || {
+                let other = cluster.machine(if victim == "m2" { "m3" } else { "m2" })?;
+                other.read(["pgrep", "-fx", "sleep 4321"])
+            })?;
+            ensure!(old.run(["pgrep", "-fx", "sleep 4321"])?.status.code() == Some(1), "it runs twice: {obstacle}");
+            old.kill()?;
+            old.boot()?;
+            old.heal()?;
+            cluster.wait_for_members(3)?;
+        }
+        Ok(())
+    }
+
+    a_machine_that_leaves_gives_a_fenced_unit_its_turn_to_stop(1, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.start("db.service", DB)?;
+        cluster.start("app.service", "[Unit]\nRequires=db.service\nAfter=db.service\n\
+                                      [Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 12\n")?;
+        cluster.machine("m1")?.read(["systemctl", "stop", "fleet.service"])?;
+        read_uptime_copy(cluster, "m1", "/root/down").map(drop)
     }
 
     /// The stop may take three minutes, but a reboot proves that the unit has stopped.

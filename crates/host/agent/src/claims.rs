@@ -54,9 +54,12 @@ impl Claims {
         state.held.values_mut().for_each(|used| *used = None);
     }
 
+    pub(crate) fn memberships(&self) -> Option<watch::Receiver<Membership>> {
+        self.state.lock().memberships.clone()
+    }
+
     pub(crate) fn membership(&self) -> Result<Membership, Failure> {
-        let state = self.state.lock();
-        let membership = state.memberships.as_ref().map(|it| it.borrow().clone());
+        let membership = self.memberships().map(|it| it.borrow().clone());
         membership.ok_or_else(|| Failure::transient("this machine is not a member of the cluster"))
     }
 

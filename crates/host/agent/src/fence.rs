@@ -5,6 +5,7 @@
 //! renew the lease in time.
 
 mod claims;
+pub(crate) mod guard;
 mod lease;
 
 use std::sync::Arc;

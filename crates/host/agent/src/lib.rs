@@ -70,6 +70,7 @@ pub use content_source::{ContentSource, FetchResult};
 pub use counters::Counters;
 pub use credential_source::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
+pub use fence::guard::guard_lease;
 pub use own_units::OwnUnits;
 pub use podman::Podman;
 pub use unit_files::{Directories, FileError, UnitHistory};

@@ -33,7 +33,7 @@ impl<S: Systemd> Agent<S> {
             keep_last_schedule(&self.files, machine.clone(), reconciler.units_to_save());
         let publisher = self.publisher.run(memberships.clone(), read_files);
         let mut lease = JoinSet::new();
-        lease.spawn(Arc::clone(self).follow_lease(memberships.clone(), reconciler.result_sender()));
+        lease.spawn(Arc::clone(self).follow_lease(reconciler.result_sender()));
         tokio::join!(
             Box::pin(reconciler.run()),
             Box::pin(publisher),
@@ -50,13 +50,7 @@ impl<S: Systemd> Agent<S> {
 
     /// Extends the time of fenced units with the lease. It needs a task of its own,
     /// because the reconciler's task waits for the disk.
-    async fn follow_lease(
-        self: Arc<Self>,
-        memberships: watch::Receiver<Membership>,
-        results: mpsc::UnboundedSender<TaskResult>,
-    ) {
-        self.fence
-            .keep_lease_timer_armed(memberships, results)
-            .await;
+    async fn follow_lease(self: Arc<Self>, results: mpsc::UnboundedSender<TaskResult>) {
+        self.fence.keep_lease_timer_armed(results).await;
     }
 }

@@ -10,7 +10,7 @@ mod credentials;
 mod drop_in;
 mod error;
 pub(crate) mod exec;
-mod fence;
+pub(crate) mod fence;
 mod health;
 mod history;
 mod launch_marks;

@@ -1,4 +1,5 @@
-//! Reads the memory and processor time of units from their control groups (cgroup v2).
+//! Reads the memory and processor time of units from their control groups (cgroup v2), and kills their
+//! processes.
 //!
 //! systemd has the same figures, but two calls for each of many thousand units would keep PID 1 busy
 //! for seconds.
@@ -8,10 +9,16 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+
 use crate::Bus;
 
 /// Where cgroup v2 is mounted: alone, or beside the hierarchies of v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
+
+/// Where systemd keeps track of processes without cgroup v2.
+const LEGACY_MOUNT: &str = "/sys/fs/cgroup/systemd";
 
 /// What the processes of a unit use.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,11 +36,28 @@ pub struct ResourceUsage {
 pub(crate) fn root(bus: Bus) -> Option<PathBuf> {
     let mut mounts = MOUNTS.iter().map(Path::new);
     let mount = mounts.find(|path| path.join("cgroup.controllers").exists())?;
-    if bus == Bus::System {
-        return Some(mount.to_owned());
-    }
+    Some(below(mount, bus))
+}
+
+fn below(mount: &Path, bus: Bus) -> PathBuf {
     let uid = nix::unistd::getuid();
-    Some(mount.join(format!("user.slice/user-{uid}.slice/user@{uid}.service")))
+    match bus {
+        Bus::System => mount.to_owned(),
+        Bus::User => mount.join(format!("user.slice/user-{uid}.slice/user@{uid}.service")),
+    }
+}
+
+/// Kills the processes of a unit without systemd's help. Returns whether it had any; they may have
+/// started further ones.
+pub fn kill_processes(bus: Bus, unit: &str) -> bool {
+    let root = root(bus).unwrap_or_else(|| below(LEGACY_MOUNT.as_ref(), bus));
+    let groups = of_units(&root, |name| name == unit);
+    let pids = Vec::from_iter(groups.iter().flat_map(|(_, group)| processes(group)));
+    for pid in &pids {
+        // it may have ended since
+        let _ = kill(*pid, Signal::SIGKILL);
+    }
+    !pids.is_empty()
 }
 
 /// Returns the usage of the selected units that have processes, by name.
@@ -41,7 +65,15 @@ pub(crate) fn usage(
     root: &Path,
     is_selected: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, ResourceUsage> {
-    let mut usage = BTreeMap::new();
+    let groups = of_units(root, is_selected).into_iter();
+    groups
+        .filter_map(|(name, group)| Some((name, read(&group)?)))
+        .collect()
+}
+
+/// Returns the names and groups of the selected units.
+fn of_units(root: &Path, is_selected: impl Fn(&str) -> bool) -> Vec<(String, PathBuf)> {
+    let mut found = Vec::new();
     let mut groups = children(root);
     while let Some(group) = groups.pop() {
         let name = group.file_name().unwrap_or_default().to_string_lossy();
@@ -52,10 +84,10 @@ pub(crate) fn usage(
             groups.extend(children(&group));
         }
         if is_selected(name) {
-            usage.extend(read(&group).map(|it| (name.to_owned(), it)));
+            found.push((name.to_owned(), group));
         }
     }
-    usage
+    found
 }
 
 /// Returns the groups below a group. Any group may vanish while it is read.
@@ -81,15 +113,24 @@ fn read(group: &Path) -> Option<ResourceUsage> {
 }
 
 fn resident_memory(group: &Path) -> u64 {
-    let of_process = |pid: &str| number(&Path::new("/proc").join(pid).join("status"), "VmRSS:");
-    let mut kibibytes = 0;
-    let mut groups = vec![group.to_owned()];
+    let of_process = |pid| number(format!("/proc/{pid}/status").as_ref(), "VmRSS:");
+    processes(group)
+        .into_iter()
+        .filter_map(of_process)
+        .sum::<u64>()
+        * 1024
+}
+
+/// Returns the processes in a group and below it. Those of other namespaces appear as 0, and are left out.
+fn processes(group: &Path) -> Vec<Pid> {
+    let (mut found, mut groups) = (Vec::new(), vec![group.to_owned()]);
     while let Some(group) = groups.pop() {
-        let pids = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
-        kibibytes += pids.lines().filter_map(of_process).sum::<u64>();
+        let text = fs::read_to_string(group.join("cgroup.procs")).unwrap_or_default();
+        let pids = text.lines().filter_map(|it| it.parse().ok());
+        found.extend(pids.filter(|it| *it > 0).map(Pid::from_raw));
         groups.extend(children(&group));
     }
-    kibibytes * 1024
+    found
 }
 
 /// Reads the number in the first line of a file that begins with `key`.

@@ -4,11 +4,14 @@
 //! Fenced units require `fleet-lease.target` and stop with it. The timer starts a service that
 //! conflicts with the target, so everything happens inside of PID 1. It also starts
 //! `fleet-lease-end@.service`, which kills units that exceed their stop timeout.
+//! systemd may be late, so each timer also starts [`LEASE_GUARD_SERVICE`], which follows the timers
+//! with a [`LeaseClock`].
 //!
 //! Each renewal of the lease creates a new timer before it removes the previous one, so that one
 //! always exists. A timer elapses at an absolute time of CLOCK_MONOTONIC, so a delayed call does
 //! not postpone it. `OnStartupSec=` counts from the start of systemd, in containers too.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde::Serialize;
@@ -25,6 +28,9 @@ pub const LEASE_TARGET: &str = "fleet-lease.target";
 
 /// The template of the service that starts when the lease has ended; each end has its own instance.
 pub const LEASE_END_SERVICE: &str = "fleet-lease-end@.service";
+
+/// The service that kills what systemd has not stopped in time. It runs as long as there are timers.
+pub const LEASE_GUARD_SERVICE: &str = "fleet:fence.service";
 
 const TIMERS: &str = "fleet-fence-*.timer";
 /// `AccuracySec=` of the timer, in microseconds.
@@ -97,6 +103,7 @@ impl DbusSystemd {
             ("TimersMonotonic", Variant::from(on_startup)),
             ("AccuracyUSec", Variant::from(ACCURACY)),
             ("RemainAfterElapse", Variant::from(false)),
+            ("Wants", Variant::from(vec![LEASE_GUARD_SERVICE])),
         ];
         let lease_end = LEASE_END_SERVICE.replace('@', &format!("@{elapses_at}"));
         let command = ("/bin/true", vec!["/bin/true"], false);
@@ -104,7 +111,10 @@ impl DbusSystemd {
             ("Description", Variant::from(description)),
             ("Type", Variant::from("oneshot")),
             ("Conflicts", Variant::from(vec![LEASE_TARGET])),
-            ("Wants", Variant::from(vec![lease_end])),
+            (
+                "Wants",
+                Variant::from(vec![&*lease_end, LEASE_GUARD_SERVICE]),
+            ),
             ("ExecStart", Variant::from(vec![command])),
         ];
         let service = format!("{name}.service");
@@ -125,14 +135,57 @@ impl DbusSystemd {
         }
     }
 
+    /// The start of systemd, in microseconds of CLOCK_MONOTONIC.
+    async fn startup(&self) -> Result<u64, SystemdError> {
+        self.property(MANAGER_PATH, MANAGER, "UserspaceTimestampMonotonic")
+            .await
+    }
+
     /// Converts a time to microseconds since the start of systemd.
     async fn since_startup(&self, time: Instant) -> Result<u64, SystemdError> {
-        let startup: u64 = self
-            .property(MANAGER_PATH, MANAGER, "UserspaceTimestampMonotonic")
-            .await?;
+        let startup = self.startup().await?;
         let monotonic = monotonic_clock() + time.saturating_duration_since(Instant::now());
         let microseconds = u64::try_from(monotonic.as_micros()).unwrap_or(u64::MAX);
         Ok(microseconds.saturating_sub(startup))
+    }
+}
+
+/// Reads the end of the lease from the file names of the timers, which needs no answer from systemd.
+#[derive(Debug)]
+pub struct LeaseClock {
+    timers: PathBuf,
+    startup: Duration,
+    end: Duration,
+}
+
+impl LeaseClock {
+    /// `runtime_units` is the directory of that name of `systemd`, such as `/run/systemd/system`.
+    pub async fn new(systemd: DbusSystemd, runtime_units: &Path) -> Result<Self, SystemdError> {
+        Ok(LeaseClock {
+            timers: runtime_units.with_file_name("transient"),
+            startup: Duration::from_micros(systemd.startup().await?),
+            end: monotonic_clock(),
+        })
+    }
+
+    /// How long ago the lease has ended; none while it lasts. An elapsed timer disappears, so the last
+    /// one that this function has seen counts.
+    pub fn since_end(&mut self) -> Option<Duration> {
+        let now = monotonic_clock();
+        let ends = os::file::entries(&self.timers).filter_map(|entry| {
+            let (prefix, suffix) = TIMERS.split_once('*')?;
+            entry
+                .file_name()
+                .to_str()?
+                .strip_prefix(prefix)?
+                .strip_suffix(suffix)?
+                .parse()
+                .ok()
+        });
+        if let Some(end) = ends.max() {
+            self.end = self.startup + Duration::from_micros(end);
+        }
+        now.checked_sub(self.end)
     }
 }
 

@@ -67,13 +67,13 @@ mod tools;
 
 pub use change_queue::{ChangeQueue, ChangedUnits};
 pub use connection::Bus;
-pub use control_groups::ResourceUsage;
+pub use control_groups::{ResourceUsage, kill_processes};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use error::SystemdError;
 pub use execution::Execution;
 pub use job::{Job, JobResult};
-pub use lease_timer::{LEASE_END_SERVICE, LEASE_TARGET};
+pub use lease_timer::{LEASE_END_SERVICE, LEASE_GUARD_SERVICE, LEASE_TARGET, LeaseClock};
 pub use model::Status;
 pub use own_job::OwnJob;
 pub use shutdown_inhibitor::ShutdownInhibitor;

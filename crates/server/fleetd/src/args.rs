@@ -34,6 +34,9 @@ pub enum Command {
         /// The address.
         ip: IpAddr,
     },
+    /// End fenced units after the lease. Only systemd runs this command, with the directories of their
+    /// tokens and of their drop-ins.
+    GuardLease(PathBuf, PathBuf),
     /// Keep this machine in the cluster's network. Only systemd runs this command.
     RunNetwork,
     /// Answer DNS queries. Only systemd runs this command.
@@ -132,6 +135,12 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
             return match argument.as_str() {
                 "version" => Ok(Command::Version),
                 "volume" => Ok(Command::Volume(arguments.collect())),
+                "guard-lease" => match (arguments.next(), arguments.next()) {
+                    (Some(tokens), Some(drop_ins)) => {
+                        Ok(Command::GuardLease(tokens.into(), drop_ins.into()))
+                    }
+                    _ => Err(UsageError::Argument(program)),
+                },
                 "run-network" => Ok(Command::RunNetwork),
                 "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
                 "serve-names" => serve_names(arguments.next(), Role::Authority)

@@ -37,6 +37,9 @@ fn main() -> ExitCode {
         Ok(args::Command::ServeNames { directory, role }) => {
             return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
         }
+        Ok(args::Command::GuardLease(tokens, drop_ins)) => {
+            return run_service(c"fleet-fence", agent::guard_lease(&tokens, &drop_ins));
+        }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
         }

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use agent_plan::Failure;
-use records::Membership;
 use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
@@ -19,18 +18,16 @@ const RETRY_PAUSE: Duration = Duration::from_millis(200);
 impl<S: Systemd> Fence<S> {
     /// Re-arms the timer at each renewal of the lease, while this machine has claims. Never
     /// returns.
-    pub(crate) async fn keep_lease_timer_armed(
-        &self,
-        mut memberships: watch::Receiver<Membership>,
-        results: mpsc::UnboundedSender<TaskResult>,
-    ) {
+    pub(crate) async fn keep_lease_timer_armed(&self, results: mpsc::UnboundedSender<TaskResult>) {
+        let Some(mut memberships) = self.claims.memberships() else {
+            return std::future::pending().await;
+        };
         loop {
             let mut renewals = memberships.borrow_and_update().renewals();
             tokio::select! {
                 () = self.follow_renewals(&mut renewals, &results) => {}
-                changed = memberships.changed() => if changed.is_err() {
-                    return std::future::pending().await;
-                },
+                // a machine that leaves keeps its last membership
+                Ok(()) = memberships.changed() => {}
             }
         }
     }

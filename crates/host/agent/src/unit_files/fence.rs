@@ -6,11 +6,11 @@
 //! again, nothing can start it. The units of the lease are described in `systemd::LEASE_TARGET`.
 
 use std::fs;
-use std::path::PathBuf;
-use std::time::SystemTime;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
-use systemd::{LEASE_END_SERVICE, LEASE_TARGET};
+use systemd::{LEASE_END_SERVICE, LEASE_GUARD_SERVICE, LEASE_TARGET};
 use unitfile::{UnitFile, UnitName};
 
 use super::drop_in::{DropIn, remove_empty_directory};
@@ -22,7 +22,8 @@ const DROP_IN_NAME: &str = "zz-fleet-fence.conf";
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 /// The environment file with the fencing token. systemd ignores it as a drop-in because of its
 /// suffix.
-const TOKEN: DropIn = DropIn::Runtime("fleet-fence.env");
+const TOKEN_NAME: &str = "fleet-fence.env";
+const TOKEN: DropIn = DropIn::Runtime(TOKEN_NAME);
 /// Beside the launch marks: systemd may have stopped the fenced units, and no agent has restarted
 /// them.
 const LEASE_EXPIRED: &str = ".fleet-lease-expired";
@@ -32,6 +33,36 @@ const LEASE_TARGET_FILE: &str = "# written by fleetd; active while the lease of 
 
 const LEASE_END_FILE: &str = "# written by fleetd; started when the lease of this machine has ended\n[Unit]\n\
                               Description=End of this machine's fleet lease\n[Service]\n";
+
+const LEASE_GUARD_FILE: &str = "# written by fleetd; kills fenced units that outlast the lease of this machine\n[Unit]\n\
+    Description=Guard of this machine's fleet lease\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
+    [Service]\nRestart=on-failure\nRestartSec=1\nCPUWeight=1000\nOOMScoreAdjust=-900\nNoNewPrivileges=yes\n";
+
+/// The file with the fencing token of a unit.
+pub(crate) struct Token {
+    pub(crate) unit: String,
+    pub(crate) path: PathBuf,
+    /// How long the unit may outlast the lease.
+    pub(crate) stop_time: Duration,
+}
+
+/// Returns the tokens of all units.
+pub(crate) fn tokens(runtime_units: &Path, drop_ins: &Path) -> impl Iterator<Item = Token> {
+    os::file::entries(runtime_units).filter_map(move |entry| {
+        let unit = entry.file_name().to_str()?.strip_suffix(".d")?.to_owned();
+        let path = Some(entry.path().join(TOKEN_NAME)).filter(|it| it.exists())?;
+        let drop_in = drop_ins.join(entry.file_name()).join(DROP_IN_NAME);
+        let text = fs::read_to_string(drop_in).unwrap_or_default();
+        let seconds = text
+            .lines()
+            .find_map(|it| it.strip_prefix("StopSec=")?.parse().ok());
+        Some(Token {
+            unit,
+            path,
+            stop_time: Duration::from_secs(seconds.unwrap_or(0)),
+        })
+    })
+}
 
 impl UnitFiles {
     /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
@@ -121,7 +152,14 @@ impl UnitFiles {
         let service = format!("{LEASE_END_FILE}{command}");
         let target_changed = write_if_changed(&directory.join(LEASE_TARGET), LEASE_TARGET_FILE)?;
         let service_changed = write_if_changed(&directory.join(LEASE_END_SERVICE), &service)?;
-        Ok(target_changed || service_changed)
+        let (program, units) = (
+            escape_specifiers(&os::program::own_program()),
+            escape_specifiers(directory),
+        );
+        let guard =
+            format!("{LEASE_GUARD_FILE}ExecStart={program} guard-lease {units} {drop_ins}\n");
+        let guard_changed = write_if_changed(&directory.join(LEASE_GUARD_SERVICE), &guard)?;
+        Ok(target_changed || service_changed || guard_changed)
     }
 
     /// Returns when a file was last added to or removed from the directory of the lease units.
@@ -190,8 +228,7 @@ mod tests {
         fs::create_dir(path("-a.service.d")).unwrap();
         fs::write(path("-a.service.d/fleet-fence.env"), "").unwrap();
         fs::write(path("-a.service.d/zz-fleet-fence.conf"), "StopSec=0\n").unwrap();
-        // the lease is not valid any more
-        let systemctl = "#!/bin/sh\n[ \"$1\" = --quiet ] && exit 3\necho \"$*\" >>\"$LOG\"\n";
+        let systemctl = "#!/bin/sh\necho \"$*\" >>\"$LOG\"\n";
         fs::write(path("systemctl"), systemctl).unwrap();
         fs::set_permissions(path("systemctl"), PermissionsExt::from_mode(0o755)).unwrap();
         let search_path = format!("{}:/usr/bin:/bin", directory.path().display());
@@ -206,6 +243,5 @@ mod tests {
             log.lines().all(|line| line.ends_with("-- -a.service")),
             "{log}"
         );
-        assert!(!path("-a.service.d/fleet-fence.env").exists());
     }
 }

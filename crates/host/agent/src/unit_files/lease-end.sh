@@ -1,6 +1,6 @@
 # Written by fleetd. Runs when the lease of this machine has ended and systemd stops the fenced units (Fence=yes).
-# Other machines wait for a unit no longer than its StopSec=. Units that take longer, because of EXTEND_TIMEOUT_USEC= or a command
-# in a drop-in, are killed.
+# A stop that takes longer than StopSec=, because of EXTEND_TIMEOUT_USEC= or a command in a drop-in, is ended
+# even if the lease is back: the unit could otherwise never start again.
 # The argument is the directory with the drop-ins of the units.
 drop_ins=$1
 cd "$(dirname "$0")" || exit
@@ -16,8 +16,6 @@ $invocation"
         systemctl kill --signal=SIGKILL -- "$1"
         sleep 0.2
     done
-    # from now on, another machine may claim the unit; a token shows that none has
-    systemctl --quiet is-active fleet-lease.target || rm -f -- "$1.d/fleet-fence.env"
 }
 
 for token in *.d/fleet-fence.env; do

@@ -85,6 +85,10 @@ mod long {
                 .map(|it| it.main_pid("web.service"))
                 .collect::<Result<Vec<_>>>()
         };
+        // as in fleet 1.0, `start` does not wait for a global unit
+        for machine in lab.machines() {
+            wait_for_text(&["running"], || machine.property("web.service", "SubState"))?;
+        }
         let before = processes()?;
 
         let upgrade = format!(
@@ -108,7 +112,12 @@ mod long {
                 .count()
                 == 3
         );
-        ensure!(processes()? == before);
+        let after = processes()?;
+        ensure!(
+            after == before,
+            "{before:?} became {after:?}: {}",
+            m2.journal("fleet")?
+        );
 
         front::start_authority(&lab, "203.0.113.1", m3)?;
         expect(

@@ -32,7 +32,8 @@ pub(crate) fn run(cluster: &Cluster) -> Result<()> {
                 format!("/root/{way}/{way}.container"),
                 format!(
                     "[Container]\nImage={image}\nRunInit=true\n[X-Fleet]\n{option}\nGlobal=yes\n\
-                 MachineMetadata=name=m2 name=m3 name=m4\nUpdateParallelism=3\nUpdateSettleSec=0\n"
+                 MachineMetadata=name=m2\nMachineMetadata=name=m3\nMachineMetadata=name=m4\n\
+                 UpdateParallelism=3\nUpdateSettleSec=0\n"
                 ),
             )?;
             run_script(

@@ -59,11 +59,11 @@ pub(crate) fn run(boot: impl Fn() -> Result<Cluster>, options: &Options) -> Resu
     println!("  pgbench on the plain disk    {plain:5.0} transactions/s, with four clients");
     for &way in &options.ways {
         let (name, pause, loss) = match way {
-            Way::Volume => ("VolumeMode=replicate", 15, 3),
+            Way::Volume => ("VolumeMode=replicate", 6, 3),
             Way::Patroni => ("Patroni", 30, 0),
         };
         println!(
-            "\n{name}. Aims: half of the plain disk, {pause} s without an answer, {loss} s lost"
+            "\n{name}. Aims: 0.7 of the plain disk, {pause} s without an answer, {loss} s lost"
         );
         measure_throughput(&boot()?, way, plain, options.aging)?;
         if options.cuts > 0 {

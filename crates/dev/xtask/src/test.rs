@@ -38,8 +38,14 @@ const LONG_CHAOS_MINUTES: u64 = 5;
 /// The number of clusters to simulate for ten minutes each.
 ///
 /// `cargo xtask sim` simulates longer runs.
-const SEEDS: u32 = 8;
+const SEEDS: u32 = 4;
 const SEEDS_WITH_ALL: u32 = 1_000;
+
+/// The stories that run without `--all`: the two promises, the data, and one path through each main
+/// feature. No more fit into 20 minutes, of which a fresh build takes eleven on two cores.
+const MAIN_STORIES: &str = "--skip ::long:: compatibility:: conformance:: fencing:: volumes:: \
+                            volume_backups:: deployments:: front:: network:: alarms:: namespaces:: \
+                            exec:: lost_machines:: unit_lifecycle:: web_page::";
 
 /// The stories for each processor that run at the same time. More would saturate the processors,
 /// and save little time.
@@ -97,12 +103,12 @@ fn run_all_tests(programs: Vec<TestProgram>, all: bool) -> Result<()> {
     let tests = || step("tests", || crates::run(programs, all));
     let mut results = vec![both(beside_tests, tests)];
     // upgrades need the released programs, which only `--all` builds; `compatibility` has recordings
-    let skipped = if all {
+    let filters = if all {
         "--skip ::virtual_machine::"
     } else {
-        "--skip ::long:: --skip upgrades::"
+        MAIN_STORIES
     };
-    results.push(run_stories("tests on real machines", skipped, None));
+    results.push(run_stories("tests on real machines", filters, None));
     if all {
         // an emulated machine needs a processor of its own
         for subject in ["volumes", "rented"] {

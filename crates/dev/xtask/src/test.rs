@@ -42,7 +42,7 @@ const SEEDS: u32 = 4;
 const SEEDS_WITH_ALL: u32 = 1_000;
 
 /// The stories that run without `--all`: the two promises, the data, and one path through each main
-/// feature. No more fit into 20 minutes, of which a fresh build takes eleven on two cores.
+/// feature. CI must end within 20 minutes, and a fresh build takes eleven on two cores.
 const MAIN_STORIES: &str = "--skip ::long:: compatibility:: conformance:: fencing:: volumes:: \
                             volume_backups:: deployments:: front:: network:: alarms:: namespaces:: \
                             exec:: lost_machines:: unit_lifecycle:: web_page::";

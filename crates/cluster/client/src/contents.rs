@@ -58,6 +58,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails.
+    #[boxed::future]
     pub async fn manifests(&self) -> Result<Vec<ManifestCopies>, ClientError> {
         let manifests = self.get("/contents").slow().if_supported().await?;
         Ok(manifests.unwrap_or_default())

@@ -23,6 +23,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails.
+    #[boxed::future]
     pub async fn events(&self, query: &[(&str, String)]) -> Result<Vec<Event>, ClientError> {
         Ok(decode_lines(&self.event_request(query).bytes().await?))
     }
@@ -31,6 +32,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails.
+    #[boxed::future]
     pub async fn follow_events(&self, query: Vec<Parameter>) -> Result<Watch<Event>, ClientError> {
         let cursor = EventCursor {
             client: self.clone(),

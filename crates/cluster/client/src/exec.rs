@@ -41,6 +41,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails, or the machine cannot run the command.
+    #[boxed::future]
     pub async fn exec(
         &self,
         unit: &str,

@@ -99,6 +99,7 @@ impl Http {
     }
 
     /// Sends a request and reads the whole response.
+    #[boxed::future]
     pub(crate) async fn exchange(&self, request: &Message) -> Result<Response<Bytes>, HttpError> {
         let (connection, response) = self.send(request).await?;
         let (head, body) = response.into_parts();
@@ -115,6 +116,7 @@ impl Http {
 
     /// Sends a request and returns the response as soon as its headers have arrived. A `stream` is a
     /// body that continues during the response.
+    #[boxed::future]
     pub(crate) async fn open(
         &self,
         request: &Message,

@@ -38,6 +38,7 @@ impl Client {
     ///
     /// # Errors
     /// If the request fails.
+    #[boxed::future]
     pub async fn journal(
         &self,
         request: JournalRequest,

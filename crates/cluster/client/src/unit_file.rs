@@ -13,6 +13,7 @@ impl Client {
     ///
     /// # Errors
     /// If a request fails.
+    #[boxed::future]
     pub async fn unit_files(&self) -> Result<BTreeMap<UnitName, UnitFile>, ClientError> {
         let parse = |it: &v1::Unit| UnitName::parse(&it.name).ok().zip(unit_file(it).ok());
         Ok(self.units().await?.iter().filter_map(parse).collect())

@@ -23,6 +23,7 @@ impl UnitWatch {
     ///
     /// # Errors
     /// If the first request fails.
+    #[boxed::future]
     pub async fn open(client: Client, units: Vec<String>) -> Result<Self, ClientError> {
         let body = WatchUnits { units };
         let request = client.post("/watch").worded(client.wording).json(&body);
@@ -67,6 +68,7 @@ impl Client {
     ///
     /// # Errors
     /// If a request fails.
+    #[boxed::future]
     pub async fn watch_units(
         &self,
         units: Vec<String>,
@@ -85,6 +87,7 @@ impl Client {
     ///
     /// # Errors
     /// If a request fails.
+    #[boxed::future]
     pub async fn statuses_of(&self, units: &[String]) -> Result<Vec<UnitStatus>, ClientError> {
         let mut statuses = Vec::with_capacity(units.len());
         for batch in units.chunks(MAX_STATUSES) {

@@ -58,6 +58,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if the options are invalid or a certificate cannot be read.
+    #[boxed::future]
     pub async fn connect(options: &Options) -> Result<Self, Error> {
         let etcd = Etcd::new(options.servers().await?, options.request_timeout);
         Ok(Etcd {
@@ -70,6 +71,7 @@ impl Etcd {
     ///
     /// # Errors
     /// None are known: nothing is sent yet.
+    #[boxed::future]
     pub async fn from_channel(channel: Channel, request_timeout: Duration) -> Result<Self, Error> {
         let client = Client::from_channel(channel, None)
             .await
@@ -138,6 +140,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the request or does not answer in time.
+    #[boxed::future]
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         let compacted = self.call_default("compacting the history", |server| {
             let mut kv = server.kv();
@@ -169,6 +172,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the transaction or does not answer in time.
+    #[boxed::future]
     pub async fn txn(&self, operation: &'static str, txn: Txn) -> Result<TxnResponse, Error> {
         self.txn_with_timeouts(operation, self.timeouts, txn).await
     }
@@ -177,6 +181,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the transaction or does not answer in time.
+    #[boxed::future]
     pub async fn read_txn(&self, operation: &'static str, txn: Txn) -> Result<TxnResponse, Error> {
         self.txn_with_timeouts(operation, self.timeouts.for_ranges(), txn)
             .await
@@ -186,6 +191,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the request or does not answer in time.
+    #[boxed::future]
     pub async fn get(&self, operation: &'static str, key: String) -> Result<GetResponse, Error> {
         let response = self.call(operation, self.timeouts, |server| {
             let (mut kv, key) = (server.kv(), key.clone());
@@ -198,6 +204,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the request or does not answer in time.
+    #[boxed::future]
     pub async fn range(
         &self,
         operation: &'static str,
@@ -213,6 +220,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd refuses the request or does not answer in time.
+    #[boxed::future]
     pub async fn range_unchecked(
         &self,
         operation: &'static str,

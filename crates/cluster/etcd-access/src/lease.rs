@@ -65,6 +65,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn grant_lease(&self, seconds: i64) -> Result<(i64, i64), Error> {
         let granted = self.call_default("granting a lease", |server| {
             let mut client = server.lease();
@@ -78,6 +79,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn renew_lease(&self, lease: i64) -> Result<bool, Error> {
         let renewed = self.call_default(RENEWING, |server| {
             let mut client = server.lease();
@@ -96,6 +98,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn revoke_lease(&self, lease: i64) -> Result<(), Error> {
         let revoked = self.call_default("revoking a lease", |server| {
             let mut client = server.lease();
@@ -111,6 +114,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn lease_info(&self, lease: i64) -> Result<LeaseInfo, Error> {
         self.read_lease(lease, LeaseTimeToLiveOptions::new()).await
     }
@@ -119,6 +123,7 @@ impl Etcd {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn lease_with_keys(&self, lease: i64) -> Result<LeaseInfo, Error> {
         let options = LeaseTimeToLiveOptions::new().with_keys();
         self.read_lease(lease, options).await
@@ -146,6 +151,7 @@ impl Etcd {
     ///
     /// `renewed` receives the time at which each successful renewal was requested: the lease cannot
     /// expire before `ttl` after it. Dropping the future only ends the renewals.
+    #[boxed::future]
     pub async fn keep_alive(
         &self,
         lease: i64,

@@ -57,6 +57,7 @@ impl KnownLog {
 impl Etcd {
     /// Returns the status of each server, in the order of [`Options::endpoints`](crate::Options).
     /// `None` for those that do not answer.
+    #[boxed::future]
     pub async fn server_statuses(&self) -> Vec<Option<ServerStatus>> {
         let mut statuses = Vec::new();
         for server in self.servers() {

@@ -93,6 +93,7 @@ impl Contents {
     }
 
     /// Returns the content with a digest, if this machine has it.
+    #[boxed::future]
     pub async fn find(&self, digest: Digest) -> Option<Content> {
         self.on_disk(move |store| store.find(digest)).await
     }

@@ -31,6 +31,7 @@ impl Contents {
     ///
     /// # Errors
     /// There is no space, or no machine that answers has the contents.
+    #[boxed::future]
     pub async fn fetch(&self, digest: Digest) -> Result<Manifest, Error> {
         let _turn = self.turn_to_fetch(digest).await;
         let manifest = Arc::new(self.fetch_manifest(digest).await?);
@@ -48,6 +49,7 @@ impl Contents {
     ///
     /// # Errors
     /// As [`fetch`](Self::fetch).
+    #[boxed::future]
     pub async fn fetch_manifest(&self, digest: Digest) -> Result<Manifest, Error> {
         let read = || self.on_disk(move |store| store.manifest(digest));
         let keep = || self.on_disk(move |store| store.keep(digest));

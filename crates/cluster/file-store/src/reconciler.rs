@@ -49,6 +49,7 @@ struct Tracked {
 
 impl Contents {
     /// Maintains this machine's copies: fetches, publishes, verifies and deletes them.
+    #[boxed::future]
     pub async fn run(self, memberships: watch::Receiver<Option<Membership>>) -> Infallible {
         tokio::select! {
             never = self.reconcile(memberships) => never,

@@ -38,6 +38,7 @@ impl Contents {
     ///
     /// # Errors
     /// The manifest is invalid, or this machine has no space for the contents.
+    #[boxed::future]
     pub async fn upload(&self, manifest: Content) -> Result<Upload, Error> {
         check_manifest_size(manifest)?;
         let (digest, deadline) = (manifest.digest, Instant::now() + MAX_WAIT);
@@ -61,6 +62,7 @@ impl Contents {
     ///
     /// # Errors
     /// The parts are malformed or do not add up to their contents, or there is no space.
+    #[boxed::future]
     pub async fn receive(&self, manifest: Digest, body: Bytes) -> Result<(), Error> {
         self.reserve(manifest);
         self.on_disk(move |store| {
@@ -79,6 +81,7 @@ impl Contents {
     ///
     /// # Errors
     /// There are too few copies.
+    #[boxed::future]
     pub async fn require(&self, manifest: Digest) -> Result<(), Error> {
         self.reserve(manifest);
         let is_safe = |copies: &Copies| {

@@ -78,6 +78,7 @@ impl Gateway {
 
     /// Answers a request. If its client has authenticated, the response has the extension
     /// `Arc<Login>`.
+    #[boxed::future]
     pub async fn answer(&self, request: Request<Body>) -> Response {
         // boxed: the future is large, and would become part of that of every request to the port
         Box::pin(self.route(request)).await.into_response()

@@ -23,6 +23,7 @@ const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Does this machine's part whenever the CA is replaced, and advances the phases. Never returns.
+#[boxed::future]
 pub async fn follow_ca_replacements(cluster: ClusterHandle, registry: Registry) -> Infallible {
     tokio::select! {
         never = own_part::run(&cluster) => never,

@@ -74,6 +74,7 @@ impl MemberConnector {
     ///
     /// # Errors
     /// The member does not answer in time at any of its addresses. The cause is that of the first.
+    #[boxed::future]
     pub async fn connect(
         &self,
         machine: Option<&MachineId>,

@@ -72,6 +72,7 @@ impl CurrentIdentity {
 
     /// Keeps the certificates of the CAs that this machine trusts in a file that every user can read.
     /// Applications verify the cluster's port with it, including while the CA is replaced.
+    #[boxed::future]
     pub async fn publish_authority(self: Arc<Self>, path: PathBuf) {
         let mut changes = self.subscribe();
         loop {

@@ -17,6 +17,7 @@ use super::probe::Reachability;
 const WITNESSES: usize = 2;
 
 /// Ends the leases of dead machines while this machine leads the store. Never returns.
+#[boxed::future]
 pub async fn detect_failures(handle: ClusterHandle, registry: Registry) -> Infallible {
     let Some(mut silent) = handle.store.as_ref().map(|store| store.silent_members()) else {
         return std::future::pending().await;

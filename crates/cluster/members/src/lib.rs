@@ -129,6 +129,7 @@ impl ClusterHandle {
     /// The address of a machine that has a leader, and that this one's access list does not contain: it
     /// has joined while this one was off. A removed machine can claim the same, so only an operator acts
     /// on the answer.
+    #[boxed::future]
     pub async fn find_unlisted_cluster(&self) -> Option<String> {
         let store = self.store.as_ref()?;
         let ask = async |(owner, address): (CertificateOwner, String)| {

@@ -70,6 +70,7 @@ impl ClusterHandle {
     ///
     /// # Errors
     /// The machine is not a member, does not answer in time, or refuses the request.
+    #[boxed::future]
     pub async fn request(
         &self,
         machine: &MachineId,

@@ -68,6 +68,7 @@ fn firewall() -> Firewall {
 
 impl ClusterHandle {
     /// Makes the connections of a check.
+    #[boxed::future]
     pub async fn try_paths(&self, attempts: Attempts) -> Outcomes {
         let links = join_all(attempts.members.iter().map(|id| self.test_link(id)));
         let echoes = attempts.echoes.into_iter().map(|it| (it, true));

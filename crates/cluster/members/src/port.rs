@@ -164,6 +164,7 @@ impl ClusterPort {
     }
 
     /// Closes the port, and each connection after its current response.
+    #[boxed::future]
     pub async fn stop(&self) {
         self.closing.cancel();
         self.connections.close();

@@ -48,6 +48,7 @@ pub enum PublishError {
 ///
 /// # Errors
 /// The records belong to another cluster, or the identity is unusable.
+#[boxed::future]
 pub async fn follow_identity_records(
     cluster: &ClusterHandle,
     directory: &Path,

@@ -18,6 +18,7 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// # Errors
 /// The identity cannot be repaired. The error names the file and the remedy.
+#[boxed::future]
 pub async fn repair_identity(
     directory: &Path,
     store_dir: &Path,

@@ -37,6 +37,7 @@ pub struct TimedReport {
 impl ClusterHandle {
     /// Collects the reports of this machine and of the first of `members`, which test their links to
     /// each other. Members that do not answer have none.
+    #[boxed::future]
     pub async fn collect_reports(&self, members: &[MachineId]) -> Vec<MemberReport> {
         let tested = members.iter().take(MAX_LINKS).map(ToString::to_string);
         let request = ReportRequest {
@@ -51,6 +52,7 @@ impl ClusterHandle {
     }
 
     /// Tests this machine's disk, and its links to members.
+    #[boxed::future]
     pub async fn report(&self, request: &ReportRequest) -> TimedReport {
         let began = now();
         let members = request.members.iter().take(MAX_LINKS);

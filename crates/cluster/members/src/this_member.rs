@@ -129,6 +129,7 @@ impl ThisMember {
     ///
     /// The other members would tell it, too. But the copy of an only voter needs none of them to run a
     /// cluster of its own.
+    #[boxed::future]
     pub async fn look_for_original(&self, machine: &MachineId) {
         let (list, own_address) = (&self.access_list, self.own_address.borrow().clone());
         if let Ok(owner) = self.identity.get().owner()

@@ -42,6 +42,7 @@ impl Membership {
     ///
     /// # Errors
     /// As [`claim`](Self::claim).
+    #[boxed::future]
     pub async fn claim_address(
         &self,
         service: &UnitName,
@@ -62,6 +63,7 @@ impl Membership {
     ///
     /// # Errors
     /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
+    #[boxed::future]
     pub async fn claim(
         &self,
         unit: &UnitName,
@@ -156,6 +158,7 @@ impl Membership {
     }
 
     /// Waits until a unit or an address is not claimed by any machine.
+    #[boxed::future]
     pub async fn wait_until_unclaimed(&self, claimed: &UnitName) {
         let key = self.registry.keyspace.key::<Claim>(claimed);
         self.registry.wait_while(key, |_| true).await;
@@ -165,6 +168,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn has_claim(&self, claimed: &UnitName) -> Result<bool, Error> {
         let (etcd, keyspace) = (&self.registry.etcd, &self.registry.keyspace);
         let key = keyspace.key::<Claim>(claimed);
@@ -178,6 +182,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn claims(&self) -> Result<BTreeMap<UnitName, i64>, Error> {
         let (etcd, keyspace) = (&self.registry.etcd, &self.registry.keyspace);
         let range = keyspace.range::<Claim>();
@@ -246,6 +251,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn expire_claim(&self, unit: &UnitName, claim: &Claim) -> Result<(), Error> {
         let keyspace = &self.registry.keyspace;
         let machine_key = self.registry.machine_key(&claim.machine);

@@ -42,6 +42,7 @@ impl Leadership {
     /// # Errors
     /// [`CommitError::Deposed`] if another machine leads. Changes of earlier transactions have been
     /// written then.
+    #[boxed::future]
     pub async fn commit(&mut self, changes: &[Change]) -> Result<CommitSummary, CommitError> {
         self.commit_with_events(changes, &|_| Vec::new()).await
     }
@@ -51,6 +52,7 @@ impl Leadership {
     ///
     /// # Errors
     /// See [`commit`](Self::commit).
+    #[boxed::future]
     pub async fn commit_with_events(
         &mut self,
         changes: &[Change],
@@ -79,6 +81,7 @@ impl Leadership {
     ///
     /// # Errors
     /// [`CommitError::Deposed`] if another machine leads.
+    #[boxed::future]
     pub async fn begin_epoch(&mut self, number: u64) -> Result<(), CommitError> {
         let mut batch = Batch::new(false);
         let epoch = self.write_record(&(), Some(Epoch { number }));
@@ -93,6 +96,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn record_events(&self, events: Vec<Event>) -> Result<(), Error> {
         let is_summarized = events.len() > MAX_UNSUMMARIZED;
         let Some(put) = self.put_events(events, is_summarized) else {

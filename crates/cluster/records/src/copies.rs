@@ -44,6 +44,7 @@ enum Watched {
 
 impl Registry {
     /// Watches the records about copies. Waits for their current content, through any outage.
+    #[boxed::future]
     pub async fn watch_copies(&self) -> CopyWatch {
         let range = self.keyspace.range::<CopyRecord>();
         let mut watch = CopyWatch {
@@ -60,6 +61,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn copies(&self) -> Result<Copies, Error> {
         let ranges = [
             self.keyspace.range::<CopyRecord>(),
@@ -87,6 +89,7 @@ impl CopyWatch {
     }
 
     /// Follows unit files and machines from now on. Waits for them, through any outage.
+    #[boxed::future]
     pub async fn follow_cluster(&mut self) {
         if self.cluster.is_some() {
             return;
@@ -212,6 +215,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn publish_copies(
         &self,
         desired: &BTreeMap<Digest, CopyRecord>,

@@ -50,6 +50,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. The deployment may have been recorded.
+    #[boxed::future]
     pub async fn record_deployment(
         &self,
         plan: &Plan,
@@ -80,6 +81,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn record_refusal(&self, set: &str, refused: Refused) -> Result<(), Error> {
         let refuse = |record: &mut SetRecord| record.refused = Some(refused.clone());
         self.change_set(set, refuse).await
@@ -89,6 +91,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn promote_deployment(&self, set: &str, number: u64) -> Result<(), Error> {
         let promote = |record: &mut SetRecord| {
             let latest = record.deployments.first_mut();
@@ -103,6 +106,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn delete_set(&self, set: &str, record: &SetRecord) -> Result<bool, Error> {
         let key = self.keyspace.key::<SetRecord>(&set.to_owned());
         let mut deletions = vec![TxnOp::delete(key.clone(), None)];

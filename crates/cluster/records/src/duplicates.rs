@@ -15,6 +15,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn report_duplicate(&self, machine: &Machine, ttl: Duration) -> Result<(), Error> {
         let seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX);
         let (lease, _) = self.etcd.grant_lease(seconds).await?;
@@ -29,6 +30,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn duplicates(&self) -> Result<Vec<Machine>, Error> {
         let range = self.keyspace.range::<Duplicate>();
         let operation = "reading duplicate machine-ids";

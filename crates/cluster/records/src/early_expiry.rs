@@ -15,6 +15,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. The lease expires by itself then.
+    #[boxed::future]
     pub async fn expire_early(
         &self,
         machine: &MachineId,

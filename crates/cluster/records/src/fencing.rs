@@ -67,6 +67,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, as in a minority of the voters.
+    #[boxed::future]
     pub async fn lock_for_fencing(&self, lost: &MachineId) -> Result<Option<FenceLock>, Error> {
         let (registry, requested) = (&self.registry, Instant::now());
         let (lease, _) = registry
@@ -97,6 +98,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn report_fence_failure(&self, lost: &MachineId, reason: &str) -> Result<(), Error> {
         let event = Event::new(EventKind::FenceFailed).on_machine(lost);
         let batch = self.event_batch(vec![event.with_reason(reason)]);
@@ -118,6 +120,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn has_lost_claims(&self) -> Result<bool, Error> {
         let claims = self.snapshot(&[RecordKind::Claims]).await?.claims;
         let holders = BTreeSet::from_iter(claims.values().map(|claim| &claim.machine));
@@ -131,6 +134,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn release_claims_of(
         &self,
         machine: &MachineId,
@@ -164,6 +168,7 @@ impl Registry {
     }
 
     /// Waits until no machine has the [`FenceLock`] for `machine`.
+    #[boxed::future]
     pub async fn wait_until_unlocked(&self, machine: &MachineId) {
         self.wait_while(self.keyspace.key::<Fencing>(machine), |_| true)
             .await;

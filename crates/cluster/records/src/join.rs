@@ -81,6 +81,7 @@ impl Registry {
     /// # Errors
     /// [`JoinError::Taken`] if another live machine has the same id, [`JoinError::Incompatible`] if
     /// another machine runs a release that this one cannot work with.
+    #[boxed::future]
     pub async fn join(&self, machine: &Machine, ttl: Duration) -> Result<Membership, JoinError> {
         let ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
         let mut absent_for = Duration::ZERO;

@@ -30,6 +30,7 @@ impl Membership {
     ///
     /// # Errors
     /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
+    #[boxed::future]
     pub async fn campaign(&self) -> Result<Option<Leadership>, MemberError> {
         let registry = &self.registry;
         let response = match registry.etcd.txn(CAMPAIGNING, self.campaign_txn()).await {
@@ -75,6 +76,7 @@ impl Membership {
 
     /// Waits until this machine may campaign: no machine leads, or the record `leader` is on no
     /// lease or on this machine's own one, as after a restore of etcd. Waits through any outage.
+    #[boxed::future]
     pub async fn leadership_vacant(&self) {
         let key = self.registry.keyspace.key::<Leader>(&());
         let is_of_another = |record: &KeyValue| record.lease() != 0 && record.lease() != self.lease;

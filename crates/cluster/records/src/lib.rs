@@ -118,6 +118,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if the options are invalid or a certificate cannot be read.
+    #[boxed::future]
     pub async fn connect(options: &Options, prefix: &str) -> Result<Self, Error> {
         Ok(Self::new(Etcd::connect(options).await?, prefix))
     }
@@ -126,6 +127,7 @@ impl Registry {
     ///
     /// # Errors
     /// None are known: nothing is sent yet.
+    #[boxed::future]
     pub async fn from_channel(
         channel: Channel,
         prefix: &str,
@@ -149,6 +151,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn ping(&self) -> Result<i64, Error> {
         let key = self.keyspace.key::<records::Leader>(&());
         let response = self.etcd.get("pinging the store", key).await?;
@@ -162,6 +165,7 @@ impl Registry {
 
     /// Returns the status of each server of an external etcd, in the order of
     /// [`Options::endpoints`]. `None` for those that do not answer.
+    #[boxed::future]
     pub async fn server_statuses(&self) -> Vec<Option<ServerStatus>> {
         self.etcd.server_statuses().await
     }
@@ -170,6 +174,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn compact(&self, revision: i64) -> Result<(), Error> {
         self.etcd.compact(revision).await
     }
@@ -203,6 +208,7 @@ impl Registry {
     }
 
     /// Waits until this machine requires a later epoch than `epoch`.
+    #[boxed::future]
     pub async fn required_epoch_after(&self, epoch: u64) {
         self.required_epoch.wait_until_after(epoch).await;
     }

@@ -39,6 +39,7 @@ pub struct Membership {
 impl Membership {
     /// Renews the lease every quarter of its time, through any outage, until etcd answers that it
     /// does not exist. Dropping the future only ends the renewals.
+    #[boxed::future]
     pub async fn keep_alive(&self) -> LeaseExpired {
         let etcd = &self.registry.etcd;
         etcd.keep_alive(self.lease, self.ttl, &self.renewed).await
@@ -46,6 +47,7 @@ impl Membership {
 
     /// Waits until the registration is deleted or overwritten without this machine's lease, for
     /// instance by hand. The machine must join again then, although its lease is alive.
+    #[boxed::future]
     pub async fn registration_overwritten(&self) {
         let key = self.registry.machine_key(&self.machine.id);
         self.registry
@@ -92,6 +94,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. The lease expires by itself then.
+    #[boxed::future]
     pub async fn leave(&self) -> Result<(), Error> {
         let etcd = &self.registry.etcd;
         etcd.txn("leaving the cluster", self.leave_txn()).await?;

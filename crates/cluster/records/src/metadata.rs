@@ -26,6 +26,7 @@ impl Registry {
     /// # Errors
     /// Fails if etcd does not answer in time. Changes of earlier transactions have been written
     /// then.
+    #[boxed::future]
     pub async fn change_metadata(&self, changes: &[MetadataChange]) -> Result<(), Error> {
         let write = |change: &MetadataChange| {
             let id = (change.machine.clone(), change.key.clone());

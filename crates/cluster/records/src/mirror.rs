@@ -26,6 +26,7 @@ pub struct Mirror {
 
 impl Registry {
     /// Creates a mirror. Waits for its initial content, through any outage.
+    #[boxed::future]
     pub async fn mirror(&self) -> Mirror {
         let listed = self.keyspace.everything_except_history();
         let watched = self.keyspace.everything();

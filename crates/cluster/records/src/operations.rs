@@ -17,6 +17,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or the record is too large.
+    #[boxed::future]
     pub async fn begin_operation(&self, mut new: Operation) -> Result<Option<Operation>, Error> {
         loop {
             let cluster = self
@@ -35,6 +36,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or the record is too large.
+    #[boxed::future]
     pub async fn add_operation(
         &self,
         new: &mut Operation,
@@ -117,6 +119,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_reboot(&self, reboot: &Reboot) -> Result<bool, Error> {
         self.put_if_written_at("writing a reboot", &(), reboot, Some(reboot.revision))
             .await
@@ -136,6 +139,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn advance(&self, write: &Write, cluster: &Cluster) -> Result<Option<i64>, Error> {
         match write {
             Write::Edit(edit) => self.edit(edit, cluster).await,

@@ -15,6 +15,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn cordon(
         &self,
         machine: &MachineId,
@@ -45,6 +46,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn request_move(
         &self,
         unit: &UnitName,
@@ -64,6 +66,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn forget(&self, machine: &MachineId) -> Result<(), Error> {
         let txn = Txn::new().and_then([self.keyspace.put(machine, &records::Forgotten {})]);
         self.etcd.txn("forgetting a machine", txn).await.map(drop)

@@ -33,6 +33,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn rollouts(
         &self,
         services: BTreeSet<UnitName>,
@@ -81,6 +82,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or refuses the request because of its size.
+    #[boxed::future]
     pub async fn put_rollout(
         &self,
         service: &UnitName,
@@ -111,6 +113,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn advance_rollout(
         &self,
         step: &RolloutStep,

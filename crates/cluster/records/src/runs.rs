@@ -19,6 +19,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn run_logs(&self, units: &[UnitName]) -> Result<RunLogs, Error> {
         let ranges: Vec<Range> = units.iter().map(|it| self.keyspace.runs_of(it)).collect();
         let (_, found) = self.read_ranges("reading runs", 0, &ranges).await?;
@@ -38,6 +39,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. Some of the logs may have been written.
+    #[boxed::future]
     pub async fn update_run_logs(
         &self,
         machine: &MachineId,

@@ -29,6 +29,7 @@ pub struct ScheduleWatch {
 
 impl Registry {
     /// Watches the schedule of a machine. Waits for its current content, through any outage.
+    #[boxed::future]
     pub async fn watch_schedule(&self, machine: &MachineId) -> ScheduleWatch {
         let range = self.keyspace.schedule_of(machine);
         let mut schedule = ScheduleWatch {
@@ -112,6 +113,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn confirm_removals(
         &self,
         orders: &BTreeMap<UnitName, i64>,

@@ -79,6 +79,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn snapshot(&self, kinds: &[RecordKind]) -> Result<Cluster, Error> {
         let kinds: BTreeSet<RecordKind> = kinds.iter().copied().collect();
         let ranges: Vec<Range> = kinds.into_iter().map(|kind| self.range_of(kind)).collect();
@@ -91,6 +92,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if the server does not answer in time.
+    #[boxed::future]
     pub async fn last_known_claims(&self) -> Result<Vec<UnitName>, Error> {
         let range = self.range_of(RecordKind::Claims);
         let options = GetOptions::new().with_serializable();
@@ -107,6 +109,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn unit_snapshot(&self, units: &[UnitName]) -> Result<UnitSnapshot, Error> {
         loop {
             match self.try_unit_snapshot(units).await {
@@ -121,6 +124,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn files(&self, hashes: &[Hash]) -> Result<BTreeMap<Hash, Arc<UnitFile>>, Error> {
         let ranges: Vec<Range> = hashes
             .iter()
@@ -136,6 +140,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn placements(&self, units: &[UnitName]) -> Result<Cluster, Error> {
         loop {
             match self.try_placements(units).await {
@@ -178,6 +183,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn first_machines(&self, count: usize) -> Result<Vec<Machine>, Error> {
         let range = self.range_of(RecordKind::Machines);
         let options = GetOptions::new().with_limit(i64::try_from(count).unwrap_or(i64::MAX));
@@ -190,6 +196,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn unit_states(
         &self,
         units: &[UnitName],
@@ -206,6 +213,7 @@ impl Registry {
     ///
     /// # Errors
     /// The request fails.
+    #[boxed::future]
     pub async fn service_states(
         &self,
         units: &[UnitName],

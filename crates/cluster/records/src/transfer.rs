@@ -17,6 +17,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn is_empty(&self) -> Result<bool, Error> {
         let (all, first) = (self.keyspace.everything(), GetOptions::new().with_limit(1));
         let found = self.etcd.range("reading the store", &all, first).await?;
@@ -30,6 +31,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if either store does not answer in time. Some records may have been written.
+    #[boxed::future]
     pub async fn copy_from(&self, source: &Registry) -> Result<usize, Error> {
         let (from, to) = (&source.keyspace, &self.keyspace);
         let mut public = source.read_below(from.prefix()).await?;

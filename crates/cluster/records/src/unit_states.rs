@@ -20,6 +20,7 @@ impl Membership {
     /// # Errors
     /// [`MemberError::NotMember`] if the registration is not on this machine's lease any more.
     /// States of earlier transactions have been written then.
+    #[boxed::future]
     pub async fn publish(
         &self,
         states: &[(UnitName, Option<UnitState>)],
@@ -31,6 +32,7 @@ impl Membership {
     ///
     /// # Errors
     /// See [`publish`](Self::publish).
+    #[boxed::future]
     pub async fn publish_with_events(
         &self,
         states: &[(UnitName, Option<UnitState>)],
@@ -54,6 +56,7 @@ impl Membership {
     ///
     /// # Errors
     /// [`MemberError::NotMember`] if the lease has expired, and all states with it.
+    #[boxed::future]
     pub async fn published_units(&self) -> Result<BTreeSet<UnitName>, MemberError> {
         let info = self.registry.etcd.lease_with_keys(self.lease).await?;
         if info.is_expired() {

@@ -67,6 +67,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn restore_files(&self, files: &[UnitFile]) -> Result<(), MemberError> {
         let registry = &self.registry;
         let hashes: Vec<Hash> = files.iter().map(UnitFile::hash).collect();
@@ -118,6 +119,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn destroy_unit(&self, name: &UnitName) -> Result<bool, Error> {
         const DESTROYING: &str = "destroying a unit";
         let key = self.keyspace.key::<Unit>(name);
@@ -141,6 +143,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn destroy_orphan(&self, name: &UnitName) -> Result<(), Error> {
         let txn = Txn::new().and_then([self.keyspace.put(name, &Destroyed {})]);
         self.etcd.txn("destroying a unit", txn).await.map(drop)

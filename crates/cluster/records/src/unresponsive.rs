@@ -42,6 +42,7 @@ impl LeaseMonitor {
     /// Returns the machines whose leases are overdue for renewal. `leases` are the leases of the
     /// machines to check. A lease that cannot be read does not count as overdue: while etcd is
     /// unreachable, no machine can renew.
+    #[boxed::future]
     pub async fn unresponsive(&mut self, leases: &BTreeMap<MachineId, i64>) -> BTreeSet<MachineId> {
         let now = Instant::now();
         self.readings.retain(|_, reading| now < reading.valid_until);

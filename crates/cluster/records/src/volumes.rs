@@ -19,6 +19,7 @@ pub struct VolumeWatch {
 
 impl Registry {
     /// Watches the managed volumes. Waits for their current records, through any outage.
+    #[boxed::future]
     pub async fn watch_volumes(&self, machine: &MachineId) -> VolumeWatch {
         let small = |range| RangeWatch::small(self.etcd.clone(), range);
         let mut watch = VolumeWatch {
@@ -37,6 +38,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn volume(
         &self,
         name: &VolumeName,
@@ -55,6 +57,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn backup_record(&self, unit: &UnitName) -> Result<BackupRecord, Error> {
         let ranges = [self.key_range::<BackupRecord>(unit)];
         let (revision, found) = self.read_ranges("reading backups", 0, &ranges).await?;
@@ -66,6 +69,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_inventory(
         &self,
         machine: &MachineId,
@@ -115,6 +119,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_volume(
         &self,
         name: &VolumeName,
@@ -136,6 +141,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_replica(
         &self,
         name: &VolumeName,
@@ -157,6 +163,7 @@ impl Membership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_backup_record(
         &self,
         unit: &UnitName,

@@ -41,6 +41,7 @@ impl Store {
     ///
     /// # Errors
     /// The members do not agree in time, for example because most voters are offline.
+    #[boxed::future]
     pub async fn remove_member(&self, name: &str) -> Result<(), Status> {
         match self.parts().server() {
             Server::Copy(replica) => _ = replica.node.propose(members::remove(name)).await?,
@@ -58,6 +59,7 @@ impl Store {
 
     /// Hands the vote over if no other member votes, so that the cluster continues when this member
     /// has stopped. Does nothing if no other one responds and is up to date.
+    #[boxed::future]
     pub async fn hand_over_vote(&self) {
         if let Some(replica) = self.replica() {
             replica.hand_over_vote().await;
@@ -69,6 +71,7 @@ impl Store {
     ///
     /// # Errors
     /// The members do not agree in time.
+    #[boxed::future]
     pub async fn remove_others(&self) -> Result<(), Status> {
         if self.cluster_status().leader.is_none() {
             return Ok(());
@@ -94,6 +97,7 @@ impl Store {
     }
 
     /// Whether the member `name` at `address` answers, and has a leader.
+    #[boxed::future]
     pub async fn has_leader_at(&self, name: &str, address: &str) -> bool {
         let connect = match self.parts().server() {
             Server::Copy(replica) => replica.reach.map(|it| it.connect.clone()),
@@ -105,6 +109,7 @@ impl Store {
     }
 
     /// Asks other members for a cluster that continues without this one's copy.
+    #[boxed::future]
     pub async fn find_new_cluster(&self) -> Option<NewCluster> {
         self.replica()?.find_new_cluster().await
     }

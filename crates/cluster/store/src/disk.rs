@@ -25,6 +25,7 @@ pub enum DiskTest {
 impl Store {
     /// Writes to the disk, and waits for up to `limit`. A write in progress serves as well. `None` if
     /// the store starts, or has stopped for another reason.
+    #[boxed::future]
     pub async fn test_disk(&self, limit: Duration) -> Option<DiskTest> {
         let replica = match self.parts() {
             Parts::Copy(replica) | Parts::Both(replica, _) => replica,

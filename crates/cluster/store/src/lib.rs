@@ -143,6 +143,7 @@ impl Store {
     /// # Errors
     /// The file is in use by another process, damaged, of a newer format, or cannot be read or
     /// written. Each error has the path of the file.
+    #[boxed::future]
     pub async fn open(options: Options) -> Result<Self, Error> {
         let dir = options.dir.clone();
         let existing = run_blocking(move || DiskLog::open(&dir)).await?;
@@ -175,6 +176,7 @@ impl Store {
     ///
     /// # Errors
     /// None in practice: there is no disk that could fail.
+    #[boxed::future]
     pub async fn in_memory() -> Result<Self, Error> {
         let identity = new_identity();
         let log = Log::None(identity.member_id);
@@ -187,6 +189,7 @@ impl Store {
     ///
     /// # Errors
     /// None in practice. Only one store may use a log at a time.
+    #[boxed::future]
     pub async fn on(log: &MemoryLog) -> Result<Self, Error> {
         let member = in_memory(log.identity());
         let replica = Replica::start(member, Log::Memory(log.clone()), Arc::new(NoPeers)).await?;
@@ -198,6 +201,7 @@ impl Store {
     ///
     /// # Errors
     /// The error that stopped the store before this call.
+    #[boxed::future]
     pub async fn close(&self) -> Result<(), Arc<Error>> {
         self.shared.closing.cancel();
         self.closed().await

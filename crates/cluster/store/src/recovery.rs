@@ -36,6 +36,7 @@ impl Store {
     ///
     /// # Errors
     /// The file cannot be written, or this member is a client and reaches no copy.
+    #[boxed::future]
     pub async fn backup(&self, path: &Path) -> Result<(), Error> {
         let mut state = match self.parts().server() {
             Server::Copy(replica) => replica.node.latest_state().await,
@@ -57,6 +58,7 @@ impl Store {
     ///
     /// # Errors
     /// The file is damaged, or not a backup.
+    #[boxed::future]
     pub async fn of_backup(backup: &Path) -> Result<Self, Error> {
         let backup = backup.to_owned();
         let state = run_blocking(move || read_state(&DiskLog::open_backup(&backup)?)).await?;
@@ -87,6 +89,7 @@ impl Store {
 ///
 /// # Errors
 /// The file is damaged, or not a backup.
+#[boxed::future]
 pub async fn check_backup(backup: &Path) -> Result<(), Error> {
     let backup = backup.to_owned();
     run_blocking(move || read_state(&DiskLog::open_backup(&backup)?).map(drop)).await
@@ -96,6 +99,7 @@ pub async fn check_backup(backup: &Path) -> Result<(), Error> {
 ///
 /// # Errors
 /// The store cannot be read.
+#[boxed::future]
 pub async fn copy_records(dir: &Path) -> Result<Option<MemoryLog>, Error> {
     let dir = dir.to_owned();
     run_blocking(move || {
@@ -111,6 +115,7 @@ pub async fn copy_records(dir: &Path) -> Result<Option<MemoryLog>, Error> {
 ///
 /// # Errors
 /// The backup cannot be read, or the directory cannot be written.
+#[boxed::future]
 pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error> {
     let (backup, dir) = (backup.to_owned(), dir.to_owned());
     run_blocking(move || {
@@ -133,6 +138,7 @@ pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error
 ///
 /// # Errors
 /// There is no store in `dir`, or it cannot be read or written.
+#[boxed::future]
 pub async fn recover(dir: &Path) -> Result<Option<PathBuf>, Error> {
     let dir = dir.to_owned();
     run_blocking(move || {

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
+use async_trait::async_trait;
 use model::Ending;
 use model::run::Run;
 use systemd::{ChangeQueue, Job, JobResult, LEASE_TARGET, Status, Systemd, SystemdError};
@@ -94,6 +95,7 @@ impl Manager {
     }
 }
 
+#[async_trait]
 impl Systemd for FakeSystemd {
     async fn status(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, Status>> {
         self.ask("status", names, |manager, name| Some(manager.status(name)))

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
+use async_trait::async_trait;
 use fake_systemd::FakeSystemd;
 use model::Ending;
 use model::run::Run;
@@ -72,6 +73,7 @@ impl FreezableSystemd {
     }
 }
 
+#[async_trait]
 impl Systemd for FreezableSystemd {
     async fn status(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
         self.when_running(self.inner.status(names)).await

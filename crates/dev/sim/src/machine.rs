@@ -60,7 +60,8 @@ pub(crate) struct SimMachine {
 
 /// A running fleetd.
 struct Fleetd {
-    daemon: Daemon<FreezableSystemd>,
+    daemon: Daemon,
+    systemd: Arc<FreezableSystemd>,
     /// The connection that its API uses.
     registry: Registry,
 }
@@ -149,6 +150,7 @@ impl SimMachine {
     async fn try_start_fleetd(&self) -> Result<Fleetd> {
         let channel = self.link.channel(REQUEST_TIMEOUT);
         let registry = Registry::from_channel(channel, KEY_PREFIX, REQUEST_TIMEOUT).await?;
+        let systemd = Arc::new(FreezableSystemd::new(self.systemd.clone()));
         let parts = Parts {
             config: Config {
                 agent_ttl: Some(self.ttl),
@@ -156,7 +158,7 @@ impl SimMachine {
             },
             machine: self.registration(),
             registry: registry.clone(),
-            systemd: FreezableSystemd::new(self.systemd.clone()),
+            systemd: systemd.clone(),
             tools: Tools::new(Bus::System),
             directories: self.disk.directories(),
             content_dir: None,
@@ -167,7 +169,11 @@ impl SimMachine {
         let credentials = Arc::new(Credentials(registry.clone()));
         let daemon = Daemon::start_with_credentials(parts, Some(credentials)).await;
         let daemon = daemon.context("starting fleetd")?;
-        Ok(Fleetd { daemon, registry })
+        Ok(Fleetd {
+            daemon,
+            systemd,
+            registry,
+        })
     }
 
     /// Stops fleetd if it runs. [`Shutdown::KeepUnits`] has the effect of SIGKILL: its tasks end
@@ -177,7 +183,7 @@ impl SimMachine {
         if let Some(fleetd) = self.fleetd.take() {
             self.set_frozen(false);
             if shutdown != Shutdown::KeepUnits {
-                fleetd.daemon.systemd().hang_after(None);
+                fleetd.systemd.hang_after(None);
             }
             fleetd.daemon.stop(shutdown).await;
             self.systemd.disconnect();
@@ -203,14 +209,14 @@ impl SimMachine {
     /// Lets fleetd hang after this many more requests to systemd and replies from it.
     pub(crate) fn hang_after(&self, messages: u64) {
         if let Some(fleetd) = &self.fleetd {
-            fleetd.daemon.systemd().hang_after(Some(messages));
+            fleetd.systemd.hang_after(Some(messages));
         }
     }
 
     /// Waits until fleetd hangs.
     pub(crate) async fn hung(&self) {
         if let Some(fleetd) = &self.fleetd {
-            fleetd.daemon.systemd().hung().await;
+            fleetd.systemd.hung().await;
         }
     }
 
@@ -219,7 +225,7 @@ impl SimMachine {
     pub(crate) fn set_frozen(&mut self, frozen: bool) {
         self.frozen = frozen;
         if let Some(fleetd) = &self.fleetd {
-            fleetd.daemon.systemd().set_frozen(frozen);
+            fleetd.systemd.set_frozen(frozen);
         }
         self.link.update(|link| link.endpoint_frozen = frozen);
     }

@@ -1,5 +1,5 @@
 //! The documentation refers only to pages, sections, files and tests that exist, and its commands need
-//! what it says.
+//! what it says. No manifest hides a test.
 
 use std::fs;
 use std::io;
@@ -33,6 +33,26 @@ fn anchor(line: &str) -> Option<String> {
     let mut anchor = title.to_lowercase().replace(' ', "-");
     anchor.retain(|it| it.is_alphanumeric() || matches!(it, '-' | '_'));
     Some(anchor)
+}
+
+/// `test = false` saves the build of an empty test program, and would hide a test that is added later.
+#[test]
+fn a_library_without_a_test_program_has_no_tests() -> io::Result<()> {
+    for manifest in files(&repository().join("crates"), "toml")? {
+        let text = fs::read_to_string(&manifest)?;
+        let library = text.split("\n[").find(|table| table.starts_with("lib]"));
+        if !library.is_some_and(|table| table.contains("\ntest = false")) {
+            continue;
+        }
+        for file in files(&manifest.with_file_name("src"), "rs")? {
+            let code = fs::read_to_string(&file)?;
+            assert!(
+                !code.contains("#[test]") && !code.contains("#[tokio::test"),
+                "the tests in {file:?} never run; remove `test = false` from {manifest:?}"
+            );
+        }
+    }
+    Ok(())
 }
 
 #[test]

@@ -29,6 +29,7 @@ const BRIEF_ABSENCE: Duration = Duration::from_secs(1);
 ///
 /// # Errors
 /// The kernel refuses a socket, or fleetd does not ask for the address.
+#[boxed::future]
 pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
     let mut terminated = signal(SignalKind::terminate())?;
     let (grants, interfaces) = (GrantWatch::start(files.directory())?, Monitor::start()?);

@@ -36,19 +36,19 @@ type Needed = BTreeMap<IpAddr, Option<GrantedAddress>>;
 
 /// The addresses that the units need, and those that this machine may have.
 #[derive(Debug)]
-pub(crate) struct Addresses<S> {
+pub(crate) struct Addresses {
     claims: Arc<Claims>,
-    systemd: Arc<S>,
+    systemd: Arc<dyn Systemd>,
     publisher: Arc<Publisher>,
     files: AddressFiles,
     needed: Mutex<Needed>,
 }
 
-impl<S: Systemd> Addresses<S> {
+impl Addresses {
     pub(crate) fn new(
         directory: &Path,
         claims: Arc<Claims>,
-        systemd: Arc<S>,
+        systemd: Arc<dyn Systemd>,
         publisher: Arc<Publisher>,
     ) -> Self {
         Addresses {

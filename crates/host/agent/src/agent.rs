@@ -30,9 +30,9 @@ use crate::volumes::VolumeLink;
 
 /// Runs the units that are assigned to this machine.
 #[derive(Debug)]
-pub struct Agent<S> {
+pub struct Agent {
     pub(crate) registry: Registry,
-    pub(crate) systemd: Arc<S>,
+    pub(crate) systemd: Arc<dyn Systemd>,
     pub(crate) files: Arc<UnitFiles>,
     /// `None` if the machine has no certificate of a cluster.
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
@@ -41,14 +41,14 @@ pub struct Agent<S> {
     pub(crate) containers: Arc<Containers>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
     pub(crate) in_unit_path: bool,
-    pub(crate) own_units: OwnUnitGuard<S>,
+    pub(crate) own_units: OwnUnitGuard,
     pub(crate) revision_file: RevisionFile,
     pub(crate) publisher: Arc<Publisher>,
     pub(crate) runs: RunObserver,
     pub(crate) run_writer: Arc<RunWriter>,
     pub(crate) claims: Arc<Claims>,
-    pub(crate) fence: Fence<S>,
-    pub(crate) addresses: Addresses<S>,
+    pub(crate) fence: Fence,
+    pub(crate) addresses: Addresses,
     pub(crate) volumes: VolumeLink,
     pub(crate) counters: Counters,
     pub(crate) liveness: Liveness,
@@ -65,14 +65,15 @@ pub enum AgentError {
     Systemd(#[from] SystemdError),
 }
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Creates an agent, and the directories that are missing.
     ///
     /// # Errors
     /// The directories cannot be created, or systemd cannot be reached.
+    #[boxed::future]
     pub async fn new(
         registry: Registry,
-        systemd: S,
+        systemd: Arc<dyn Systemd>,
         directories: Directories,
         credentials: Option<Arc<dyn CredentialSource>>,
         contents: Option<Arc<dyn ContentSource>>,
@@ -83,7 +84,6 @@ impl<S: Systemd> Agent<S> {
             .partition(|path| *path == directories.units);
         let revision_file = RevisionFile::new(&directories);
         let in_unit_path = !own_directory.is_empty();
-        let systemd = Arc::new(systemd);
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
         // before fleetd is ready: needrestart runs as soon as the package manager has restarted it
         let has_new_service = files.update_address_service()?;
@@ -174,12 +174,12 @@ impl<S: Systemd> Agent<S> {
         self.files.history.clone()
     }
 
-    /// Returns the agent's systemd.
-    pub fn systemd(&self) -> &S {
-        &self.systemd
+    pub(crate) fn systemd(&self) -> &dyn Systemd {
+        &*self.systemd
     }
 
     /// Whether the cluster's records answer.
+    #[boxed::future]
     pub async fn reaches_records(&self) -> bool {
         self.registry.ping().await.is_ok()
     }

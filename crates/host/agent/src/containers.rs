@@ -57,6 +57,7 @@ impl Containers {
     }
 
     /// Returns the paths that an image declares as volumes; none if the machine lacks the image.
+    #[boxed::future]
     pub async fn image_volumes(&self, reference: &str) -> Vec<String> {
         self.podman.image_volumes(reference).await
     }
@@ -87,6 +88,7 @@ impl Containers {
     ///
     /// # Errors
     /// The generator cannot be run.
+    #[boxed::future]
     pub async fn check(&self, units: &[(UnitName, Quadlet)]) -> io::Result<Vec<Option<String>>> {
         let inputs = Vec::from_iter(
             units

@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use agent_plan::{Failure, UnitEvent, Version};
 use model::credentials::{UsedCredential, credential_id, used_credentials};
-use systemd::Systemd;
 use tokio::time::sleep;
 use unitfile::{Hash, UnitFile};
 
@@ -19,7 +18,7 @@ use crate::unit_files::{Credential, Credentials, UnitFiles};
 /// The delay before a value is written back again.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Writes the credentials of this machine's units back whenever the records were lost or restored, so
     /// that the units can start on other machines. Never returns if the cluster can have credentials.
     pub(crate) async fn restore_credentials(&self) {

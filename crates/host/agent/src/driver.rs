@@ -18,7 +18,7 @@ use std::time::Duration;
 use agent_plan::{Failure, Machine, Observation, Outcome, StartResult, UnitEvent, Wait};
 use model::MachineId;
 use model::volume::{Access, VolumeName};
-use systemd::{ChangedUnits, Systemd};
+use systemd::ChangedUnits;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
@@ -33,8 +33,8 @@ use fetches::Fetch;
 use tasks::Tasks;
 
 /// The planner of this machine, and the actions in progress. These end when it is dropped.
-pub(crate) struct Driver<S> {
-    agent: Arc<Agent<S>>,
+pub(crate) struct Driver {
+    agent: Arc<Agent>,
     /// None if the machine is not a member of the cluster.
     machine_id: Option<MachineId>,
     pub(crate) machine: Machine,
@@ -60,10 +60,10 @@ pub(crate) enum News {
     Time,
 }
 
-impl<S: Systemd> Driver<S> {
+impl Driver {
     /// Adopts the units of an earlier agent: reads their files and their status. Changes nothing.
     pub(crate) async fn adopt(
-        agent: &Arc<Agent<S>>,
+        agent: &Arc<Agent>,
         machine_id: Option<MachineId>,
     ) -> Result<Self, AgentError> {
         let mut driver = Driver {

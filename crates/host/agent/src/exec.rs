@@ -20,7 +20,7 @@ use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
 use model::ActiveState;
 use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
-use systemd::{Job, JobResult, Systemd, SystemdError};
+use systemd::{Job, JobResult, SystemdError};
 use tokio::sync::mpsc::{Receiver, Sender};
 use tokio::time::sleep;
 use unitfile::{UnitFile, UnitName, UnitType};
@@ -61,7 +61,7 @@ pub trait Executor: Send + Sync {
     ) -> BoxFuture<'static, Result<(), ExecError>>;
 }
 
-impl<S: Systemd> Executor for Agent<S> {
+impl Executor for Agent {
     fn exec(
         self: Arc<Self>,
         unit: UnitName,
@@ -93,7 +93,7 @@ impl<S: Systemd> Executor for Agent<S> {
     }
 }
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// The machine's own units cannot be entered.
     fn version_to_enter(&self, unit: &UnitName) -> Result<Arc<Version>, ExecError> {
         if unit.unit_type() != UnitType::Service {

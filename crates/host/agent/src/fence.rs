@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use parking_lot::Mutex;
+use systemd::Systemd;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -20,9 +21,9 @@ use crate::unit_files::UnitFiles;
 
 /// The state of this machine's lease timer.
 #[derive(Debug)]
-pub(crate) struct Fence<S> {
+pub(crate) struct Fence {
     claims: Arc<Claims>,
-    systemd: Arc<S>,
+    systemd: Arc<dyn Systemd>,
     files: Arc<UnitFiles>,
     state: Mutex<FenceState>,
     /// Held during each change of claims or of the timer, so that these changes follow each other.
@@ -41,8 +42,12 @@ struct FenceState {
     lease_units_checked: Option<SystemTime>,
 }
 
-impl<S> Fence<S> {
-    pub(crate) fn new(claims: Arc<Claims>, systemd: Arc<S>, files: Arc<UnitFiles>) -> Self {
+impl Fence {
+    pub(crate) fn new(
+        claims: Arc<Claims>,
+        systemd: Arc<dyn Systemd>,
+        files: Arc<UnitFiles>,
+    ) -> Self {
         let state = FenceState {
             // an earlier agent may not have restarted the fenced units
             lease_expired: files.is_marked_lease_expired(),

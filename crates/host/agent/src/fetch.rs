@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 
 use agent_plan::{Failure, FailureKind};
 use model::content::Digest;
-use systemd::Systemd;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -15,7 +14,7 @@ use crate::blocking::run_blocking;
 use crate::failure::with_causes;
 use crate::unit_files::{FileError, Reservation};
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Makes the tree of the manifest complete. An intact one needs no other machine.
     pub(crate) async fn fetch_tree(
         &self,

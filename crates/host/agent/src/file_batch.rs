@@ -49,10 +49,7 @@ impl FileBatch {
     }
 
     /// Carries out all actions, and returns an event for each unit. A failure affects only its own unit.
-    pub(crate) async fn apply<S: Systemd>(
-        mut self,
-        agent: &Agent<S>,
-    ) -> Vec<(UnitName, UnitEvent)> {
+    pub(crate) async fn apply(mut self, agent: &Agent) -> Vec<(UnitName, UnitEvent)> {
         let (systemd, files) = (agent.systemd(), &agent.files);
         let mut results = Results::default();
         remove::remove_files(systemd, files, &agent.runs, &self.removals, &mut results).await;
@@ -126,7 +123,7 @@ impl FileBatch {
     }
 
     /// Returns the units that were claimed.
-    async fn claim<S: Systemd>(&self, agent: &Agent<S>, results: &mut Results) -> Vec<&UnitName> {
+    async fn claim(&self, agent: &Agent, results: &mut Results) -> Vec<&UnitName> {
         let mut claimed = Vec::new();
         for (claim, assignment) in &self.claims {
             let name = &claim.unit;
@@ -141,7 +138,7 @@ impl FileBatch {
         claimed
     }
 
-    async fn restart(&self, systemd: &impl Systemd, files: &UnitFiles, results: &mut Results) {
+    async fn restart(&self, systemd: &dyn Systemd, files: &UnitFiles, results: &mut Results) {
         for unit in &self.restarts {
             if !results.continues(unit) {
                 continue;

@@ -19,7 +19,6 @@ use agent_plan::{Machine, UnitEvent, Version, starting_pause};
 use model::requirements::{HealthCheck, Probe};
 use model::spec::UnitNames;
 use model::{Health, HealthStatus};
-use systemd::Systemd;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -59,13 +58,13 @@ struct RunningCheck {
 
 impl Checks {
     /// Ends the checks that the machine no longer lists. Returns the tasks of the new ones.
-    pub(crate) fn follow<S>(
+    pub(crate) fn follow(
         &mut self,
         machine: &Machine,
-        agent: &Arc<Agent<S>>,
+        agent: &Arc<Agent>,
         clock: Clock,
         results: &UnboundedSender<TaskResult>,
-    ) -> Vec<CheckTask<S>> {
+    ) -> Vec<CheckTask> {
         let listed = machine
             .checks()
             .map(|it| (&it.version.spec.names.record, it));
@@ -109,15 +108,15 @@ impl Checks {
 }
 
 /// The check of one run of a unit, from the end of the previous one to its own.
-pub(crate) struct CheckTask<S> {
-    job: CheckJob<S>,
+pub(crate) struct CheckTask {
+    job: CheckJob,
     previous: Option<oneshot::Receiver<()>>,
     kept: oneshot::Receiver<()>,
     _end: oneshot::Sender<()>,
 }
 
-struct CheckJob<S> {
-    agent: Arc<Agent<S>>,
+struct CheckJob {
+    agent: Arc<Agent>,
     version: Arc<Version>,
     options: HealthCheck,
     /// The units that could take the port before this run began.
@@ -129,7 +128,7 @@ struct CheckJob<S> {
     results: UnboundedSender<TaskResult>,
 }
 
-impl<S: Systemd> CheckTask<S> {
+impl CheckTask {
     pub(crate) async fn run(mut self) {
         // both would use the same service for their commands
         if let Some(previous) = self.previous.take() {
@@ -145,9 +144,9 @@ impl<S: Systemd> CheckTask<S> {
     }
 }
 
-impl<S: Systemd> CheckJob<S> {
+impl CheckJob {
     /// Checks the unit again and again. Never returns.
-    async fn repeat(&self, commands: &mut CommandRunner<'_, S>) {
+    async fn repeat(&self, commands: &mut CommandRunner<'_>) {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
         let (interval, mut is_redirected) = (self.options.interval, false);
@@ -214,11 +213,7 @@ impl<S: Systemd> CheckJob<S> {
         self.options.interval / 64 * (1 + u32::from(hasher.finish().to_le_bytes()[0] % 64))
     }
 
-    async fn check(
-        &self,
-        connector: &mut Connector,
-        commands: &mut CommandRunner<'_, S>,
-    ) -> Verdict {
+    async fn check(&self, connector: &mut Connector, commands: &mut CommandRunner<'_>) -> Verdict {
         let limit = self.options.timeout;
         let checked = match &self.options.probe {
             Probe::Command(line) => return Box::pin(commands.run(line, limit)).await,
@@ -260,10 +255,7 @@ pub(crate) fn log_health(unit: &UnitName, health: &Health) {
 }
 
 /// Asks systemd to restart a unit. If that fails, the unit becomes unhealthy again.
-pub(crate) async fn restart_unhealthy<S: Systemd>(
-    agent: Arc<Agent<S>>,
-    unit: UnitName,
-) -> TaskResult {
+pub(crate) async fn restart_unhealthy(agent: Arc<Agent>, unit: UnitName) -> TaskResult {
     tracing::warn!(%unit, "restarting unhealthy unit");
     let name = UnitNames::of(&unit).systemd;
     if let Err(error) = agent.systemd.try_restart(&name).await {

@@ -4,21 +4,24 @@ use std::sync::Arc;
 
 use agent_plan::Intent;
 use model::MachineId;
-use systemd::Systemd;
 
 use crate::agent::{Agent, AgentError};
 use crate::driver::Driver;
 use crate::last_schedule::LastSchedule;
 use crate::unit_files::ProvisionalUnits;
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Starts the units of the last schedule that can run on no other machine than this one, apart from
     /// those that fleetd has started since the machine booted. Call this before [`Agent::run`], which
     /// adopts them.
     ///
     /// # Errors
     /// The receipts of the unit files cannot be read.
-    pub async fn start_isolated(self: &Arc<Self>, machine: &MachineId) -> Result<(), AgentError> {
+    #[boxed::future]
+    pub async fn start_isolated<'a>(
+        self: &'a Arc<Self>,
+        machine: &'a MachineId,
+    ) -> Result<(), AgentError> {
         let saved = LastSchedule::read(&self.files.directories, machine).versions();
         if saved.is_empty() {
             return Ok(());

@@ -7,7 +7,6 @@ use std::time::Duration;
 use agent_plan::{Intents, LeaveLimits};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::MachineId;
-use systemd::Systemd;
 use tokio::sync::mpsc::{self, UnboundedReceiver, UnboundedSender};
 use tokio::time::{timeout, timeout_at};
 use unitfile::UnitName;
@@ -32,7 +31,7 @@ enum Release {
     All(UnitName),
 }
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Stops all units within `limits`, and removes their files. Call this after [`Agent::run`] has
     /// ended.
     ///
@@ -52,7 +51,7 @@ impl<S: Systemd> Agent<S> {
         on_stopped: impl FnMut(&UnitName),
     ) -> Result<BTreeSet<UnitName>, AgentError> {
         let (releases, to_release) = mpsc::unbounded_channel();
-        let stop = Box::pin(self.remove_all_units(machine, limits, releases));
+        let stop = self.remove_all_units(machine, limits, releases);
         let release = Box::pin(self.release_units(machine, to_release, on_stopped));
         tokio::select! {
             (stopped, ()) = async { tokio::join!(stop, release) } => stopped?,
@@ -65,9 +64,10 @@ impl<S: Systemd> Agent<S> {
         Ok(left)
     }
 
-    async fn remove_all_units(
-        self: &Arc<Self>,
-        machine: Option<&MachineId>,
+    #[boxed::future]
+    async fn remove_all_units<'a>(
+        self: &'a Arc<Self>,
+        machine: Option<&'a MachineId>,
         limits: LeaveLimits,
         releases: UnboundedSender<Release>,
     ) -> Result<(), AgentError> {

@@ -30,17 +30,17 @@ pub type OwnUnits = BTreeMap<UnitName, String>;
 
 /// Finds the machine's own units, and keeps the names that were refused because of them.
 #[derive(Debug)]
-pub(crate) struct OwnUnitGuard<S> {
-    systemd: Arc<S>,
+pub(crate) struct OwnUnitGuard {
+    systemd: Arc<dyn Systemd>,
     files: Arc<UnitFiles>,
     /// Where systemd looks for unit files, apart from the directory that fleetd writes to.
     other_directories: Vec<PathBuf>,
     refused: watch::Sender<OwnUnits>,
 }
 
-impl<S: Systemd> OwnUnitGuard<S> {
+impl OwnUnitGuard {
     pub(crate) fn new(
-        systemd: Arc<S>,
+        systemd: Arc<dyn Systemd>,
         files: Arc<UnitFiles>,
         other_directories: Vec<PathBuf>,
     ) -> Self {

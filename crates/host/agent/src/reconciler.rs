@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use agent_plan::{Basis, Intent, Intents};
 use records::{Membership, ScheduleWatch};
-use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
@@ -30,9 +29,9 @@ const PAUSE_FACTOR: u32 = 3;
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
 /// The schedule of this machine, and the driver that follows it.
-pub(crate) struct Reconciler<S> {
-    agent: Arc<Agent<S>>,
-    driver: Driver<S>,
+pub(crate) struct Reconciler {
+    agent: Arc<Agent>,
+    driver: Driver,
     schedule: ScheduleWatch,
     memberships: watch::Receiver<Membership>,
     /// The schedule as the planner takes it.
@@ -48,10 +47,10 @@ pub(crate) struct Reconciler<S> {
     handled_rollback: Option<Instant>,
 }
 
-impl<S: Systemd> Reconciler<S> {
+impl Reconciler {
     /// Adopts the units of an earlier agent, and publishes their states.
     pub(crate) async fn adopt(
-        agent: &Arc<Agent<S>>,
+        agent: &Arc<Agent>,
         memberships: watch::Receiver<Membership>,
     ) -> Result<Self, AgentError> {
         let machine = memberships.borrow().machine.id.clone();

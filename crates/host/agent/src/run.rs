@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use records::Membership;
-use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
@@ -12,7 +11,7 @@ use crate::last_schedule::keep_last_schedule;
 use crate::reconciler::Reconciler;
 use crate::task_result::TaskResult;
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Runs the units of this machine until the future is dropped, which stops no unit.
     ///
     /// `memberships` holds the machine's current membership. While its lease is lost, units keep running
@@ -20,12 +19,13 @@ impl<S: Systemd> Agent<S> {
     ///
     /// # Errors
     /// The receipts of an earlier agent cannot be read. Without them, its units would run unattended.
+    #[boxed::future]
     pub async fn run(
-        self: &Arc<Self>,
+        self: Arc<Self>,
         memberships: watch::Receiver<Membership>,
     ) -> Result<(), AgentError> {
         self.claims.follow(memberships.clone());
-        let mut reconciler = Reconciler::adopt(self, memberships.clone()).await?;
+        let mut reconciler = Reconciler::adopt(&self, memberships.clone()).await?;
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
         let machine = memberships.borrow().machine.id.clone();
@@ -33,7 +33,7 @@ impl<S: Systemd> Agent<S> {
             keep_last_schedule(&self.files, machine.clone(), reconciler.units_to_save());
         let publisher = self.publisher.run(memberships.clone(), read_files);
         let mut lease = JoinSet::new();
-        lease.spawn(Arc::clone(self).follow_lease(reconciler.result_sender()));
+        lease.spawn(Arc::clone(&self).follow_lease(reconciler.result_sender()));
         tokio::join!(
             Box::pin(reconciler.run()),
             Box::pin(publisher),

@@ -24,12 +24,12 @@ pub(crate) struct Stop {
 }
 
 /// Asks systemd for starts and stops, and reports each result as soon as it is known.
-pub(crate) struct StartStop<S> {
-    pub(crate) agent: Arc<Agent<S>>,
+pub(crate) struct StartStop {
+    pub(crate) agent: Arc<Agent>,
     pub(crate) results: UnboundedSender<TaskResult>,
 }
 
-impl<S: Systemd> StartStop<S> {
+impl StartStop {
     /// Stops units concurrently. Sockets, timers and paths are first, so that they do not start their
     /// services again.
     pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
@@ -176,7 +176,7 @@ impl<S: Systemd> StartStop<S> {
 }
 
 /// Runs the `ExecReload=` of a unit, and waits for its end.
-pub(crate) async fn reload_unit(systemd: &impl Systemd, version: &Version) -> TaskResult {
+pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> TaskResult {
     let (names, requested_at) = (&version.spec.names, SystemTime::now());
     tracing::info!(unit = %names.record, "reloading unit");
     let result = match systemd.reload_unit(&names.systemd).await {

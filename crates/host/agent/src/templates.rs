@@ -23,7 +23,7 @@ pub(crate) fn template_status() -> Status {
 
 /// Replaces each template with its instances that systemd has in memory.
 pub(crate) async fn resolve_templates(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     names: Vec<UnitName>,
 ) -> Result<Vec<UnitName>, SystemdError> {
     let (templates, mut units): (Vec<_>, Vec<_>) =
@@ -37,7 +37,7 @@ pub(crate) async fn resolve_templates(
 /// Removes the file of a template. Instances that no unit refers to any more are stopped, apart
 /// from jobs that end by themselves.
 pub(crate) async fn remove_template(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     files: &UnitFiles,
     template: &UnitName,
     is_referenced: bool,

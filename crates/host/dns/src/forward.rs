@@ -23,6 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// No server has replied. The error is [`TimedOut`](io::ErrorKind::TimedOut) if one was silent.
+#[boxed::future]
 pub async fn forward(
     query: &[u8],
     transport: Transport,

@@ -46,6 +46,7 @@ pub(crate) fn socket_options() -> String {
 ///
 /// # Errors
 /// The files of the views cannot be written.
+#[boxed::future]
 pub async fn connect_relay(files: &NameFiles) -> io::Result<()> {
     let reached = reach_relay().await;
     if let Err(error) = &reached {

@@ -32,6 +32,7 @@ const PARALLEL_MOUNTS: usize = 8;
 ///
 /// # Errors
 /// The file cannot be watched, that of the services cannot be written, or systemd does not answer.
+#[boxed::future]
 pub async fn follow_resolv_conf(tools: Tools, files: NameFiles) -> io::Result<Infallible> {
     let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
     let readable = Readable::new(&inotify)?;

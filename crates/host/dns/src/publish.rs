@@ -24,6 +24,7 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 ///
 /// # Errors
 /// The directory of the files cannot be watched.
+#[boxed::future]
 pub async fn wait_until_used(files: &NameFiles) -> io::Result<()> {
     let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
     inotify.add_watch(&files.directory, AddWatchFlags::IN_CREATE)?;
@@ -35,6 +36,7 @@ pub async fn wait_until_used(files: &NameFiles) -> io::Result<()> {
 }
 
 /// Keeps the file of the zone up to date. While the store does not answer, the file stays as it is.
+#[boxed::future]
 pub async fn publish_zone(registry: Registry, files: NameFiles) -> Infallible {
     let (mut mirror, mut written) = (registry.mirror().await, None);
     loop {

@@ -57,6 +57,7 @@ struct Server {
 ///
 /// # Errors
 /// systemd has passed no sockets, or others than those of UDP and TCP.
+#[boxed::future]
 pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let server = Arc::new(Server {

@@ -48,7 +48,8 @@ impl NameUnits {
     ///
     /// # Errors
     /// A file cannot be written, or systemd refuses a request.
-    pub async fn install(&self, systemd: &impl Systemd) -> io::Result<()> {
+    #[boxed::future]
+    pub async fn install(&self, systemd: &dyn Systemd) -> io::Result<()> {
         let mut listens = self.try_install(systemd).await?;
         if !listens && !self.addresses.is_empty() {
             tracing::error!(
@@ -68,7 +69,7 @@ impl NameUnits {
     }
 
     /// Returns whether the server's socket listens.
-    async fn try_install(&self, systemd: &impl Systemd) -> io::Result<bool> {
+    async fn try_install(&self, systemd: &dyn Systemd) -> io::Result<bool> {
         fs::create_dir_all(&self.files.directory)?;
         let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
         let resolver_conf = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]);
@@ -109,7 +110,8 @@ impl NameUnits {
     ///
     /// # Errors
     /// A file cannot be removed, or systemd refuses a request.
-    pub async fn uninstall(&self, systemd: &impl Systemd) -> io::Result<()> {
+    #[boxed::future]
+    pub async fn uninstall(&self, systemd: &dyn Systemd) -> io::Result<()> {
         if !self.files.directory.exists() {
             return Ok(());
         }
@@ -125,7 +127,7 @@ impl NameUnits {
     }
 
     /// Replaces the services of 1.3.0 while their sockets stay open.
-    async fn release_former_names(&self, systemd: &impl Systemd) -> io::Result<()> {
+    async fn release_former_names(&self, systemd: &dyn Systemd) -> io::Result<()> {
         for name in [RELAY_SERVICE, RELAY_LINK_SERVICE, ROUTE_SERVICE] {
             let former = former_name(name);
             let path = self.directory.join(&former);
@@ -310,7 +312,7 @@ fn route_path() -> String {
     )
 }
 
-async fn is_up(systemd: &impl Systemd, name: &str) -> io::Result<bool> {
+async fn is_up(systemd: &dyn Systemd, name: &str) -> io::Result<bool> {
     let status = systemd
         .status(&[unit(name)?])
         .await
@@ -318,7 +320,7 @@ async fn is_up(systemd: &impl Systemd, name: &str) -> io::Result<bool> {
     Ok(status.values().any(systemd::Status::is_up))
 }
 
-async fn stop(systemd: &impl Systemd, names: &[&str]) -> io::Result<()> {
+async fn stop(systemd: &dyn Systemd, names: &[&str]) -> io::Result<()> {
     for name in names {
         let job = systemd.stop(&unit(name)?).await.map_err(io::Error::other)?;
         job.result().await;

@@ -53,6 +53,7 @@ impl Client {
     ///
     /// # Errors
     /// No complete response arrives. The error names only the host: a path may be secret.
+    #[boxed::future]
     pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
         let host = request.uri().host().unwrap_or_default().to_owned();
         let agent = HeaderValue::from_static(concat!("flotilla/", env!("CARGO_PKG_VERSION")));

@@ -82,6 +82,7 @@ impl NetworkFiles {
     ///
     /// # Errors
     /// The service has a problem, or does not answer.
+    #[boxed::future]
     pub async fn ports_closed(self) -> io::Result<()> {
         let (watch, deadline) = (self.watch()?, Instant::now() + CLOSE_TIMEOUT);
         while let Some(state) = self.state().filter(|it| it.address.is_some()) {

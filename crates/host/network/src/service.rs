@@ -26,6 +26,7 @@ const TUNNEL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 ///
 /// # Errors
 /// The files are unusable, or the kernel refuses a socket.
+#[boxed::future]
 pub async fn serve(files: NetworkFiles) -> io::Result<()> {
     let watch = files.watch()?;
     let routes = Monitor::of(

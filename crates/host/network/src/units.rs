@@ -18,6 +18,7 @@ pub(crate) const USERSPACE_SERVICE: OwnService = OwnService("fleet:wireguard.ser
 ///
 /// # Errors
 /// A file cannot be written, or the service does not start.
+#[boxed::future]
 pub async fn install(files: NetworkFiles) -> io::Result<()> {
     let mut verb = "start";
     for (service, text) in units(files) {
@@ -33,6 +34,7 @@ pub async fn install(files: NetworkFiles) -> io::Result<()> {
 ///
 /// # Errors
 /// A file cannot be removed, or the service fails.
+#[boxed::future]
 pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     if files.mesh().exists() {
         os::file::remove(files.mesh().path)?;

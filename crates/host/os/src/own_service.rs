@@ -15,6 +15,7 @@ pub struct OwnService(pub &'static str);
 
 impl OwnService {
     /// Gives systemd the unit file. Returns whether that has changed.
+    #[boxed::future]
     pub async fn install(self, text: &str) -> io::Result<bool> {
         if fs::read_to_string(self.path()).is_ok_and(|it| it == text) {
             return Ok(false);
@@ -36,6 +37,7 @@ impl OwnService {
     }
 
     /// Stops and removes the service, if it is installed.
+    #[boxed::future]
     pub async fn uninstall(self) -> io::Result<()> {
         if !self.is_installed() {
             return Ok(());
@@ -59,6 +61,7 @@ impl OwnService {
 }
 
 /// Runs systemctl(1).
+#[boxed::future]
 pub async fn systemctl(arguments: &[&str]) -> io::Result<()> {
     command!("systemctl")
         .args(arguments)

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use async_trait::async_trait;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use model::run::Run;
 use model::{ActiveState, Ending};
@@ -57,6 +58,7 @@ pub struct DbusSystemd {
     pub(crate) version: Mutex<Option<(String, u32)>>,
 }
 
+#[async_trait]
 impl Systemd for DbusSystemd {
     async fn status(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
         let rows: Vec<UnitRow> = self
@@ -282,6 +284,7 @@ impl Systemd for DbusSystemd {
 
 impl DbusSystemd {
     /// Connects to the systemd instance on `bus`. Fails if it cannot be reached now.
+    #[boxed::future]
     pub async fn connect(bus: Bus) -> Result<DbusSystemd, SystemdError> {
         let operation = "Subscribe";
         let (connection, signal_handler) = connection::open(bus)

@@ -160,6 +160,7 @@ pub struct LeaseClock {
 
 impl LeaseClock {
     /// `runtime_units` is the directory of that name of `systemd`, such as `/run/systemd/system`.
+    #[boxed::future]
     pub async fn new(systemd: DbusSystemd, runtime_units: &Path) -> Result<Self, SystemdError> {
         Ok(LeaseClock {
             timers: runtime_units.with_file_name("transient"),

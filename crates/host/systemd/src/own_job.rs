@@ -24,6 +24,7 @@ impl DbusSystemd {
     /// if this process is not a service.
     ///
     /// A service that receives SIGTERM can tell a restart from a stop this way.
+    #[boxed::future]
     pub async fn own_job(&self) -> Result<Option<OwnJob>, SystemdError> {
         let system_state: String = self.property(MANAGER_PATH, MANAGER, "SystemState").await?;
         if system_state == "stopping" {

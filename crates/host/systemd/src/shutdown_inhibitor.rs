@@ -39,6 +39,7 @@ pub struct ShutdownInhibitor {
 impl ShutdownInhibitor {
     /// Waits until a shutdown or reboot is announced, and delays it until
     /// [`ShutdownInhibitor::release`]. On a machine without logind this never returns.
+    #[boxed::future]
     pub async fn wait_for_shutdown() -> ShutdownInhibitor {
         loop {
             match ShutdownInhibitor::inhibit().await {

@@ -134,6 +134,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl cannot be started, or does not end in time.
+    #[boxed::future]
     pub async fn status(&self, unit: &UnitName, color: bool) -> io::Result<Ended> {
         let arguments = ["status", "--full", "--no-pager", "--", unit.as_str()];
         self.run_systemctl(&arguments, color).await
@@ -143,6 +144,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl fails, or does not end in time.
+    #[boxed::future]
     pub async fn next_elapses(&self) -> io::Result<BTreeMap<UnitName, Duration>> {
         #[derive(serde::Deserialize)]
         struct Row {

@@ -194,6 +194,7 @@ impl Volumes {
     }
 
     /// Measures directories of this machine: a volume, or what was set aside at a path.
+    #[boxed::future]
     pub async fn sizes(&self, wanted: Vec<(VolumeName, String)>) -> Vec<Option<u64>> {
         let deadline = Instant::now() + MEASURING_TIME;
         let measure = |(name, path): (VolumeName, String)| {

@@ -123,6 +123,14 @@ mod tests {
           "claim": {"stamp": {"origin": 7, "generation": 4}, "source": {"Replica": {"size": 1024}},
             "reason": "Copy"}}}}"#;
 
+    #[test]
+    fn the_notes_of_1_4_are_read_whole() {
+        let stored = include_str!("../../../server/fleetd/tests/releases/1.4.0/volumes.json");
+        let entries: Entries = serde_json::from_str(stored).unwrap();
+        let stored: serde_json::Value = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_value(entries).unwrap(), stored);
+    }
+
     #[tokio::test]
     async fn notes_survive_a_restart() {
         let directory = tempfile::tempdir().unwrap();

@@ -127,6 +127,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The machine's notes cannot be read, or its runtime directory is unusable.
+    #[boxed::future]
     pub async fn run(self) -> io::Result<()> {
         self.ledger.load()?;
         DirBuilder::new()
@@ -163,6 +164,7 @@ impl Volumes {
     }
 
     /// Gives the replicated volumes to the next machines, after all units have stopped.
+    #[boxed::future]
     pub async fn hand_over(&self) {
         self.link.users.send_replace(Some(Vec::new()));
         let is_own =

@@ -259,6 +259,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The store does not answer.
+    #[boxed::future]
     pub async fn forget(&self, name: &VolumeName, machine: &MachineId) -> Result<()> {
         self.end_record(name, machine).await?;
         let records = self

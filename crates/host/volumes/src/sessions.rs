@@ -74,6 +74,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The machine does not hold what the session asks for, or lacks a program.
+    #[boxed::future]
     pub async fn serve_session(
         &self,
         session: Session,

@@ -74,6 +74,7 @@ impl Records {
 ///
 /// # Errors
 /// The vault cannot be read.
+#[boxed::future]
 pub async fn read(vault: &Vault) -> io::Result<Option<(AlarmTarget, AlarmStatus)>> {
     let Records { target, sent } = vault.read(PREFIX, Records::enter).await?;
     Ok(target.map(|it| {
@@ -94,6 +95,7 @@ pub async fn read(vault: &Vault) -> io::Result<Option<(AlarmTarget, AlarmStatus)
 ///
 /// # Errors
 /// The vault cannot be written.
+#[boxed::future]
 pub async fn set(vault: &Vault, target: Option<AlarmTarget>) -> io::Result<()> {
     if vault
         .update(TARGET, |it| std::mem::replace(it, target.clone()))

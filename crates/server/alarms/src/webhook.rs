@@ -15,6 +15,7 @@ const MAX_BYTES: usize = 2_500;
 ///
 /// # Errors
 /// A URL is invalid, or its server does not accept the request.
+#[boxed::future]
 pub async fn test(target: &AlarmTarget) -> Result<()> {
     post(
         target,

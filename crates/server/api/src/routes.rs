@@ -9,8 +9,12 @@ mod openapi;
 use std::sync::Arc;
 
 use api_types::v2::Role;
+use axum::extract::{Request, State};
+use axum::handler::Handler;
 use axum::http::Method;
+use axum::response::Response;
 use axum::routing::{MethodFilter, MethodRouter, on};
+use futures_util::future::BoxFuture;
 
 use super::Api;
 use super::reach::Limit;
@@ -55,7 +59,7 @@ macro_rules! routes {
             path: $path,
             role: Role::$role,
             limit: [$(Limit::$limit)?].first().copied(),
-            handler: on(MethodFilter::$method, $handler),
+            handler: serve(MethodFilter::$method, $handler),
             #[cfg(test)]
             text: concat!($($text),+),
             #[cfg(test)]
@@ -65,6 +69,26 @@ macro_rules! routes {
             },
         }),+]
     };
+}
+
+type AnyHandler = dyn Fn(Request, Arc<Api>) -> BoxFuture<'static, Response> + Send + Sync;
+
+/// Like [`on`], which would compile axum's stack of services again for each handler.
+fn serve<T>(
+    method: MethodFilter,
+    handler: impl Handler<T, Arc<Api>, Future = BoxFuture<'static, Response>>,
+) -> MethodRouter<Arc<Api>> {
+    serve_any(
+        method,
+        Arc::new(move |request, api| handler.clone().call(request, api)),
+    )
+}
+
+fn serve_any(method: MethodFilter, handler: Arc<AnyHandler>) -> MethodRouter<Arc<Api>> {
+    on(
+        method,
+        move |State(api): State<Arc<Api>>, request: Request| handler(request, api),
+    )
 }
 
 /// All routes, with the beginnings of their paths.

@@ -62,6 +62,7 @@ impl Api {
     ///
     /// # Errors
     /// The socket fails.
+    #[boxed::future]
     pub async fn serve(self, listener: Listener) -> io::Result<()> {
         let closing = self.closing.clone();
         let router = self.router();
@@ -86,6 +87,7 @@ impl Api {
     ///
     /// # Errors
     /// The address cannot be used.
+    #[boxed::future]
     pub async fn serve_web_page(self, address: SocketAddr) -> io::Result<()> {
         let Some(url) = self.web_url.clone() else {
             return Ok(());

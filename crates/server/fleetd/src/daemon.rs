@@ -52,7 +52,7 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(5);
 const API_STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What a daemon needs.
-pub struct Parts<S> {
+pub struct Parts {
     /// The configuration.
     pub config: Config,
     /// The machine as it will be registered.
@@ -60,7 +60,7 @@ pub struct Parts<S> {
     /// The cluster's records.
     pub registry: Registry,
     /// The machine's systemd.
-    pub systemd: S,
+    pub systemd: Arc<dyn Systemd>,
     /// The programs that show this machine's units and journal.
     pub tools: Tools,
     /// The agent's directories.
@@ -100,8 +100,8 @@ pub enum Shutdown {
 }
 
 /// A running daemon.
-pub struct Daemon<S> {
-    agent: Arc<Agent<S>>,
+pub struct Daemon {
+    agent: Arc<Agent>,
     volumes: Option<Volumes>,
     registry: Registry,
     registration: watch::Sender<Registration>,
@@ -110,7 +110,7 @@ pub struct Daemon<S> {
     /// Cancelled when the engine must give up its leadership.
     resign: CancellationToken,
     components: Components,
-    liveness: Arc<Liveness<S>>,
+    liveness: Arc<Liveness>,
 }
 
 /// The tasks of each component, which stop one after the other.
@@ -122,12 +122,13 @@ struct Components {
     api: TaskGroup,
 }
 
-impl<S: Systemd> Daemon<S> {
+impl Daemon {
     /// Starts all components. The API answers when this returns.
     ///
     /// # Errors
     /// The agent's directories are unusable, or systemd does not answer.
-    pub async fn start(parts: Parts<S>) -> Result<Self, AgentError> {
+    #[boxed::future]
+    pub async fn start(parts: Parts) -> Result<Self, AgentError> {
         let credentials = parts.cluster.as_ref().map(|parts| {
             let records = parts.cluster.records.clone();
             Arc::new(Credentials { records }) as Arc<dyn CredentialSource>
@@ -139,8 +140,9 @@ impl<S: Systemd> Daemon<S> {
     ///
     /// # Errors
     /// As for [`Daemon::start`].
+    #[boxed::future]
     pub async fn start_with_credentials(
-        parts: Parts<S>,
+        parts: Parts,
         credentials: Option<Arc<dyn CredentialSource>>,
     ) -> Result<Self, AgentError> {
         let Parts {
@@ -267,13 +269,9 @@ impl<S: Systemd> Daemon<S> {
         )
     }
 
-    /// This machine's systemd.
-    pub fn systemd(&self) -> &S {
-        self.agent.systemd()
-    }
-
     /// Stops all components. Unless its units keep running, the machine stops them and leaves the
     /// cluster.
+    #[boxed::future]
     pub async fn stop(self, shutdown: Shutdown) {
         let limits = match shutdown {
             Shutdown::KeepUnits => None,

@@ -20,7 +20,7 @@ pub(crate) async fn provide(
     config: &Config,
     paths: &Paths,
     registry: &Registry,
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     tasks: &TaskGroup,
 ) -> Option<NameFiles> {
     let files = paths.directories.names.clone()?;

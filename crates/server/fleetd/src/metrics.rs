@@ -11,18 +11,17 @@ use agent::Agent;
 use api::metrics::Page;
 use model::{Activity, HealthStatus};
 use records::{Membership, OperationStats, Registry};
-use systemd::Systemd;
 use tokio::sync::watch;
 
 /// The metrics of all components except the API.
-pub(crate) struct ComponentMetrics<S> {
-    pub(crate) agent: Arc<Agent<S>>,
+pub(crate) struct ComponentMetrics {
+    pub(crate) agent: Arc<Agent>,
     pub(crate) engine: watch::Receiver<leader::Status>,
     pub(crate) memberships: watch::Receiver<Option<Membership>>,
     pub(crate) registry: Registry,
 }
 
-impl<S: Systemd> ComponentMetrics<S> {
+impl ComponentMetrics {
     /// Adds the metrics to a page.
     pub(crate) fn write(&self, page: &Page) {
         write_engine(page, &self.engine.borrow());
@@ -113,7 +112,7 @@ fn task_counts(tasks: &leader::TaskCounts) -> [([&'static str; 1], f64); 2] {
     ]
 }
 
-fn write_agent<S: Systemd>(page: &Page, agent: &Agent<S>) {
+fn write_agent(page: &Page, agent: &Agent) {
     let counters = agent.counters();
     let count = |counter: &AtomicU64| counter.load(Ordering::Relaxed) as f64;
     page.counters(

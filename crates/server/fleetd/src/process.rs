@@ -120,7 +120,7 @@ impl Process {
         };
         // they end with the process: services resolve names until the last one has stopped
         let dns_tasks = TaskGroup::default();
-        let daemon = self
+        let (daemon, systemd) = self
             .start_daemon(
                 &config,
                 machine.clone(),
@@ -134,7 +134,7 @@ impl Process {
         tokio::select! {
             () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
                 notify::stopping();
-                let shutdown = requested_shutdown(daemon.systemd()).await;
+                let shutdown = requested_shutdown(&systemd).await;
                 stop(daemon, servers, shutdown).await?;
             }
             error = store_end(servers.store.as_ref()) => {
@@ -211,7 +211,7 @@ impl Process {
         store: Option<&EmbeddedStore>,
         member: Option<&ThisMember>,
         dns_tasks: &TaskGroup,
-    ) -> anyhow::Result<Daemon<DbusSystemd>> {
+    ) -> anyhow::Result<(Daemon, Arc<DbusSystemd>)> {
         let bus = if config.systemd_user {
             Bus::User
         } else {
@@ -224,6 +224,7 @@ impl Process {
             .await
             .context("connecting to systemd")?;
         let names = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
+        let systemd = Arc::new(systemd);
         let parts = Parts {
             config: Config {
                 embedded_store: store.is_some(),
@@ -231,7 +232,7 @@ impl Process {
             },
             machine,
             registry,
-            systemd,
+            systemd: systemd.clone(),
             tools: Tools::new(bus),
             directories: Directories {
                 names,
@@ -242,7 +243,7 @@ impl Process {
             listeners: sockets::listeners(&self.paths.api_socket).await?,
             cluster,
         };
-        Ok(Daemon::start(parts).await?)
+        Ok((Daemon::start(parts).await?, systemd))
     }
 
     /// Handles signals, and changes of this machine's address, until a signal asks fleetd to stop.
@@ -252,7 +253,7 @@ impl Process {
         network: &mut NetworkChanges,
         config: &mut Config,
         mut machine: Machine,
-        daemon: &Daemon<DbusSystemd>,
+        daemon: &Daemon,
         member: Option<&ThisMember>,
     ) {
         loop {
@@ -404,11 +405,7 @@ struct Servers {
     member: Option<ThisMember>,
 }
 
-async fn stop(
-    daemon: Daemon<DbusSystemd>,
-    servers: Servers,
-    shutdown: Shutdown,
-) -> Result<(), StoreError> {
+async fn stop(daemon: Daemon, servers: Servers, shutdown: Shutdown) -> Result<(), StoreError> {
     // the text of fleet 1.0, which operators' alerts look for
     tracing::info!(?shutdown, "Gracefully shutting down");
     let leaves = shutdown != Shutdown::KeepUnits;

@@ -30,6 +30,7 @@ pub enum Direction {
 ///
 /// # Errors
 /// The next store has records already, the cluster is not ready to move, or a store cannot be used.
+#[boxed::future]
 pub async fn run(mut config: Config, direction: Direction) -> anyhow::Result<String> {
     ensure!(
         config.etcd_servers_set,

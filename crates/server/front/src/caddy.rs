@@ -28,6 +28,7 @@ const ADAPT: &str = "cd /tmp; cat >directives; echo ':80 {\n\timport directives\
 ///
 /// # Errors
 /// Caddy cannot be run.
+#[boxed::future]
 pub async fn adapt(directives: &str) -> io::Result<Result<Value, String>> {
     let caddy = find("caddy")?.display().to_string();
     // with more rights than the front, it would accept files that the front cannot read
@@ -106,6 +107,7 @@ pub(crate) async fn serve(configuration: &Value) -> io::Result<()> {
 }
 
 /// Stops Caddy and deletes the private keys, if this machine has a front. Logs a failure.
+#[boxed::future]
 pub async fn uninstall() {
     let removed = [CONFIGURATION, NEXT_CONFIGURATION]
         .into_iter()

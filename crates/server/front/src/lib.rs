@@ -39,6 +39,7 @@ type View = (Arc<Front>, Option<MachineId>);
 ///
 /// # Errors
 /// The vault cannot be read.
+#[boxed::future]
 pub async fn run(
     machine: MachineId,
     registry: Registry,

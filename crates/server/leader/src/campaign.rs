@@ -21,6 +21,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// # Errors
 /// [`MemberError::NotMember`] if the machine's registration has ended. Call again with the next
 /// one.
+#[boxed::future]
 pub async fn run(
     registry: &Registry,
     membership: &Membership,

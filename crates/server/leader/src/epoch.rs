@@ -83,7 +83,7 @@ async fn cancel_deployments(
     let (reason, now) = ("the cluster's store was restored", Clock::start().now());
     let restored = cluster.sets.iter().filter(|it| it.1.revision <= noticed_at);
     for step in restored.filter_map(|(set, record)| cancel_deployment(set, record, reason, now)) {
-        Box::pin(leadership.advance_deployment(&step)).await?;
+        leadership.advance_deployment(&step).await?;
         tracing::warn!(set = %step.set, "cancelled a deployment of the restored store");
     }
     Ok(())

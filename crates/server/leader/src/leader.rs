@@ -239,7 +239,7 @@ impl Leader<'_> {
         self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
         let mut written = 0;
         for write in &plan.writes {
-            match Box::pin(self.leadership.advance(write, cluster)).await {
+            match self.leadership.advance(write, cluster).await {
                 Ok(Some(revision)) => {
                     change_log::log_write(write);
                     if let Write::Rollout(step, _) = write {

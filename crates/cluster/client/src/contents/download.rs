@@ -17,6 +17,7 @@ impl Client {
     ///
     /// # Errors
     /// No machine has the manifest, or the request fails.
+    #[boxed::future]
     pub async fn manifest(&self, digest: Digest) -> Result<Vec<u8>, TransferError> {
         let (request, mut retry) = (
             self.get(&format!("/contents/{digest}")).slow(),

@@ -22,6 +22,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 ///
 /// # Errors
 /// The records or the backup cannot be read, or the file cannot be written.
+#[boxed::future]
 pub async fn keep_present_authority(
     present: &Store,
     ca: &str,

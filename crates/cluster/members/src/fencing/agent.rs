@@ -100,6 +100,7 @@ impl FenceAgent {
     ///
     /// # Errors
     /// The parameters are unusable, or the agent fails.
+    #[boxed::future]
     pub async fn status(&self, machine: &MachineId) -> Result<Power, FenceError> {
         let _turn = self.status_turn.lock().await;
         match self.run(machine, "status", STATUS_TIMEOUT).await {

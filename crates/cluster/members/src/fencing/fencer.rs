@@ -44,6 +44,7 @@ pub struct Fencer {
 
 impl Fencer {
     /// Runs until the future is dropped, which kills running agents.
+    #[boxed::future]
     pub async fn run(self) -> Result<(), Infallible> {
         let mut losses = self.registry.watch_losses();
         let (mut attempts, mut in_progress) = (FuturesUnordered::new(), BTreeSet::new());

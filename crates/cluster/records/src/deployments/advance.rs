@@ -35,6 +35,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. A part of the step may have been written.
+    #[boxed::future]
     pub async fn advance_deployment(&self, step: &DeploymentStep) -> Result<Option<i64>, Error> {
         let registry = &self.registry;
         let set = step.set.to_string();
@@ -73,6 +74,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. A part may have been written.
+    #[boxed::future]
     pub async fn withdraw_credentials(
         &self,
         withdrawal: &CredentialWithdrawal,
@@ -109,6 +111,7 @@ impl Leadership {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn delete_abandoned_deployment(
         &self,
         id: &Arc<str>,

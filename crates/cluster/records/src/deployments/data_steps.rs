@@ -83,6 +83,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn is_due(&self, step: &DueStep) -> Result<bool, Error> {
         Ok(step.is_due_in(&self.read_set(&step.set).await?))
     }
@@ -91,6 +92,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn record_step(&self, due: &DueStep, ended: &DataStep) -> Result<(), Error> {
         let change = |record: &mut SetRecord| {
             if due.is_due_in(record) {

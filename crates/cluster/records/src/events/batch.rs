@@ -38,6 +38,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn record_event(&self, writer: &MachineId, event: Event) -> Result<(), crate::Error> {
         let puts = EventBatch::new(self, writer, vec![event]).map(|batch| batch.put(self));
         let txn = Txn::new().and_then(Vec::from_iter(puts));

@@ -43,6 +43,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn list_events(&self) -> Result<EventList, Error> {
         let (revision, unread) = self.event_keys().await?;
         Ok(EventList {
@@ -88,6 +89,7 @@ impl EventList {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn next_page(&mut self) -> Result<Option<Vec<EventRecord>>, Error> {
         if self.unread.is_empty() {
             return Ok(None);

@@ -34,6 +34,7 @@ impl EventTrimmer {
     ///
     /// # Errors
     /// [`CommitError::Deposed`] if the leadership has ended.
+    #[boxed::future]
     pub async fn trim(&self) -> Result<usize, CommitError> {
         let Registry { etcd, keyspace, .. } = &self.registry;
         let count = self.registry.count_events().await?;

@@ -43,6 +43,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn read_access_list(&self) -> Result<AccessList, Error> {
         let range = self.access_list_range();
         let response = self.etcd.range("reading users", &range, GetOptions::new());

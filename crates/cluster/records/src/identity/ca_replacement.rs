@@ -24,6 +24,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn ca_replacement(&self) -> Result<Option<CaReplacementRecord>, Error> {
         self.read("reading the CA", self.replacement_key()).await
     }
@@ -33,6 +34,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if either store does not answer in time.
+    #[boxed::future]
     pub async fn copy_identity_from(&self, source: &IdentityRecords) -> Result<(), Error> {
         const COPYING: &str = "copying the identity records";
         let (list, authority) = (source.read_access_list().await?, source.authority().await?);
@@ -72,6 +74,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. The replacement may have begun.
+    #[boxed::future]
     pub async fn begin_ca_replacement(
         &self,
         records: &IdentityRecords,
@@ -109,6 +112,7 @@ impl Registry {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn advance_ca_replacement(
         &self,
         records: &IdentityRecords,

@@ -69,6 +69,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn credentials(&self) -> Result<Vec<(String, CredentialRecord)>, Error> {
         let prefix = self.credential_key("");
         let records = self.list_below(&prefix, GetOptions::new()).await?;
@@ -82,6 +83,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn credential(&self, name: &str) -> Result<Option<CredentialRecord>, Error> {
         self.read("reading a credential", self.credential_key(name))
             .await
@@ -91,6 +93,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn credential_value(
         &self,
         name: &str,
@@ -105,6 +108,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn latest_values(
         &self,
         credentials: &[(&str, &CredentialRecord)],
@@ -134,6 +138,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. Some credentials may have been written.
+    #[boxed::future]
     pub async fn put_credentials(&self, writes: &[CredentialWrite]) -> Result<(), Error> {
         let size = |write: &CredentialWrite| write.value.len();
         // each takes two operations
@@ -157,6 +162,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn restore_credential(&self, write: &CredentialWrite) -> Result<(), Error> {
         const RESTORING: &str = "restoring a credential";
         let value_key = self.credential_value_key(&write.name, &write.record.version);
@@ -294,6 +300,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn all_credential_versions(&self) -> Result<Vec<(String, String)>, Error> {
         let prefix = format!("{}credential-value/", self.prefix);
         let options = GetOptions::new().with_keys_only();
@@ -309,6 +316,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn credential_versions(&self, name: &str) -> Result<Vec<String>, Error> {
         let prefix = self.credential_value_key(name, "");
         let options = GetOptions::new().with_keys_only();
@@ -320,6 +328,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn delete_credential_version(&self, name: &str, version: &str) -> Result<(), Error> {
         let key = self.credential_value_key(name, version);
         self.delete("deleting a credential", key).await.map(drop)
@@ -330,6 +339,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn delete_credential(&self, name: &str) -> Result<bool, Error> {
         let values = DeleteOptions::new().with_prefix();
         self.delete_any(vec![
@@ -344,6 +354,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn delete_login_keys(&self, prefix: String) -> Result<bool, Error> {
         let keys = DeleteOptions::new().with_prefix();
         self.delete_any(vec![TxnOp::delete(prefix, Some(keys))])

@@ -35,6 +35,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn create_cluster(
         &self,
         authority: &AuthorityRecord,
@@ -58,6 +59,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn member(&self, id: &MachineId) -> Result<Option<MemberRecord>, Error> {
         self.read("reading a member", self.member_key(id)).await
     }
@@ -66,6 +68,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn check_join(
         &self,
         secret_hash: &str,
@@ -92,6 +95,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. The member may have been added.
+    #[boxed::future]
     pub async fn add_member(
         &self,
         permit: &JoinPermit,
@@ -114,6 +118,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_member(&self, id: &MachineId, member: &MemberRecord) -> Result<(), Error> {
         let txn = Txn::new().and_then([put(self.member_key(id), member)]);
         self.etcd.txn("writing a member", txn).await.map(drop)
@@ -124,6 +129,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn change_address(
         &self,
         id: &MachineId,
@@ -178,6 +184,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn remove_member(&self, id: &MachineId) -> Result<bool, Error> {
         self.delete("removing a member", self.member_key(id)).await
     }

@@ -103,6 +103,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn authority(&self) -> Result<Option<AuthorityRecord>, Error> {
         self.read("reading the CA", self.authority_key()).await
     }

@@ -23,6 +23,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_network(
         &self,
         expected: Option<Network>,
@@ -41,6 +42,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn remove_network(&self) -> Result<(), Error> {
         self.delete("removing the network", self.network_key())
             .await
@@ -52,6 +54,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn add_peer(
         &self,
         registry: &Registry,

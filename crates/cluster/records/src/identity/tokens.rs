@@ -18,6 +18,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn add_token(
         &self,
         secret_hash: &str,
@@ -36,6 +37,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn withdraw_tokens(&self) -> Result<(), Error> {
         let txn = Txn::new().and_then([self.delete_tokens()]);
         self.etcd

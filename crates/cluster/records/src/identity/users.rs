@@ -11,6 +11,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_user(&self, name: &str, user: &UserRecord) -> Result<(), Error> {
         let txn = Txn::new().and_then([put(self.user_key(name), user)]);
         self.etcd.txn("adding a user", txn).await.map(drop)
@@ -47,6 +48,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn remove_user(&self, name: &str) -> Result<bool, Error> {
         self.delete("removing a user", self.user_key(name)).await
     }

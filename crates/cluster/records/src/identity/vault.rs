@@ -28,6 +28,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn vault_entries(&self, prefix: &str) -> Result<Vec<VaultEntry>, Error> {
         let range = Range::prefix(&self.vault_key(prefix));
         let response = self
@@ -45,6 +46,7 @@ impl IdentityRecords {
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
+    #[boxed::future]
     pub async fn put_vault_entry(&self, entry: VaultEntry) -> Result<bool, Error> {
         let key = self.vault_key(&entry.name);
         let txn = Txn::new()

@@ -1,6 +1,7 @@
 //! Takes one cluster through the phases.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::Directories;
@@ -191,7 +192,7 @@ impl Measured {
                 config,
                 machine,
                 registry: Registry::from_channel(channel, KEY_PREFIX, PATIENCE).await?,
-                systemd: FakeSystemd::boot(&directories.units),
+                systemd: Arc::new(FakeSystemd::boot(&directories.units)),
                 tools: Tools::new(Bus::System),
                 directories,
                 content_dir: Some(disk.join("contents")),
@@ -199,9 +200,9 @@ impl Measured {
                 listeners: Vec::new(),
                 cluster: None,
             };
-            let daemon = Box::pin(Daemon::start(parts)).await?;
+            let daemon = Daemon::start(parts).await?;
             is_off.cancelled().await;
-            Box::pin(daemon.stop(Shutdown::KeepUnits)).await;
+            daemon.stop(Shutdown::KeepUnits).await;
             Ok(())
         });
         self.members.push(Member {

@@ -18,16 +18,16 @@ pub(super) const CHECK_PAUSE: Duration = Duration::from_millis(10);
 const KILL_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The `fleet-address@.service` of an address that this machine has claimed.
-pub(super) struct AddressService<'a, S> {
-    systemd: &'a S,
+pub(super) struct AddressService<'a> {
+    systemd: &'a dyn Systemd,
     files: &'a AddressFiles,
     ip: IpAddr,
     /// The installed program may be of an earlier release again, so one attempt is enough.
     was_replaced: bool,
 }
 
-impl<'a, S: Systemd> AddressService<'a, S> {
-    pub(super) fn new(systemd: &'a S, files: &'a AddressFiles, ip: IpAddr) -> Self {
+impl<'a> AddressService<'a> {
+    pub(super) fn new(systemd: &'a dyn Systemd, files: &'a AddressFiles, ip: IpAddr) -> Self {
         AddressService {
             systemd,
             files,

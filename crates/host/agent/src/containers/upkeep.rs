@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use agent_plan::FileState;
 use records::RecordKind;
-use systemd::Systemd;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitFile;
 
@@ -20,7 +19,7 @@ const COLLECTION_INTERVAL: Duration = Duration::from_secs(600);
 /// An image is pulled before the version that names it is stored.
 const MIN_AGE: Duration = Duration::from_secs(3600);
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     pub(crate) async fn follow_podman(&self) {
         let podman = &self.containers.podman;
         let (mut followed, mut collect_at) = (None, Instant::now());

@@ -8,7 +8,6 @@ use agent_plan::{
     Action, Basis, Intent, Intents, Note, Observation, Question, UnitEvent, Version, Wait,
 };
 use model::activity::CLEAN_EXIT;
-use systemd::Systemd;
 use unitfile::{Hash, UnitName};
 
 use super::Driver;
@@ -30,7 +29,7 @@ struct Work {
     starts: Vec<Arc<Version>>,
 }
 
-impl<S: Systemd> Driver<S> {
+impl Driver {
     /// Plans, and starts the actions. Returns whether the machine has come as far as it can.
     pub(crate) fn act(&mut self, intents: &Intents) -> bool {
         self.observe_claims();
@@ -158,7 +157,7 @@ impl<S: Systemd> Driver<S> {
     }
 
     /// Runs a task that has one result.
-    pub(super) fn run<F>(&mut self, task: impl FnOnce(Arc<Agent<S>>) -> F)
+    pub(super) fn run<F>(&mut self, task: impl FnOnce(Arc<Agent>) -> F)
     where
         F: Future<Output = TaskResult> + Send + 'static,
     {
@@ -205,11 +204,7 @@ impl<S: Systemd> Driver<S> {
 }
 
 /// Searches the journal for the reason why a unit has ended since the Unix time `since`.
-async fn explain_crash<S: Systemd>(
-    agent: Arc<Agent<S>>,
-    name: UnitName,
-    since: Duration,
-) -> TaskResult {
+async fn explain_crash(agent: Arc<Agent>, name: UnitName, since: Duration) -> TaskResult {
     let (systemd, since) = (agent.systemd(), UNIX_EPOCH + since);
     let (is_clean, line) = tokio::join!(
         systemd.has_only_exited_cleanly(&name, since),

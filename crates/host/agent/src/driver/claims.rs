@@ -5,7 +5,6 @@ use std::sync::Arc;
 use agent_plan::{Claim, Failure, Hold, Observation, Subject, Wait};
 use model::Assignment;
 use model::address::address_of_service;
-use systemd::Systemd;
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::task::AbortHandle;
 use unitfile::UnitName;
@@ -20,7 +19,7 @@ pub(super) struct ClaimTask {
     logged_problem: Option<String>,
 }
 
-impl<S: Systemd> Driver<S> {
+impl Driver {
     pub(super) fn observe_claims(&mut self) {
         let held = self.agent.claims.held().into_iter();
         let held = held.map(|(name, confirmed)| {
@@ -79,8 +78,8 @@ impl<S: Systemd> Driver<S> {
 
 /// Reports the result of one attempt. Then renews the grant of an address, or waits for the other
 /// machine to release it.
-async fn acquire<S: Systemd>(
-    agent: Arc<Agent<S>>,
+async fn acquire(
+    agent: Arc<Agent>,
     claim: Claim,
     assignment: Option<Assignment>,
     results: UnboundedSender<TaskResult>,

@@ -3,7 +3,6 @@
 use std::sync::Arc;
 
 use agent_plan::{UnitEvent, Version};
-use systemd::Systemd;
 use tokio::task::AbortHandle;
 use unitfile::{Hash, UnitName};
 
@@ -26,7 +25,7 @@ impl Drop for Fetch {
     }
 }
 
-impl<S: Systemd> Driver<S> {
+impl Driver {
     pub(super) fn start_fetch(&mut self, unit: UnitName, version: &Arc<Version>) {
         let manifest = version.spec.requirements.files;
         let reservation = manifest.map(|it| self.agent.files.trees.reserve(it));

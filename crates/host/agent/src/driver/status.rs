@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use agent_plan::{Observation, Reading, UnitEvent};
 use model::address::address_of_service;
-use systemd::{ChangedUnits, Status, Systemd, SystemdError};
+use systemd::{ChangedUnits, Status, SystemdError};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -21,7 +21,7 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 type Statuses = BTreeMap<UnitName, Status>;
 
-impl<S: Systemd> Driver<S> {
+impl Driver {
     pub(super) async fn read_adopted_units(&mut self) {
         let names = Vec::from_iter(self.machine.versions().map(|(name, _)| name.clone()));
         let status = self.read_status(&names).await;

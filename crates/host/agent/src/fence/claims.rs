@@ -2,13 +2,12 @@
 
 use agent_plan::{Claim, Failure, Subject};
 use model::Assignment;
-use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::Fence;
 use crate::claims::unanswered;
 
-impl<S: Systemd> Fence<S> {
+impl Fence {
     /// Claims a fenced unit that runs or is about to start, and binds it to the lease.
     pub(crate) async fn acquire(
         &self,

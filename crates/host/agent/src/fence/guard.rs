@@ -22,6 +22,7 @@ const PAUSE_AFTER_LEASE: Duration = Duration::from_millis(50);
 ///
 /// # Errors
 /// systemd does not answer at the start.
+#[boxed::future]
 pub async fn guard_lease(runtime_units: &Path, drop_ins: &Path) -> io::Result<()> {
     let bus = if runtime_units.ends_with("user") {
         Bus::User

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use agent_plan::Failure;
-use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep};
 
@@ -15,7 +14,7 @@ use crate::unit_files::FileError;
 /// Pause after the timer could not be armed.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-impl<S: Systemd> Fence<S> {
+impl Fence {
     /// Re-arms the timer at each renewal of the lease, while this machine has claims. Never
     /// returns.
     pub(crate) async fn keep_lease_timer_armed(&self, results: mpsc::UnboundedSender<TaskResult>) {

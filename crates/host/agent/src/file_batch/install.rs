@@ -4,14 +4,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_plan::{FileChange, Version};
-use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::results::Results;
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Creates the links of the files that were written, and returns those that are new.
     pub(super) async fn create_links(
         &self,

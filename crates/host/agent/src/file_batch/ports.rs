@@ -18,7 +18,7 @@ use crate::unit_files::UnitFiles;
 
 /// Returns whether systemd must reload its files. The batch restarts the units in `restarts` afterwards.
 pub(super) async fn replace_taken(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     files: &UnitFiles,
     versions: &[&Arc<Version>],
     restarts: &BTreeSet<UnitName>,
@@ -52,11 +52,7 @@ pub(super) async fn replace_taken(
 }
 
 /// Keeps units with private ports from starting until these are closed.
-pub(super) async fn close_private<S: Systemd>(
-    agent: &Agent<S>,
-    batch: &super::FileBatch,
-    results: &mut Results,
-) {
+pub(super) async fn close_private(agent: &Agent, batch: &super::FileBatch, results: &mut Results) {
     let Err(error) = agent.close_ports().await else {
         return;
     };
@@ -72,11 +68,12 @@ pub(super) async fn close_private<S: Systemd>(
     }
 }
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Closes the private ports of this machine's units, if the cluster has a network.
     ///
     /// # Errors
     /// The service of the network cannot close them.
+    #[boxed::future]
     pub async fn close_ports(&self) -> std::io::Result<()> {
         let Some(network) = self
             .files

@@ -17,7 +17,7 @@ use crate::templates::resolve_templates;
 
 /// Reloads systemd if `must_reload` is true or the changes need it. Returns whether it did.
 pub(super) async fn reload_if_needed(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     counters: &Counters,
     changed: &[UnitName],
     new_links: &[PathBuf],
@@ -33,7 +33,7 @@ pub(super) async fn reload_if_needed(
 }
 
 async fn needs_reload(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     changed: &[UnitName],
     new_links: &[PathBuf],
 ) -> Result<bool, SystemdError> {
@@ -50,7 +50,7 @@ async fn needs_reload(
 /// Whether a unit is active that systemd has loaded while its file was missing. systemd does not
 /// look for the file again.
 async fn runs_without_file(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     in_memory: &[UnitName],
 ) -> Result<bool, SystemdError> {
     if in_memory.is_empty() {
@@ -63,7 +63,7 @@ async fn runs_without_file(
 
 /// Whether a new link belongs to a unit in memory, which systemd does not notice.
 async fn has_unnoticed_links(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     new_links: &[PathBuf],
 ) -> Result<bool, SystemdError> {
     let linked: BTreeSet<UnitName> = new_links

@@ -12,7 +12,7 @@ use crate::unit_files::UnitFiles;
 
 /// `removals` has each unit with whether others refer to it.
 pub(super) async fn remove_files(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     files: &UnitFiles,
     runs: &RunObserver,
     removals: &[(UnitName, bool)],
@@ -47,7 +47,7 @@ pub(super) async fn remove_files(
 }
 
 async fn remove_file(
-    systemd: &impl Systemd,
+    systemd: &dyn Systemd,
     files: &UnitFiles,
     runs: &RunObserver,
     name: &UnitName,
@@ -68,7 +68,7 @@ async fn remove_file(
 }
 
 /// Removes the `[Install]` links. A failure is only logged, because systemd ignores dangling links.
-async fn remove_links(systemd: &impl Systemd, names: &[UnitName]) {
+async fn remove_links(systemd: &dyn Systemd, names: &[UnitName]) {
     if systemd.disable(names).await.is_ok() {
         return;
     }

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use agent_plan::{Failure, FileChange, Outcome, Version};
-use systemd::Systemd;
 use unitfile::UnitName;
 
 use super::FileBatch;
@@ -21,7 +20,7 @@ struct Generated {
     login: Option<Vec<u8>>,
 }
 
-impl<S: Systemd> Agent<S> {
+impl Agent {
     /// Returns whether systemd must reload its files, because it may not notice the changes.
     pub(super) async fn write_files(&self, batch: &FileBatch, results: &mut Results) -> bool {
         let versions = &batch.writes;

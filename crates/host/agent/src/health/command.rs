@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use agent_plan::Version;
-use systemd::{JobResult, Systemd};
+use systemd::JobResult;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::time::timeout;
@@ -28,8 +28,8 @@ const MAX_TAIL: usize = 4096;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Starts the service of a unit's check when it is needed.
-pub(super) struct CommandRunner<'a, S> {
-    agent: &'a Agent<S>,
+pub(super) struct CommandRunner<'a> {
+    agent: &'a Agent,
     version: &'a Version,
     /// The service, if it may be up.
     service: Option<UnitName>,
@@ -37,8 +37,8 @@ pub(super) struct CommandRunner<'a, S> {
     connection: Option<UnixStream>,
 }
 
-impl<'a, S: Systemd> CommandRunner<'a, S> {
-    pub(super) fn new(agent: &'a Agent<S>, version: &'a Version) -> Self {
+impl<'a> CommandRunner<'a> {
+    pub(super) fn new(agent: &'a Agent, version: &'a Version) -> Self {
         CommandRunner {
             agent,
             version,

@@ -38,7 +38,7 @@ impl RunObserver {
 
     /// Looks at the jobs and timers among `units`. Call this before their states are published, and
     /// before [`Systemd::endings`] lets systemd forget them.
-    pub(crate) async fn observe(&self, systemd: &impl Systemd, units: &[Arc<Version>]) {
+    pub(crate) async fn observe(&self, systemd: &dyn Systemd, units: &[Arc<Version>]) {
         let of_type = |unit_type| {
             let specs = units.iter().map(|version| &version.spec);
             specs.filter(move |it| {
@@ -75,7 +75,7 @@ impl RunObserver {
         }
     }
 
-    fn observe_timer(&self, systemd: &impl Systemd, spec: &UnitSpec) {
+    fn observe_timer(&self, systemd: &dyn Systemd, spec: &UnitSpec) {
         let timer = &spec.names.record;
         if let Some(unit) = spec.kind.activated_unit() {
             self.seen.lock().timers.insert(timer.clone(), unit.clone());

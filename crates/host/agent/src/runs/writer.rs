@@ -73,7 +73,7 @@ impl RunWriter {
     }
 
     /// Writes updates as they arrive. Never returns.
-    pub(crate) async fn run(&self, machine: &MachineId, systemd: &impl Systemd) {
+    pub(crate) async fn run(&self, machine: &MachineId, systemd: &dyn Systemd) {
         loop {
             let mut backoff = Backoff::new(MIN_RETRY_PAUSE, MAX_RETRY_PAUSE);
             while let Err(error) = self.flush_with_lines(machine, systemd).await {
@@ -89,7 +89,7 @@ impl RunWriter {
         let _writing = self.writing.lock().await;
         let batch = self.pending.lock().updates.clone();
         let updates = Vec::from_iter(batch.clone());
-        let changed = Box::pin(self.registry.update_run_logs(machine, &updates)).await?;
+        let changed = self.registry.update_run_logs(machine, &updates).await?;
         let mut pending = self.pending.lock();
         let is_written = |unit: &UnitName, update: &RunUpdate| {
             batch
@@ -122,7 +122,7 @@ impl RunWriter {
     pub(crate) async fn flush_with_lines(
         &self,
         machine: &MachineId,
-        systemd: &impl Systemd,
+        systemd: &dyn Systemd,
     ) -> Result<(), records::Error> {
         let timers = Vec::from_iter(self.pending.lock().removed_timers.clone());
         self.flush(machine).await?;

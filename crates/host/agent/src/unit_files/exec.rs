@@ -12,7 +12,7 @@ use super::UnitFiles;
 pub(crate) const PREFIX: &str = "fleet-exec-";
 
 /// Ends the commands of an earlier agent, whose clients have lost their connections.
-pub(crate) async fn remove_leftovers(systemd: &impl Systemd, files: &UnitFiles) {
+pub(crate) async fn remove_leftovers(systemd: &dyn Systemd, files: &UnitFiles) {
     let entries = fs::read_dir(&files.directories.runtime_units).into_iter();
     let names = entries.flatten().flatten().map(|entry| entry.file_name());
     let names = names.filter_map(|name| UnitName::parse(name.to_str()?).ok());

@@ -37,7 +37,7 @@ const TTL: Duration = Duration::from_secs(3600);
 
 pub(crate) struct TestMachine {
     pub(crate) systemd: FakeSystemd,
-    pub(crate) agent: Arc<Agent<FakeSystemd>>,
+    pub(crate) agent: Arc<Agent>,
     pub(crate) memberships: watch::Sender<Membership>,
     pub(crate) directories: Directories,
     pub(crate) credentials: TestCredentials,
@@ -517,10 +517,10 @@ async fn agent(
     directories: &Directories,
     credentials: &TestCredentials,
     contents: &TestContents,
-) -> Arc<Agent<FakeSystemd>> {
+) -> Arc<Agent> {
     let agent = Agent::new(
         registry.clone(),
-        systemd.clone(),
+        Arc::new(systemd.clone()),
         directories.clone(),
         Some(Arc::new(credentials.clone())),
         Some(Arc::new(contents.clone())),

@@ -63,6 +63,7 @@ impl Process {
     ///
     /// # Errors
     /// [`io::ErrorKind::TimedOut`], with the error output until then.
+    #[boxed::future]
     pub async fn wait(&mut self, limit: Duration) -> io::Result<Ended> {
         let mut output = Vec::new();
         let status = timeout(limit, Box::pin(self.read_to_end(&mut output))).await;

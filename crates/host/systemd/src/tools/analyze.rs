@@ -69,6 +69,7 @@ impl Tools {
     ///
     /// # Errors
     /// The machine cannot run the program, or it does not end in time.
+    #[boxed::future]
     pub async fn verify(
         &self,
         units: &[UnitName],

@@ -14,6 +14,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl fails.
+    #[boxed::future]
     pub async fn is_up(&self, unit: &str) -> io::Result<bool> {
         let state = self.property(unit, "ActiveState").await?;
         Ok(ActiveState::parse(state.trim(), "").is_up())
@@ -23,6 +24,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl fails.
+    #[boxed::future]
     pub async fn wanted_by(&self, unit: &str) -> io::Result<Vec<String>> {
         let list = self.property(unit, "WantedBy").await?;
         // systemctl quotes a name with backslashes as for a shell
@@ -35,6 +37,7 @@ impl Tools {
     ///
     /// # Errors
     /// systemctl fails, for example because the service has no process.
+    #[boxed::future]
     pub async fn bind_again(&self, unit: &str, target: &Path) -> io::Result<()> {
         // each mount is printed as `[-]SOURCE:TARGET[:rbind]`
         let mounts = self.property(unit, "BindReadOnlyPaths").await?;

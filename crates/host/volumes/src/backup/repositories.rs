@@ -39,6 +39,7 @@ impl Volumes {
     ///
     /// # Errors
     /// The cluster has no credentials, or its store does not answer.
+    #[boxed::future]
     pub async fn backup_target(&self) -> Result<BackupTarget> {
         let source = self.credentials.as_ref();
         let source = source
@@ -74,6 +75,7 @@ impl Volumes {
     ///
     /// # Errors
     /// Has the message of restic.
+    #[boxed::future]
     pub async fn test_backup_target(&self, target: &BackupTarget) -> Result<()> {
         let repository = repository(
             outside(target).context("no target")?,

@@ -152,6 +152,7 @@ async fn measure_here(api: &Api, selection: Selection, view: View) -> io::Result
 
 impl Api {
     /// Keeps the history of this machine's load.
+    #[boxed::future]
     pub async fn record_load(self) -> Result<(), Infallible> {
         loop {
             let record = self.measure(|meter, _| meter.record(clock::unix_time().as_secs()));

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::{Agent, Directories};
@@ -154,7 +155,7 @@ impl Member {
         let membership = registry.join(&machine, TTL).await.expect("a membership");
         let directories = Directories::in_directory(&root);
         let systemd = FakeSystemd::boot(&directories.units);
-        let agent = Agent::new(registry, systemd, directories, None, None)
+        let agent = Agent::new(registry, Arc::new(systemd), directories, None, None)
             .await
             .expect("an agent");
         let lease = membership.clone();

@@ -8,7 +8,6 @@ use agent::{Agent, AgentError};
 use model::MachineId;
 use model::event::{Event, EventKind};
 use records::Membership;
-use systemd::Systemd;
 use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 use unitfile::UnitName;
@@ -21,8 +20,8 @@ const ISOLATION_DELAY: Duration = Duration::from_secs(20);
 
 /// Runs the agent under the latest membership. It continues when the membership is lost, so that
 /// units keep running.
-pub(crate) async fn run_agent<S: Systemd>(
-    agent: Arc<Agent<S>>,
+pub(crate) async fn run_agent(
+    agent: Arc<Agent>,
     machine: MachineId,
     mut memberships: MembershipReceiver,
 ) -> Result<(), AgentError> {
@@ -37,8 +36,8 @@ pub(crate) async fn run_agent<S: Systemd>(
 
 /// Waits until the machine has joined. Meanwhile it starts the units that can run on no other machine, if
 /// it cannot reach the records.
-async fn first_membership<S: Systemd>(
-    agent: &Arc<Agent<S>>,
+async fn first_membership(
+    agent: &Arc<Agent>,
     machine: &MachineId,
     memberships: &mut MembershipReceiver,
 ) -> Result<Membership, AgentError> {

@@ -10,7 +10,6 @@ use std::time::Duration;
 
 use ::agent::Agent;
 use records::Registry;
-use systemd::Systemd;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::UnixStream;
 use tokio::time::{sleep, timeout};
@@ -24,8 +23,8 @@ const LEASE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Checks the loops of a daemon.
-pub(super) struct Liveness<S> {
-    pub(super) agent: Arc<Agent<S>>,
+pub(super) struct Liveness {
+    pub(super) agent: Arc<Agent>,
     pub(super) memberships: MembershipReceiver,
     pub(super) registry: Registry,
     /// A unix socket of the API.
@@ -34,7 +33,7 @@ pub(super) struct Liveness<S> {
     pub(super) api_closing: CancellationToken,
 }
 
-impl<S: Systemd> Liveness<S> {
+impl Liveness {
     /// Returns when all loops have shown that they work.
     pub(super) async fn check(&self) {
         tokio::join!(

@@ -11,7 +11,6 @@ use members::ClusterHandle;
 use model::network::{Network, NetworkState};
 use network::NetworkFiles;
 use records::{RecordKind, Registry};
-use systemd::Systemd;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
@@ -19,16 +18,16 @@ use tokio::time::{sleep, timeout};
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This machine as a part of the network.
-pub(super) struct NetworkMember<S> {
+pub(super) struct NetworkMember {
     pub(super) files: NetworkFiles,
     pub(super) cluster: ClusterHandle,
     pub(super) registry: Registry,
-    pub(super) agent: Arc<Agent<S>>,
+    pub(super) agent: Arc<Agent>,
     /// What the machine registers.
     pub(super) state: watch::Sender<Option<NetworkState>>,
 }
 
-impl<S: Systemd> NetworkMember<S> {
+impl NetworkMember {
     /// Reads and watches nothing while the cluster has no network.
     pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
         let mut list = self.cluster.access_list.subscribe();

@@ -10,7 +10,7 @@ use members::{ClusterHandle, detect_failures, follow_ca_replacements, follow_ide
 use model::network::NetworkState;
 use network::NetworkFiles;
 use records::Membership;
-use systemd::{Systemd, Tools};
+use systemd::Tools;
 use tokio::sync::watch;
 
 use super::agent::run_agent;
@@ -22,7 +22,7 @@ use crate::config::Config;
 use crate::external_etcd::EtcdMonitor;
 use crate::metrics::ComponentMetrics;
 
-impl<S: Systemd> Daemon<S> {
+impl Daemon {
     pub(super) fn api(&self, config: &Config, tools: Tools, cluster: Option<&ClusterParts>) -> Api {
         let machine_id = self.registration.borrow().machine.id.clone();
         let memberships = self.memberships.clone();

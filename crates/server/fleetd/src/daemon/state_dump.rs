@@ -6,11 +6,10 @@ use agent::Agent;
 use model::UnitState;
 use records::Membership;
 use serde_json::{Map, Value, json};
-use systemd::Systemd;
 
 /// Returns the state in one line of JSON.
-pub(crate) fn dump<S: Systemd>(
-    agent: &Agent<S>,
+pub(crate) fn dump(
+    agent: &Agent,
     membership: Option<&Membership>,
     engine: &leader::Status,
 ) -> String {
@@ -34,7 +33,7 @@ fn dump_membership(membership: &Membership) -> Value {
     })
 }
 
-fn dump_agent<S: Systemd>(agent: &Agent<S>) -> Value {
+fn dump_agent(agent: &Agent) -> Value {
     let states: Map<String, Value> = agent
         .states()
         .iter()

@@ -130,7 +130,7 @@ impl StoreControl for Control {
     }
 
     fn has_leader_at<'a>(&'a self, id: &'a MachineId, address: &'a str) -> BoxFuture<'a, bool> {
-        Box::pin(self.store.has_leader_at(id.as_str(), address))
+        self.store.has_leader_at(id.as_str(), address)
     }
 
     fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>> {
@@ -147,13 +147,7 @@ impl StoreControl for Control {
                 })?;
             if let Some(ca) = new_ca {
                 let scratch = TempDir::with_prefix_in("upload-", directory)?;
-                Box::pin(keep_present_authority(
-                    &self.store,
-                    &ca,
-                    &path,
-                    scratch.path(),
-                ))
-                .await?;
+                keep_present_authority(&self.store, &ca, &path, scratch.path()).await?;
             }
             // otherwise they would go on with the present records; they join again by themselves
             self.store
@@ -169,7 +163,7 @@ impl StoreControl for Control {
     }
 
     fn find_new_cluster(&self) -> BoxFuture<'_, Option<NewCluster>> {
-        Box::pin(self.store.find_new_cluster())
+        self.store.find_new_cluster()
     }
 
     fn restart(&self) {

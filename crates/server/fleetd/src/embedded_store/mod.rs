@@ -100,6 +100,7 @@ impl EmbeddedStore {
     ///
     /// # Errors
     /// The data cannot be read.
+    #[boxed::future]
     pub async fn start(
         config: &Config,
         machine: &MachineId,

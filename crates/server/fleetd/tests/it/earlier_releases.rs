@@ -1,6 +1,8 @@
 //! What earlier releases have stored opens with its whole content. `tests/releases/README.md` describes
 //! the files.
 
+mod protocol_5;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -96,7 +98,27 @@ const V1_3: Release = Release {
     ..V1_2
 };
 
-const RELEASES: [Release; 4] = [V1_0, V1_1, V1_2, V1_3];
+/// `wiki.service` has a domain and a restored volume. The network, the front and the alarms are on.
+const V1_4: Release = Release {
+    version: "1.4.0",
+    machine: "4e8e2b6416dcb0861c6cb071db442ab2",
+    boot: "d0b185a6-1004-49fd-bb62-e35aa6f42b26/467712",
+    submitted: [1_798_617_614, 1_798_617_603],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("job.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+        ("staging--notes@.service", "inactive", "staging--notes"),
+        ("staging--notes@1.service", "launched", "staging--notes"),
+        ("staging--notes@2.service", "launched", "staging--notes"),
+        ("wiki.service", "launched", "wiki"),
+    ],
+    ..V1_3
+};
+
+const RELEASES: [Release; 5] = [V1_0, V1_1, V1_2, V1_3, V1_4];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -139,7 +161,7 @@ async fn a_backup_of_each_release_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_files_is_restored() {
-    for release in [V1_2, V1_3] {
+    for release in [V1_2, V1_3, V1_4] {
         let dir = tempfile::tempdir().unwrap();
         let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
         unpack(&release.file("files.backup.gz"), &path);
@@ -154,6 +176,9 @@ async fn a_backup_with_files_is_restored() {
 /// Starts the machine with its identity and this store, and compares everything that users had stored.
 async fn check_content(release: &Release, store_dir: &Path) {
     let store = open(release, store_dir).await;
+    if release.version == V1_4.version {
+        protocol_5::check_records(&store).await;
+    }
     let mut machine = TestMachine::new(release.machine, release.boot);
     machine.key_prefix = DEFAULT_PREFIX;
     for directory in ["identity", "contents"].map(|it| release.file(it)) {
@@ -216,6 +241,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
 
     if !release.deployments.is_empty() {
         check_deployments(release, &machine).await;
+    }
+    if release.version == V1_4.version {
+        protocol_5::check_answers(&machine).await;
     }
     check_user(release, &machine).await;
     store.close().await.unwrap();

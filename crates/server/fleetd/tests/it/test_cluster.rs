@@ -3,6 +3,7 @@
 //! The registry and the systemds are in memory. With tokio's paused time, leases expire at once.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use agent::Directories;
@@ -41,7 +42,7 @@ pub(crate) struct TestMachine {
     boot_id: &'static str,
     pub(crate) dir: TempDir,
     pub(crate) systemd: FakeSystemd,
-    pub(crate) daemon: Option<Daemon<FakeSystemd>>,
+    pub(crate) daemon: Option<Daemon>,
     /// Applies from the next start of fleetd on.
     pub(crate) brake_percent: u32,
     /// Applies from the next start of fleetd on.
@@ -132,7 +133,7 @@ impl TestMachine {
             machine: self.registration(&[]),
             cluster: member.map(|member| cluster_parts(&self.id, member, &registry)),
             registry,
-            systemd: self.systemd.clone(),
+            systemd: Arc::new(self.systemd.clone()),
             tools: Tools::in_directory(root),
             directories: Directories::in_directory(root),
             content_dir: Some(root.join("contents")),
@@ -239,7 +240,7 @@ pub(crate) async fn connect(store: &Store) -> Registry {
     connect_at(store, KEY_PREFIX).await
 }
 
-async fn connect_at(store: &Store, key_prefix: &str) -> Registry {
+pub(crate) async fn connect_at(store: &Store, key_prefix: &str) -> Registry {
     let channel = records::Channel::Custom(store.service());
     Registry::from_channel(channel, key_prefix, Duration::from_secs(5))
         .await

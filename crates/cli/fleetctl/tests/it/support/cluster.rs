@@ -2,7 +2,7 @@
 //!
 //! Its clock advances only while all its tasks wait, so a busy host changes nothing in it.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use agent::Directories;
@@ -56,7 +56,7 @@ pub(super) struct TestCluster {
     store: Store,
     /// It belongs to no machine, so that it also answers while there is none.
     api: Router,
-    daemons: Mutex<Vec<Daemon<FakeSystemd>>>,
+    daemons: Mutex<Vec<(Daemon, FakeSystemd)>>,
     directory: TempDir,
 }
 
@@ -103,12 +103,13 @@ impl TestCluster {
         let networks = ["10.0.0.0/24", "fd00::/64"].map(|it| it.parse().unwrap());
         machine.networks = Some([("eth0".to_owned(), networks.into())].into());
         let root = self.directory.path().join(machine.id.as_str());
+        let systemd = FakeSystemd::boot(&root.join("units"));
         let parts = Parts {
             config: Config::default(),
             machine,
             cluster: None,
             registry: connect(&self.store).await,
-            systemd: FakeSystemd::boot(&root.join("units")),
+            systemd: Arc::new(systemd.clone()),
             tools: Tools::in_directory(&root),
             directories: Directories::in_directory(&root),
             content_dir: None,
@@ -117,7 +118,7 @@ impl TestCluster {
         };
         let daemon = Daemon::start(parts).await.unwrap();
         daemon.joined().await;
-        self.daemons.lock().unwrap().push(daemon);
+        self.daemons.lock().unwrap().push((daemon, systemd));
     }
 
     /// Registers a machine that has no daemon, and ends its lease.
@@ -137,8 +138,8 @@ impl TestCluster {
 
     /// Makes a unit crash each second while it runs. systemd restarts it.
     pub(super) fn keep_crashing(&self, unit: &str, runtime: &Handle) {
-        for daemon in self.daemons.lock().unwrap().iter() {
-            let (systemd, unit) = (daemon.systemd().clone(), unit.parse().unwrap());
+        for (_, systemd) in self.daemons.lock().unwrap().iter() {
+            let (systemd, unit) = (systemd.clone(), unit.parse().unwrap());
             runtime.spawn(async move {
                 loop {
                     let was_running = systemd.running().contains_key(&unit);

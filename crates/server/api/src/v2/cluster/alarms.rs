@@ -54,6 +54,7 @@ impl Api {
     ///
     /// # Errors
     /// The vault cannot be read.
+    #[boxed::future]
     pub async fn send_alarms(self) -> io::Result<()> {
         let (Ok(vault), is_leader) = (self.vault(), self.is_leader.clone()) else {
             return Ok(());

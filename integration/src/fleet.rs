@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::shell;
+use crate::{release, shell};
 
 /// A released version of Flotilla.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,12 +38,26 @@ impl Version {
         number: "1.3.0",
         commit: "cc578471",
     };
+    /// The fifth release.
+    pub const V1_4: Version = Version {
+        number: "1.4.0",
+        commit: "180f30ee",
+    };
     /// All releases, oldest first.
-    pub const RELEASED: [Version; 4] = [Version::V1_0, Version::V1_1, Version::V1_2, Version::V1_3];
+    pub const RELEASED: [Version; 5] = [
+        Version::V1_0,
+        Version::V1_1,
+        Version::V1_2,
+        Version::V1_3,
+        Version::V1_4,
+    ];
+    /// The latest release.
+    pub const PREVIOUS: Version = Version::RELEASED[Version::RELEASED.len() - 1];
 
-    /// Where `cargo xtask previous-release` puts its `source` and its `programs`.
+    /// Where `cargo xtask previous-release` puts its `source` and its `programs`, for all clones on
+    /// this host.
     pub fn folder(self) -> PathBuf {
-        target().join("releases").join(self.number)
+        release::home().join(format!("flotilla-{}", self.number))
     }
 }
 
@@ -94,8 +108,7 @@ impl Fleet {
         })
     }
 
-    /// The programs of a released version, with their own unit files. `cargo xtask test --all` builds
-    /// them.
+    /// The programs of a released version, with their own unit files.
     ///
     /// # Errors
     /// The programs have not been built.

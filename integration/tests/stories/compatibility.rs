@@ -63,6 +63,10 @@ mod long {
         let (all, updates) = (Script::read_all()?, std::env::var_os("UPDATE").is_some());
         let selected = std::env::var("RELEASE").ok();
         let is_selected = |it: &Version| selected.as_ref().is_none_or(|number| number == it.number);
+        ensure!(
+            Version::RELEASED.iter().any(is_selected),
+            "RELEASE={selected:?} names no release"
+        );
         for version in Version::RELEASED.into_iter().filter(is_selected) {
             let fleet = Fleet::released(version)?;
             if updates {
@@ -71,6 +75,9 @@ mod long {
             let scripts = Vec::from_iter(all.iter().filter(|it| it.is_for(version)));
             let played = play_all("scripts-old", fleet.clone(), &scripts)?;
             for (script, mut outcomes) in scripts.into_iter().zip(played) {
+                if updates && recording::read(version, script).is_err() {
+                    recording::write(version, script, &outcomes)?;
+                }
                 // nobody can remove a race from a release: a recording is right if the release can give it
                 if let Err(error) = compare(version, script, &outcomes) {
                     println!("{error:#}");

@@ -1,4 +1,4 @@
-//! What the previous release accepts among random [cases](super::cases) is accepted, and gives
+//! What an earlier release accepts among random [cases](super::cases) is accepted, and gives
 //! systemd the same unit.
 
 use anyhow::{Result, ensure};
@@ -9,13 +9,20 @@ use super::recording;
 use super::results::Outcome;
 use super::script::Script;
 
-const PREVIOUS: Version = Version::RELEASED[Version::RELEASED.len() - 1];
+#[test]
+fn recorded_cases_of_1_3_give_the_same_units() -> Result<()> {
+    compare_with_recording(Version::V1_3)
+}
 
 #[test]
 fn recorded_cases_of_the_previous_release_give_the_same_units() -> Result<()> {
-    let path = recording::release_directory(PREVIOUS.number).join("generated.txt");
+    compare_with_recording(Version::PREVIOUS)
+}
+
+fn compare_with_recording(version: Version) -> Result<()> {
+    let path = recording::release_directory(version.number).join("generated.txt");
     let (cases, verdicts) = recording::parse(&std::fs::read_to_string(path)?)?;
-    compare(&cases, &verdicts)
+    compare(version, &cases, &verdicts)
 }
 
 fn script<'a>(cases: impl Iterator<Item = &'a String>) -> Result<Script> {
@@ -27,8 +34,8 @@ fn script<'a>(cases: impl Iterator<Item = &'a String>) -> Result<Script> {
     )
 }
 
-/// Plays the cases that the previous release has accepted.
-fn compare(cases: &[String], verdicts: &[Outcome]) -> Result<()> {
+/// Plays the cases that a release has accepted.
+fn compare(version: Version, cases: &[String], verdicts: &[Outcome]) -> Result<()> {
     let accepted = || {
         cases
             .iter()
@@ -45,7 +52,7 @@ fn compare(cases: &[String], verdicts: &[Outcome]) -> Result<()> {
         .zip(&present)
         .filter(|((_, then), now)| !now.continues(then));
     let problems = String::from_iter(broken.map(|((case, then), now)| {
-        format!("{case}\n-- {}: {then}-- now: {now}\n", PREVIOUS.number)
+        format!("{case}\n-- {}: {then}-- now: {now}\n", version.number)
     }));
     ensure!(problems.is_empty(), "{problems}");
     Ok(())
@@ -56,6 +63,8 @@ mod long {
 
     use super::super::cases;
     use super::*;
+
+    const PREVIOUS: Version = Version::PREVIOUS;
 
     /// With `UPDATE=1`, records the verdicts.
     #[test]
@@ -68,6 +77,6 @@ mod long {
         if std::env::var_os("UPDATE").is_some() {
             recording::write(PREVIOUS, &script, &verdicts)?;
         }
-        compare(&cases, &verdicts)
+        compare(PREVIOUS, &cases, &verdicts)
     }
 }

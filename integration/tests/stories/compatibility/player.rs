@@ -17,8 +17,9 @@ const MACHINES: [&str; 2] = ["FIRST", "SECOND"];
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
+/// The key of backups stays: the cluster refuses to delete it.
 const EMPTY_THE_CLUSTER: &str = "fleetctl destroy $(fleetctl list-unit-files --no-legend --fields=unit); \
-     fleetctl credential list | sed 1d | cut -f1 | xargs -r -n1 fleetctl credential delete && \
+     fleetctl credential list | sed '1d; /^fleet-backup-key/d' | cut -f1 | xargs -r -n1 fleetctl credential delete && \
      test -z \"$(fleetctl list-units --no-legend)\"";
 
 /// Plays scripts on a new cluster. Returns the outcomes of the compared steps of each.

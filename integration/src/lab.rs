@@ -14,7 +14,7 @@ use crate::guard::{self, Guard};
 use crate::machine::{Booting, Machine};
 use crate::network::LabNetwork;
 use crate::record::{self, Record};
-use crate::release::{Release, WITH_COMPOSE, WITH_PODMAN};
+use crate::release::{BARE, Release, WITH_COMPOSE, WITH_PODMAN};
 use crate::{Etcd, Uplink, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
@@ -120,6 +120,31 @@ impl Lab {
         Release::create(WITH_COMPOSE)?;
         self.record.release = Some(WITH_COMPOSE.to_owned());
         self.with_docker()
+    }
+
+    /// Makes the machines bare: each has its own copy of a minimal Debian, such as `trixie`, with
+    /// systemd, logind, sshd, sudo and Python. Its apt installs what the lab
+    /// [offers](Self::offer_packages).
+    ///
+    /// # Errors
+    /// The lab has machines of another kind, or the release cannot be created.
+    pub fn with_bare_machines(mut self, codename: &str) -> Result<Lab> {
+        let release = format!("{codename}{BARE}");
+        ensure!(
+            self.machines.is_empty() || self.record.release.as_ref() == Some(&release),
+            "lab {} has machines of another kind; choose another name",
+            self.name()
+        );
+        Release::create(&release)?;
+        self.record.release = Some(release);
+        self.record.write()?;
+        Ok(self)
+    }
+
+    /// Whether the machines are [bare](Self::with_bare_machines).
+    pub fn is_bare(&self) -> bool {
+        let release = self.record.release.as_deref().map(Release::named);
+        release.is_some_and(|release| release.is_bare())
     }
 
     /// Connects the machines through a router, like rented servers: `m1` with the first uplink, and so

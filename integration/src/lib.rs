@@ -20,9 +20,11 @@
 //!
 //! With the name of another Debian release in `$FLOTILLA_RELEASE`, such as `trixie`, the machines run
 //! that one's systemd. Its first use takes about two minutes. `trixie-podman` also has podman.
+//! [Bare machines](Lab::with_bare_machines) share no programs, and install their own with apt.
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
+mod bare;
 mod cargo;
 mod cgroup;
 mod cluster;
@@ -55,6 +57,7 @@ mod virtual_machine;
 mod wait;
 mod web_page;
 
+pub use bare::BARE_DEBIAN;
 pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use database::{Database, Outcome};
@@ -62,12 +65,13 @@ pub use etcd::Etcd;
 pub use fleet::{Fleet, Version};
 pub use lab::Lab;
 pub use machine::Machine;
-pub use podman::{ImageRegistry, create_podman_release};
+pub use podman::ImageRegistry;
 pub use process::Process;
 pub use record::home;
+pub use release::create_common_releases;
 pub use router::Uplink;
 pub use ssh::Operator;
-pub use tools::{backup_programs, conda_environment, python_environment};
+pub use tools::{api_tools, backup_programs, conda_environment};
 pub use virtual_machine::VirtualMachine;
 pub use wait::wait_for;
 pub use web_page::{CHROMIUM_OPTIONS, WebPage};

@@ -13,7 +13,7 @@ use crate::cgroup::Cgroup;
 use crate::network::{InterfaceAddress, NetworkInterface};
 use crate::record::{Record, replace};
 use crate::release::{self, Release};
-use crate::{Fleet, Process, docker, nspawn, podman, root, shell};
+use crate::{Fleet, Process, bare, docker, nspawn, podman, root, shell};
 
 pub(crate) use crate::nspawn::Booting;
 
@@ -240,6 +240,9 @@ impl Machine {
         if self.folder.exists() {
             fs::remove_dir_all(&self.folder)
                 .with_context(|| format!("removing {}", self.folder.display()))?;
+        }
+        if self.release.is_bare() {
+            return bare::make_root(self, hosts);
         }
         root::make_usr_local_mask(&self.usr_local_mask())?;
         let root = self.root_folder();

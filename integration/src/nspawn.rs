@@ -82,15 +82,19 @@ fn command(machine: &Machine) -> Command {
         "--capability=CAP_NET_ADMIN",
     ]);
     command.arg(format!("--directory={own}"));
-    // the release's /usr, with the machine's own files on top
-    let usr_local_mask = machine.usr_local_mask();
-    command.arg(format!(
-        "--overlay={}:{}:{own}/usr:/usr",
-        machine.release.path("/usr").display(),
-        usr_local_mask.display()
-    ));
-    let shared = root::shared(&machine.release);
-    command.args(shared.map(|(source, target)| format!("--bind-ro={}:{target}", source.display())));
+    if !machine.release.is_bare() {
+        // the release's /usr, with the machine's own files on top
+        let usr_local_mask = machine.usr_local_mask();
+        command.arg(format!(
+            "--overlay={}:{}:{own}/usr:/usr",
+            machine.release.path("/usr").display(),
+            usr_local_mask.display()
+        ));
+        let shared = root::shared(&machine.release);
+        command.args(
+            shared.map(|(source, target)| format!("--bind-ro={}:{target}", source.display())),
+        );
+    }
     let storage = machine.shared_storage();
     command.arg(format!("--bind={}:/mnt/shared", storage.display()));
     command.arg(format!("--machine={}", machine.full_name));
@@ -103,7 +107,7 @@ fn command(machine: &Machine) -> Command {
     // with cgroup v1, systemd in a container is not notified when the last process of a unit ends
     command.env("SYSTEMD_NSPAWN_UNIFIED_HIERARCHY", "1");
     command.env("NOTIFY_SOCKET", machine.notify_socket());
-    if machine.has_docker || machine.release.has_podman() {
+    if machine.has_docker || machine.release.has_podman() || machine.release.is_bare() {
         docker::permit_engine(&mut command);
     }
     command

@@ -34,15 +34,6 @@ const PUSH: &str = r#"set -e
 /// The user `ci` with the password `secret`.
 const PASSWORDS: &str = "ci:$2y$04$Nlby3M2mDH7KcQVbB8IB2.0E7OC0QxA93ln.03DQH27bSNABLmxgW\n";
 
-/// Creates the root file system of the machines with podman, if it does not exist. A lab does that
-/// too; this lets it happen during a build.
-///
-/// # Errors
-/// debootstrap fails.
-pub fn create_podman_release() -> Result<()> {
-    Release::create(WITH_PODMAN)
-}
-
 /// Lets the podman of a new machine run in the lab, and pull from its registry.
 pub(crate) fn configure(root: &Path, release: &Release) -> Result<()> {
     let mut copy = Command::new("cp");

@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::shell;
+use crate::{BARE_DEBIAN, shell};
 
 /// The packages of a release's root file system, beside the essential ones.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,iproute2,procps";
@@ -29,6 +29,10 @@ const COMPOSE_PACKAGES: &str = "docker.io,docker-cli,docker-compose,busybox-stat
 pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
 const KERNEL_PACKAGES: &str = "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3,\
      nftables,wireguard-tools";
+
+/// The end of the name of a release for bare machines, and all its packages beside the essential ones.
+pub(crate) const BARE: &str = "-bare";
+const BARE_PACKAGES: &str = "systemd,systemd-sysv,libpam-systemd,dbus,openssh-server,sudo,python3";
 
 /// The directory on a machine with the host's C library, for programs that need a newer one than the
 /// release has.
@@ -57,6 +61,13 @@ impl Release {
 
     /// Creates the root file system of a release, if it does not exist.
     pub(crate) fn create(codename: &str) -> Result<()> {
+        let is_name = codename
+            .bytes()
+            .all(|byte| byte.is_ascii_lowercase() || byte == b'-');
+        ensure!(
+            is_name,
+            "{codename:?} is not the code name of a Debian release, such as trixie"
+        );
         let release = Self::named(codename);
         fs::create_dir_all(home()).with_context(|| format!("making {}", home().display()))?;
         let lock = File::create(home().join(format!(".{codename}.lock")))?;
@@ -73,18 +84,35 @@ impl Release {
             WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
             WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
-            _ => (codename, PACKAGES.to_owned()),
+            _ => match codename.strip_suffix(BARE) {
+                Some(suite) => (suite, BARE_PACKAGES.to_owned()),
+                None => (codename, PACKAGES.to_owned()),
+            },
         };
-        let mut command = Command::new("debootstrap");
+        // a debootstrap that is killed must leave no mount behind
+        let mut command = Command::new("unshare");
         command
+            .args(["--mount", "debootstrap"])
             .args(["--variant=minbase", &format!("--include={packages}")])
             .arg(suite)
             .arg(&unfinished)
             // an older debootstrap does not know the name of a newer release
             .args([&host_mirror()?, "sid"]);
         shell::read(&mut command).with_context(|| format!("installing Debian {codename}"))?;
+        // bare machines would copy the downloaded packages
+        fs::remove_dir_all(unfinished.join("var/cache/apt/archives"))?;
         fs::rename(&unfinished, &release.root)
             .with_context(|| format!("making {}", release.root.display()))
+    }
+
+    /// Whether each of its machines has a copy of it, and installs packages by itself.
+    pub(crate) fn is_bare(&self) -> bool {
+        self.root.to_string_lossy().ends_with(BARE)
+    }
+
+    /// The directory with the packages that were downloaded for its machines.
+    pub(crate) fn package_cache(&self) -> PathBuf {
+        self.root.with_extension("packages")
     }
 
     /// Whether its machines run podman.
@@ -111,6 +139,16 @@ impl Release {
         let output = command.output();
         output.is_ok_and(|output| output.status.success())
     }
+}
+
+/// Creates the releases that short stories use, if they do not exist. A lab does that too; this lets
+/// it happen during a build.
+///
+/// # Errors
+/// debootstrap fails.
+pub fn create_common_releases() -> Result<()> {
+    Release::create(WITH_PODMAN)?;
+    Release::create(&format!("{BARE_DEBIAN}{BARE}"))
 }
 
 /// Copies programs to `folder` and makes them use the host's C library, which is copied to the
@@ -163,12 +201,13 @@ fn host_mirror() -> Result<String> {
         "indextargets",
         "--format=$(REPO_URI)",
         "Created-By: Packages",
+        "Label: Debian",
     ]);
     let mirrors = shell::read(&mut command)?;
     let first = mirrors.lines().next();
     first
         .map(str::to_owned)
-        .context("apt has no package source")
+        .context("apt knows no mirror of Debian; run: apt-get update")
 }
 
 /// The directory of all releases: `$FLOTILLA_RELEASES_DIR`, or `/var/cache/flotilla-lab`.

@@ -102,6 +102,17 @@ pub(crate) fn make(
         link(&format!("usr/{folder}"), &root.join(folder))?;
     }
     copy_from_release(root, release)?;
+    write(
+        root,
+        "etc/systemd/system/systemd-logind.service.d/lab.conf",
+        LOGIND,
+    )?;
+    set_units(root, release)?;
+    configure(root, name, id, hosts)
+}
+
+/// Gives a root file system the machine's identity, a journal and loop devices.
+pub(crate) fn configure(root: &Path, name: &str, id: &str, hosts: &str) -> Result<()> {
     write(root, "etc/machine-id", &format!("{id}\n"))?;
     write(root, "etc/hostname", &format!("{name}\n"))?;
     write(
@@ -109,14 +120,9 @@ pub(crate) fn make(
         "etc/hosts",
         &format!("127.0.0.1 localhost\n{} lab\n{hosts}", LabNetwork::ADDRESS),
     )?;
-    write(root, "etc/systemd/journald.conf", JOURNAL)?;
-    write(
-        root,
-        "etc/systemd/system/systemd-logind.service.d/lab.conf",
-        LOGIND,
-    )?;
-    add_loop_devices(root)?;
-    set_units(root, release)
+    make_folder(&root.join("etc/systemd/journald.conf.d"), 0o755)?;
+    write(root, "etc/systemd/journald.conf.d/10-lab.conf", JOURNAL)?;
+    add_loop_devices(root)
 }
 
 /// A machine has no devtmpfs. Loop devices belong to the whole host, so it may get one with any number.
@@ -166,11 +172,17 @@ pub(crate) fn shared(release: &Release) -> impl Iterator<Item = (PathBuf, &'stat
         .filter(|(source, _)| source.exists())
 }
 
+/// Keeps units from starting.
+pub(crate) fn mask(root: &Path, units: &[&str]) -> Result<()> {
+    let directory = root.join("etc/systemd/system");
+    units
+        .iter()
+        .try_for_each(|unit| link("/dev/null", &directory.join(unit)))
+}
+
 fn set_units(root: &Path, release: &Release) -> Result<()> {
     let units = root.join("etc/systemd/system");
-    for unit in MASKED {
-        link("/dev/null", &units.join(unit))?;
-    }
+    mask(root, &MASKED)?;
     let generators = root.join("etc/systemd/system-generators");
     make_folder(&generators, 0o755)?;
     for generator in fs::read_dir(release.path(GENERATORS)).context("listing the generators")? {

@@ -27,13 +27,14 @@ pub fn conda_environment(name: &str, packages: &[&str]) -> Result<PathBuf> {
     environment(name, script, packages)
 }
 
-/// Returns a virtual environment with these packages, for the Python that the machines have.
+/// Returns a virtual environment with a generator of clients and a fuzzer, for the machines' Python.
 ///
 /// # Errors
 /// `python3-venv` is missing, or pip fails.
-pub fn python_environment(name: &str, packages: &[&str]) -> Result<PathBuf> {
+pub fn api_tools() -> Result<PathBuf> {
     let script = r#"/usr/bin/python3 -m venv "$0"; "$0/bin/pip" install "$@""#;
-    environment(name, script, packages)
+    let packages = ["openapi-python-client==0.29.1", "schemathesis==4.32.5"];
+    environment("api-tools", script, &packages)
 }
 
 fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {

@@ -91,6 +91,7 @@ fn redis_keeps_its_data_during_an_update_a_drain_and_a_power_loss() -> Result<()
     })
 }
 
+#[test]
 fn postgres_fails_over_with_its_data_on_shared_storage() -> Result<()> {
     run_story("app-postgres-s", 3, Backing::EmbeddedStore, |cluster| {
         let query = |machine: &str, password: &str, sql: &str| {
@@ -167,7 +168,6 @@ mod long {
     crate::support::tests! {
         nginx_serves_every_request_during_a_bad_and_a_good_release,
         redis_keeps_its_data_during_an_update_a_drain_and_a_power_loss,
-        postgres_fails_over_with_its_data_on_shared_storage,
-        a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine,
+                a_nightly_job_runs_once_and_also_after_the_loss_of_its_machine,
     }
 }

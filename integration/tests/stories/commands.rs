@@ -44,6 +44,7 @@ struct Session<'a> {
     log: String,
 }
 
+#[test]
 fn commands_change_only_what_they_ask_for() -> Result<()> {
     run_story("commands-s", 2, Backing::EmbeddedStore, |cluster| {
         let mut session = Session {
@@ -99,7 +100,8 @@ impl Session<'_> {
             (5, _) => self.set_token(version)?,
             (6, _) => {
                 let forgotten = self.rng.pick(&["", "--var password="]);
-                let (succeeded, _) = self.run(&format!("apply {forgotten} app"))?;
+                // without --strict, an emptied variable is only a warning
+                let (succeeded, _) = self.run(&format!("--strict apply {forgotten} app"))?;
                 ensure!(!succeeded, "the password is lost");
             }
             (7 | 8, _) if self.has_backup && self.rng.percent(60) => self.restore()?,
@@ -254,10 +256,4 @@ fn removed_in_plan(plan: &str) -> Vec<String> {
         _ => None,
     };
     plan.lines().filter_map(removed).collect()
-}
-
-mod long {
-    crate::support::tests! {
-        commands_change_only_what_they_ask_for,
-    }
 }

@@ -20,6 +20,7 @@ const PUSH_IMAGE: &str = "set -e
 
 /// The example `container.service` stops cleanly. `myapp.service` is the unit file of the original
 /// fleet guides.
+#[test]
 fn containers_stop_and_fail_over() -> Result<()> {
     let lab = Lab::unique("containers")?.with_docker()?;
     let registry = start_registry(&lab)?;
@@ -87,10 +88,4 @@ fn start_registry(lab: &Lab) -> Result<String> {
 /// Waits until the journal of a unit has the output of its container.
 fn wait_for_greeting(machine: &Machine, unit: &str) -> Result<()> {
     wait_for_text(&["Hello World"], || machine.journal(unit)).map(drop)
-}
-
-mod long {
-    crate::support::tests! {
-        containers_stop_and_fail_over,
-    }
 }

@@ -6,7 +6,7 @@ use integration::Cluster;
 use crate::support::{copy_unit_files, stories};
 
 stories! {
-    every_example_unit_runs(3, long)
+    every_example_unit_runs(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
         copy_unit_files(cluster, "examples")?;
         cluster.fleetctl("start examples/hello.service")?;

@@ -122,6 +122,7 @@ fn the_leader_compacts_the_history() -> Result<()> {
 }
 
 /// With the steps of the guide, no unit stops, and users, credentials and history stay.
+#[test]
 fn a_cluster_moves_to_an_external_etcd_and_back() -> Result<()> {
     run_story("external-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("db.service", &format!("{SLEEP}[X-Fleet]\nFence=yes\n"))?;
@@ -163,8 +164,7 @@ fn a_cluster_moves_to_an_external_etcd_and_back() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        a_full_etcd_is_explained_and_can_be_cleaned,
-        the_leader_compacts_the_history,
-        a_cluster_moves_to_an_external_etcd_and_back,
-    }
+    a_full_etcd_is_explained_and_can_be_cleaned,
+    the_leader_compacts_the_history,
+        }
 }

@@ -142,6 +142,7 @@ fn fail_over(
     Ok(())
 }
 
+#[test]
 fn the_examples_answer_at_their_addresses_after_each_fault() -> Result<()> {
     run_story(
         "failover-examples-s",
@@ -178,10 +179,4 @@ fn the_examples_answer_at_their_addresses_after_each_fault() -> Result<()> {
             expect(cluster, "curl -s --noproxy '*' 10.99.200.53", "Welcome")
         },
     )
-}
-
-mod long {
-    crate::support::tests! {
-        the_examples_answer_at_their_addresses_after_each_fault,
-    }
 }

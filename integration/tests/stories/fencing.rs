@@ -227,7 +227,7 @@ stories! {
     }
 
     /// The stop job waits for another unit, is replaced by a start job, or waits for a reload.
-    a_fenced_unit_ends_even_if_systemd_does_not_stop_it(3, long)
+    a_fenced_unit_ends_even_if_systemd_does_not_stop_it(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.fleetctl("cordon m1")?;
         cluster.start("db.service", "[Service]\nExecStart=/bin/sh -c 'trap \"\" TERM; exec sleep 4321'\n\

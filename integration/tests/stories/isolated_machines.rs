@@ -11,6 +11,7 @@ use crate::support::{SLEEP, run_story};
 const TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Power returns at one site first. Other machines may run `web.service` and `db.service`.
+#[test]
 fn a_machine_that_boots_alone_starts_what_only_it_can_run() -> Result<()> {
     run_story("boots-alone-s", 3, Backing::EmbeddedStore, |cluster| {
         let on = "Constraint=name=m3\n";
@@ -65,10 +66,4 @@ fn a_machine_that_boots_alone_starts_what_only_it_can_run() -> Result<()> {
         );
         Ok(())
     })
-}
-
-mod long {
-    crate::support::tests! {
-        a_machine_that_boots_alone_starts_what_only_it_can_run,
-    }
 }

@@ -16,6 +16,7 @@ fn on_terminal(cluster: &Cluster, command: &str) -> Result<String> {
     machine.read(["script", "-qec", command, "/dev/null"])
 }
 
+#[test]
 fn machines_are_known_by_their_names_even_without_power() -> Result<()> {
     run_story("names-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.fleetctl("cordon m2")?;
@@ -44,10 +45,4 @@ fn machines_are_known_by_their_names_even_without_power() -> Result<()> {
         ensure!(status.contains("m2") && !status.contains("m3"), "{status}");
         Ok(())
     })
-}
-
-mod long {
-    crate::support::tests! {
-        machines_are_known_by_their_names_even_without_power,
-    }
 }

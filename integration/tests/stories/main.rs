@@ -1,4 +1,4 @@
-//! Stories: tests on real machines. They need root; `cargo xtask test` runs them.
+//! Stories: tests on real machines. They need root; `cargo xtask stories` runs them.
 //!
 //! Only `cargo xtask test --all` runs the tests in modules named `long`. Most stories exist for both
 //! kinds of store: see [`support::stories`].
@@ -9,6 +9,7 @@ mod addresses;
 mod alarms;
 mod applications;
 mod apply;
+mod bare_machines;
 mod busy_sockets;
 mod ca_replacement;
 mod commands;

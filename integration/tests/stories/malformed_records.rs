@@ -84,7 +84,7 @@ fn ensure_logged_once(machine: &Machine, keys: &[&str], processes: usize) -> Res
 }
 
 stories! {
-    malformed_records_stop_no_unit(2, long)
+    malformed_records_stop_no_unit(2)
     fn story(cluster: &mut Cluster) -> Result<()> {
         let before = start_jobs(cluster, 4)?;
         let good = get(cluster, "unit/job@1.service")?;

@@ -26,14 +26,14 @@ pub(crate) fn build_package(machine: &Machine, version: &str, format: &str) -> R
 
 /// Runs a package manager. Returns whether it succeeded, and what it and the package's scripts have
 /// printed.
-fn try_manager(machine: &Machine, line: &str) -> Result<(bool, String)> {
+pub(crate) fn try_manager(machine: &Machine, line: &str) -> Result<(bool, String)> {
     let script = format!("cd /mnt/shared && DEBIAN_FRONTEND=noninteractive {line} 2>&1");
     let output = machine.run(["sh", "-c", &script])?;
     let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     Ok((output.status.success(), printed))
 }
 
-fn manager(machine: &Machine, line: &str) -> Result<String> {
+pub(crate) fn manager(machine: &Machine, line: &str) -> Result<String> {
     let (is_done, printed) = try_manager(machine, line)?;
     ensure!(is_done, "{line}: {printed}");
     Ok(printed)

@@ -105,6 +105,7 @@ fn standbys<'a>(cluster: &'a Cluster, primary: &Machine) -> Result<[&'a Machine;
     others.try_into().ok().context("not two standbys")
 }
 
+#[test]
 fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
     run_story("patroni-fault-s", 3, Backing::EmbeddedStore, |cluster| {
         let database = &deploy(cluster)?;
@@ -192,7 +193,6 @@ fn postgres_switches_over_before_maintenance() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        postgres_loses_no_commit_with_a_machine,
-        postgres_switches_over_before_maintenance,
+                postgres_switches_over_before_maintenance,
     }
 }

@@ -42,6 +42,7 @@ fn ensure_versions(cluster: &Cluster, version: u32) -> Result<()> {
     Ok(())
 }
 
+#[test]
 fn a_service_and_its_helper_are_released_together() -> Result<()> {
     run_story("release-pair-s", 2, Backing::EmbeddedStore, |cluster| {
         const RUNS: &str = "/bin/sleep infinity";
@@ -169,8 +170,7 @@ fn a_release_is_judged_as_on_one_machine() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        a_service_and_its_helper_are_released_together,
-        a_running_job_ends_before_it_is_replaced_or_moved,
+                a_running_job_ends_before_it_is_replaced_or_moved,
         a_release_is_judged_as_on_one_machine,
     }
 }

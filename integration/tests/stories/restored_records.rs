@@ -10,6 +10,7 @@ use crate::support::{
 
 /// The machines may need longer than their leases to find the restored records. systemd stops the fenced
 /// units then, and they start again as soon as the leader has made a new schedule.
+#[test]
 fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
     run_story("restored-units-s", 3, Backing::EmbeddedStore, |cluster| {
         cluster.start("log.service", &format!("{SLEEP}[X-Fleet]\nGlobal=yes\n"))?;
@@ -100,8 +101,7 @@ fn a_member_that_the_backup_lacks_joins_again() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        a_member_that_the_backup_lacks_joins_again,
-        a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move,
-        a_restore_moves_no_unit_and_holds_up_no_fenced_one,
-    }
+    a_member_that_the_backup_lacks_joins_again,
+    a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move,
+        }
 }

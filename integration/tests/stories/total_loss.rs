@@ -46,6 +46,7 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
     .map(drop)
 }
 
+#[test]
 fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
     let boot = |name| {
         let cluster = support::cluster(name, 3, Backing::EmbeddedStore)?;
@@ -91,7 +92,6 @@ fn the_shop_returns_from_its_target_and_key_alone() -> Result<()> {
 
 mod long {
     crate::support::tests! {
-        the_shop_returns_on_new_machines,
-        the_shop_returns_from_its_target_and_key_alone,
-    }
+    the_shop_returns_on_new_machines,
+        }
 }

@@ -20,86 +20,15 @@ const FENCED: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStopPost=/bi
                       TimeoutStopSec=1\n[X-Fleet]\nFence=yes\n";
 
 #[test]
-fn machines_are_upgraded_from_1_0_on_the_embedded_store() -> Result<()> {
+fn machines_are_upgraded_from_the_previous_release() -> Result<()> {
     run(
-        "upgrade-0s",
-        Version::V1_0,
+        "upgrade",
+        Version::PREVIOUS,
         Backing::EmbeddedStore,
         upgrade_and_return,
     )
 }
 
-#[test]
-fn machines_are_upgraded_from_1_1_on_the_embedded_store() -> Result<()> {
-    run(
-        "upgrade-1s",
-        Version::V1_1,
-        Backing::EmbeddedStore,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_2_on_the_embedded_store() -> Result<()> {
-    run(
-        "upgrade-2s",
-        Version::V1_2,
-        Backing::EmbeddedStore,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_3_on_the_embedded_store() -> Result<()> {
-    run(
-        "upgrade-3s",
-        Version::V1_3,
-        Backing::EmbeddedStore,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_0_on_etcd() -> Result<()> {
-    run(
-        "upgrade-0e",
-        Version::V1_0,
-        Backing::Etcd,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_1_on_etcd() -> Result<()> {
-    run(
-        "upgrade-1e",
-        Version::V1_1,
-        Backing::Etcd,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_2_on_etcd() -> Result<()> {
-    run(
-        "upgrade-2e",
-        Version::V1_2,
-        Backing::Etcd,
-        upgrade_and_return,
-    )
-}
-
-#[test]
-fn machines_are_upgraded_from_1_3_on_etcd() -> Result<()> {
-    run(
-        "upgrade-3e",
-        Version::V1_3,
-        Backing::Etcd,
-        upgrade_and_return,
-    )
-}
-
-#[test]
 fn three_releases_work_in_one_cluster() -> Result<()> {
     run(
         "three",
@@ -117,7 +46,6 @@ fn three_releases_work_in_one_cluster() -> Result<()> {
     )
 }
 
-#[test]
 fn deployments_of_1_2_continue_in_a_mixed_cluster() -> Result<()> {
     run(
         "mixed-sets",
@@ -172,7 +100,6 @@ fn deployments_of_1_2_continue_in_a_mixed_cluster() -> Result<()> {
     )
 }
 
-#[test]
 fn what_1_0_has_left_on_a_machine_does_no_harm() -> Result<()> {
     run(
         "leftovers",
@@ -452,4 +379,35 @@ fn start_in_mixed_cluster(cluster: &Cluster, previous: Version) -> Result<()> {
 fn start_again(cluster: &Cluster) -> Result<()> {
     fail(cluster)?;
     cluster.fleetctl("start fails.service").map(drop)
+}
+
+mod long {
+    use super::*;
+
+    macro_rules! upgrades {
+        ($($test:ident: $version:ident, $backing:ident;)+) => {$(
+            #[test]
+            fn $test() -> Result<()> {
+                run("upgrade", Version::$version, Backing::$backing, upgrade_and_return)
+            }
+        )+};
+    }
+
+    upgrades! {
+        from_1_0_on_the_embedded_store: V1_0, EmbeddedStore;
+        from_1_1_on_the_embedded_store: V1_1, EmbeddedStore;
+        from_1_2_on_the_embedded_store: V1_2, EmbeddedStore;
+        from_1_3_on_the_embedded_store: V1_3, EmbeddedStore;
+        from_1_0_on_etcd: V1_0, Etcd;
+        from_1_1_on_etcd: V1_1, Etcd;
+        from_1_2_on_etcd: V1_2, Etcd;
+        from_1_3_on_etcd: V1_3, Etcd;
+        from_1_4_on_etcd: V1_4, Etcd;
+    }
+
+    crate::support::tests! {
+        three_releases_work_in_one_cluster,
+        deployments_of_1_2_continue_in_a_mixed_cluster,
+        what_1_0_has_left_on_a_machine_does_no_harm,
+    }
 }

@@ -26,14 +26,19 @@ pub(crate) fn default_profile() -> Profile {
 /// # Errors
 /// The build fails.
 pub(crate) fn build_fleet(profile: Profile) -> Result<PathBuf> {
-    let (flag, directory, minutes) = match profile {
-        Profile::Debug => ("", "debug", 8),
-        Profile::Release => (" --release", "release", 20),
+    let (selection, directory, minutes) = match profile {
+        // with the features of all crates, the dependencies of xtask are not built again
+        Profile::Debug => ("--bin=fleetd --bin=fleetctl", "debug", 8),
+        Profile::Release => (
+            "--release --package=fleetd --package=fleetctl",
+            "release",
+            35,
+        ),
     };
     println!(
         "Building fleetd and fleetctl: up to {minutes} minutes the first time, seconds after that"
     );
-    cargo(&format!("build --package fleetd --package fleetctl{flag}"))?;
+    cargo(&format!("build {selection}"))?;
     Ok(target_dir().join(directory))
 }
 

@@ -37,8 +37,8 @@ pub(crate) struct Options {
 /// A step failed. The cluster is then removed.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let progress = Progress(Instant::now());
-    deps::ensure()?;
-    deps::ensure_shop()?;
+    deps::ensure_lab()?;
+    deps::ensure(&[deps::SHOP])?;
     let profile = if options.release {
         Profile::Release
     } else {

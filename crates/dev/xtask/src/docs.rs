@@ -34,7 +34,7 @@ const MANUAL_PAGES: [(&str, u8, &str, &str); 3] = [
 /// # Errors
 /// A program cannot be installed, or fails.
 pub(crate) fn build() -> Result<PathBuf> {
-    deps::ensure_docs()?;
+    deps::ensure(&[deps::DOCS])?;
     let (output, work) = (target_dir().join("docs"), target_dir().join("tmp/docs"));
     _ = fs::remove_dir_all(&work);
     copy_pages(&workspace().join("docs"), &work, 0)?;

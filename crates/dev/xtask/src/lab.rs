@@ -42,6 +42,12 @@ enum Action {
         #[arg(trailing_var_arg = true, allow_hyphen_values = true, required = true)]
         command: Vec<String>,
     },
+    /// Add packages, with all that they need or recommend, to the repository of bare machines
+    Offer {
+        /// Names of Debian packages, or paths of .deb files
+        #[arg(required = true)]
+        packages: Vec<String>,
+    },
     #[command(flatten)]
     Fault(Fault),
     /// List all labs and their machines
@@ -99,9 +105,9 @@ struct UpOptions {
     /// Run a real etcd in the lab, at http://10.99.0.1:2379, instead of the embedded store
     #[arg(long)]
     etcd: bool,
-    /// Do not install fleet
-    #[arg(long)]
-    bare: bool,
+    /// Boot a minimal Debian with its own programs and apt, and without fleet
+    #[arg(long, value_name = "RELEASE", num_args = 0..=1, require_equals = true, default_missing_value = integration::BARE_DEBIAN)]
+    bare: Option<String>,
     /// Add a line to fleet.conf of the new machines, such as agent_ttl=5s
     #[arg(long, value_name = "LINE", conflicts_with = "bare")]
     conf: Vec<String>,
@@ -122,6 +128,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
     let name = &options.name;
     match options.action {
         Action::Up(up_options) => up(name, &up_options),
+        Action::Offer { packages } => Lab::open(name)?.offer_packages(&packages),
         Action::List => list(),
         Action::Down { all: true } => Lab::list()?.into_iter().try_for_each(down),
         Action::Down { all: false } => down(Lab::open(name)?),
@@ -135,6 +142,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
 }
 
 fn up(name: &str, options: &UpOptions) -> Result<()> {
+    deps::ensure_lab()?;
     let exists = Lab::list()?.iter().any(|lab| lab.name() == name);
     let mut lab = if exists {
         Lab::open(name)?
@@ -142,10 +150,13 @@ fn up(name: &str, options: &UpOptions) -> Result<()> {
         Lab::create(name)?
     };
     if !options.rented.is_empty() {
-        deps::ensure()?;
         lab = lab.with_router(&options.rented)?;
     }
-    let mut booted = if options.bare {
+    if let Some(codename) = &options.bare {
+        deps::ensure(&[deps::RELEASES])?;
+        lab = lab.with_bare_machines(codename)?;
+    }
+    let mut booted = if lab.is_bare() {
         boot_without_fleet(lab, options)?
     } else {
         boot_with_fleet(lab, options)?
@@ -165,7 +176,6 @@ fn boot_without_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
 }
 
 fn boot_with_fleet(mut lab: Lab, options: &UpOptions) -> Result<Lab> {
-    deps::ensure()?;
     build::build_fleet(build::default_profile())?;
     let fleet = options
         .conf

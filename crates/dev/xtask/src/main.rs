@@ -1,5 +1,6 @@
 //! Developer commands, run as `cargo xtask COMMAND`.
 
+mod apt;
 mod bench;
 mod build;
 mod chaos;
@@ -10,12 +11,16 @@ mod lab;
 mod package;
 mod previous_release;
 mod sim;
+mod steps;
+mod stories;
 mod test;
 
 use std::process::ExitCode;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use integration::Version;
+use nix::sys::stat::{Mode, umask};
 
 /// Developer commands of Flotilla
 #[derive(Parser)]
@@ -33,9 +38,11 @@ struct Cli {
 enum Command {
     /// Start a cluster of three machines, run units, and cut the power of one machine
     Demo(demo::Options),
-    /// Run all checks: format, lints, tests, simulation, and tests on real machines
+    /// Check format and lints; run the tests, the simulation, and the main stories
     #[command(visible_alias = "ci")]
     Test(test::Options),
+    /// Run all short stories: the tests on real machines that a change must pass
+    Stories(stories::Options),
     /// Measure performance, each figure next to a reference from the same run
     Bench(bench::Options),
     /// Simulate clusters with faults; a seed repeats its run exactly
@@ -50,11 +57,13 @@ enum Command {
     Package(package::Options),
     /// Build the earlier releases, for the tests of upgrades and of compatibility
     PreviousRelease,
-    /// Install the packages that the other commands need
+    /// Install the packages that the build and the tests of the crates need
     Deps,
 }
 
 fn main() -> ExitCode {
+    // the users of lab machines must be able to read the files that they get
+    umask(Mode::from_bits_truncate(0o022));
     match run(Cli::parse().command) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -68,13 +77,17 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Demo(options) => demo::run(&options),
         Command::Test(options) => test::run(&options),
+        Command::Stories(options) => stories::run(&options),
         Command::Bench(options) => bench::run(&options),
         Command::Sim(options) => sim::run(&options),
         Command::Chaos(options) => chaos::run(&options),
         Command::Lab(options) => lab::run(options),
         Command::Docs => docs::build().map(drop),
         Command::Package(options) => package::run(&options),
-        Command::PreviousRelease => previous_release::build(),
+        Command::PreviousRelease => {
+            deps::ensure(&[deps::BUILD])?;
+            previous_release::build(&Version::RELEASED)
+        }
         Command::Deps => deps::ensure_tests(),
     }
 }

@@ -60,7 +60,7 @@ enum Format {
 /// # Errors
 /// A required program is missing, or the build fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    deps::ensure_packaging()?;
+    deps::ensure(&[deps::PACKAGING])?;
     let programs = match &options.programs {
         Some(programs) => programs.canonicalize(),
         None => build_programs()?.canonicalize(),
@@ -87,7 +87,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 /// Runs the story of the Debian package on machines with each release.
 fn test_deb(programs: &Path) -> Result<()> {
-    deps::ensure_releases()?;
+    deps::ensure(&[deps::BUILD, deps::LAB, deps::RELEASES])?;
     for release in DEBIAN_RELEASES {
         println!("== the package on Debian {release}");
         let variables = [
@@ -105,7 +105,7 @@ fn test_deb(programs: &Path) -> Result<()> {
 /// Builds optimized programs that run with all C libraries since [`GLIBC`], and returns their
 /// directory.
 fn build_programs() -> Result<PathBuf> {
-    deps::ensure()?;
+    deps::ensure(&[deps::BUILD])?;
     let tools = target_dir().join("zigbuild");
     if !tools.join("bin/cargo-zigbuild").exists() {
         run_in_workspace(Command::new("python3").args(["-m", "venv"]).arg(&tools))?;
@@ -113,7 +113,7 @@ fn build_programs() -> Result<PathBuf> {
         run_in_workspace(pip.args(["install", "--quiet"]).args(ZIGBUILD))?;
     }
     let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
-    println!("Building fleetd and fleetctl: up to 20 minutes the first time");
+    println!("Building fleetd and fleetctl: up to 35 minutes the first time");
     let mut build = Command::new(tools.join("bin/cargo-zigbuild"));
     build
         .args([

@@ -1,33 +1,38 @@
 //! The programs of earlier releases, for the stories of upgrades and of compatibility.
 
-use std::fs;
+use std::fs::{self, File};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
-use integration::Version;
+use integration::{Fleet, Version};
 
 use crate::build::run_in_workspace;
 
-/// Builds fleetd and fleetctl of each earlier release, unless they exist already.
+/// Builds fleetd and fleetctl of earlier releases, unless they exist already.
 ///
 /// # Errors
 /// The repository does not have a commit, or a build fails.
-pub(crate) fn build() -> Result<()> {
-    Version::RELEASED.into_iter().try_for_each(build_release)
+pub(crate) fn build(versions: &[Version]) -> Result<()> {
+    versions.iter().copied().try_for_each(build_release)
 }
 
 fn build_release(version: Version) -> Result<()> {
     let Version { number, commit } = version;
     let folder = version.folder();
     let (source, programs) = (folder.join("source"), folder.join("programs"));
+    fs::create_dir_all(&folder)
+        .with_context(|| format!("making {}, which needs root", folder.display()))?;
+    // another clone may build the same release
+    let lock = File::create(folder.with_file_name(format!(".flotilla-{number}.lock")))?;
+    lock.lock()?;
     let built_from = folder.join("commit");
-    if fs::read_to_string(&built_from).is_ok_and(|built| built == commit) {
+    if fs::read_to_string(&built_from).is_ok_and(|built| built == commit)
+        && Fleet::released(version).is_ok()
+    {
         return Ok(());
     }
     println!("Building release {number} ({commit}), about 10 minutes");
-    if folder.exists() {
-        fs::remove_dir_all(&folder)?;
-    }
+    fs::remove_dir_all(&folder)?;
     for folder in [&source, &programs] {
         fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
     }
@@ -39,11 +44,12 @@ fn build_release(version: Version) -> Result<()> {
     let mut unpack = Command::new("tar");
     unpack.arg("-x").arg("-C").arg(&source);
     unpack.stdin(archive.stdout.take().context("no output of git")?);
-    run_in_workspace(&mut unpack)?;
+    let unpacked = run_in_workspace(&mut unpack);
     ensure!(
         archive.wait()?.success(),
         "the repository does not have the commit {commit}: run \"git fetch --unshallow\""
     );
+    unpacked?;
     let target = folder.join("target");
     let mut build = integration::cargo_command(&[]);
     build

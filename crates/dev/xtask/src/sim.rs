@@ -3,7 +3,7 @@
 use anyhow::Result;
 use clap::Args;
 
-use crate::build;
+use crate::{build, deps};
 
 /// Options of `cargo xtask sim`.
 #[derive(Args)]
@@ -46,6 +46,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
     if *verbose {
         arguments += " --verbose";
     }
+    deps::ensure(&[deps::BUILD])?;
     println!("Building the simulation: several minutes the first time");
     build::cargo(&arguments)
 }

@@ -92,18 +92,19 @@ fn defaults(cluster: &mut Cluster, registry: &ImageRegistry) -> Result<()> {
     Ok(())
 }
 
-mod long {
-    #[test]
-    fn a_converted_application_has_the_defaults_of_docker() -> anyhow::Result<()> {
-        crate::quadlets::run("compose-defaults", 1, |cluster, registry| {
-            super::defaults(cluster, &registry)
-        })
-    }
+fn a_converted_application_has_the_defaults_of_docker() -> anyhow::Result<()> {
+    crate::quadlets::run("compose-defaults", 1, |cluster, registry| {
+        defaults(cluster, &registry)
+    })
+}
 
-    #[test]
-    fn a_converted_application_runs_and_can_be_entered() -> anyhow::Result<()> {
-        crate::quadlets::run("compose", 2, |cluster, registry| {
-            super::story(cluster, &registry)
-        })
+#[test]
+fn a_converted_application_runs_and_can_be_entered() -> anyhow::Result<()> {
+    crate::quadlets::run("compose", 2, |cluster, registry| story(cluster, &registry))
+}
+
+mod long {
+    crate::support::tests! {
+        a_converted_application_has_the_defaults_of_docker,
     }
 }

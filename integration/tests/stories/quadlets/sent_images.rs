@@ -20,6 +20,7 @@ fn build(cluster: &Cluster, version: &str) -> Result<String> {
     cluster.machine("m1")?.read(["sh", "-ec", &script])
 }
 
+#[test]
 fn an_image_needs_no_registry_for_an_update_an_undo_and_a_failover() -> Result<()> {
     run("sent-images", 3, |cluster, registry| {
         let m1 = cluster.machine("m1")?;
@@ -70,8 +71,4 @@ fn an_image_needs_no_registry_for_an_update_an_undo_and_a_failover() -> Result<(
         );
         Ok(())
     })
-}
-
-mod long {
-    crate::support::tests! { an_image_needs_no_registry_for_an_update_an_undo_and_a_failover }
 }

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::Args;
 use integration::Cluster;
 
@@ -14,7 +14,6 @@ use super::cpu::peak_memory;
 use super::idle::fleetd_pid;
 use super::start::{millis, run_script};
 use super::{median, ratio};
-use crate::deps;
 
 const ROUNDS: usize = 5;
 
@@ -49,7 +48,6 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
-    ensure!(deps::try_install("rsync"), "cannot install rsync");
     cluster.lab.open_machines()?;
     let machine = cluster.machine("m1")?;
     machine.write_file("/root/app/app.service", UNIT)?;

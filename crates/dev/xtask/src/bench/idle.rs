@@ -32,7 +32,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     if options.browsers == 0 {
         return Ok(());
     }
-    deps::ensure_browser()?;
+    deps::ensure(&[deps::BROWSER])?;
     let mut page = cluster.web_page(&super::programs()?, "alice", "viewer")?;
     for number in 0..options.browsers {
         let profile = cluster.lab.folder().join(format!("browser{number}"));

@@ -120,13 +120,13 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             containers::run(&boot_with_podman(3, options)?, own_options)
         }
         Benchmark::Cluster(own_options) => {
-            deps::ensure()?;
+            deps::ensure_lab()?;
             let boot = |machines| boot_in(Lab::unique("bench")?, machines, options);
             cluster::run(boot, own_options)
         }
         Benchmark::Network(own_options) => {
-            deps::ensure()?;
-            deps::ensure_network_meters()?;
+            deps::ensure_lab()?;
+            deps::ensure(&[deps::NETWORK_METERS])?;
             let lab = Lab::unique("bench")?.with_router(&[Uplink::Public])?;
             let fleet = options.conf.iter().fold(programs()?, Fleet::conf);
             anyhow::ensure!(!options.etcd, "this benchmark uses the embedded store");
@@ -136,25 +136,25 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         Benchmark::Detect(detect_options) => detect::run(&boot_cluster(options)?, detect_options),
         Benchmark::Address(address_options) => {
             // the machines copy the users of these packages when they are created
-            deps::ensure_peers()?;
+            deps::ensure(&[deps::PEERS])?;
             address::run(&boot_cluster(options)?, address_options)
         }
         Benchmark::Names => {
-            deps::ensure_applications()?;
+            deps::ensure(&[deps::SHOP, deps::MAIN_STORIES])?;
             names::run(&boot_cluster(options)?)
         }
         Benchmark::Volumes(own_options) => volumes::run(&boot_cluster(options)?, own_options),
         Benchmark::Replicate(own_options) => {
-            deps::ensure_applications()?;
+            deps::ensure(&[deps::SHOP, deps::SHORT_STORIES])?;
             replicate::run(|| boot_cluster(options), own_options)
         }
         Benchmark::Growth(own_options) => {
-            deps::ensure_applications()?;
+            deps::ensure(&[deps::SHOP, deps::MAIN_STORIES])?;
             growth::run(&boot_cluster(options)?, own_options)
         }
         Benchmark::Images => images::run(&boot_with_podman(4, options)?),
         Benchmark::Serve { single } => {
-            deps::ensure_applications()?;
+            deps::ensure(&[deps::SHOP, deps::MAIN_STORIES])?;
             serve::run(&boot_cluster(options)?, *single)
         }
         Benchmark::Start(start_options) => start::run(&boot_cluster(options)?, start_options),
@@ -179,13 +179,13 @@ fn programs() -> Result<Fleet> {
 
 /// Boots three machines.
 fn boot_cluster(options: &Options) -> Result<Cluster> {
-    deps::ensure()?;
+    deps::ensure_lab()?;
     boot_in(Lab::unique("bench")?, 3, options)
 }
 
 fn boot_with_podman(machines: usize, options: &Options) -> Result<Cluster> {
-    deps::ensure()?;
-    deps::ensure_releases()?;
+    deps::ensure_lab()?;
+    deps::ensure(&[deps::RELEASES])?;
     boot_in(Lab::unique("bench")?.with_podman()?, machines, options)
 }
 

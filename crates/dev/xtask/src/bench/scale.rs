@@ -23,8 +23,9 @@ pub(crate) struct Options {
 }
 
 pub(crate) fn run(options: &Options, etcd: bool) -> Result<()> {
+    deps::ensure(&[deps::BUILD])?;
     let store = if etcd {
-        deps::ensure()?;
+        deps::ensure_lab()?;
         "etcd"
     } else if options.simulated {
         "simulated"

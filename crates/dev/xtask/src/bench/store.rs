@@ -10,7 +10,7 @@ use crate::deps;
 /// # Errors
 /// The build or the benchmark fails.
 pub(super) fn run() -> Result<()> {
-    deps::ensure()?;
+    deps::ensure_lab()?;
     cargo("build --release --package store --examples")?;
     cargo("run --release --package store --example bench")
 }

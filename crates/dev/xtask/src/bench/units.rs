@@ -26,7 +26,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         units,
         lost,
     } = options;
-    deps::ensure()?;
+    deps::ensure_lab()?;
     let fleetctl = build_fleet(Profile::Release)?.join("fleetctl");
     let arguments = format!("bench --package fleetd --bench units -- {machines} {units} {lost}");
     cargo_with_env(&arguments, &[("FLEETCTL", fleetctl.as_os_str())])

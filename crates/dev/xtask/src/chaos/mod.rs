@@ -72,7 +72,7 @@ pub(crate) struct Options {
 /// # Errors
 /// A fault violated the invariant, or a step failed.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    deps::ensure()?;
+    deps::ensure_lab()?;
     build::build_fleet(build::default_profile())?;
     run_built(options)
 }

@@ -6,26 +6,34 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
 
-use super::processors;
 use super::programs::{TestProgram, cargo_test};
 use crate::build::run_in_workspace;
 use crate::chaos::random_seed;
+use crate::steps::processors;
 
 /// The threads of a test program for each processor. Most tests wait for timers or other programs.
 const THREADS_PER_PROCESSOR: usize = 4;
 
 /// The number of random histories for the scheduler's cache, and for the planner of a machine.
-const HISTORIES_WITH_ALL: &str = "10000";
+const NEW_HISTORIES: &str = "10000";
 
-/// Runs the test programs and the examples in doc comments. Their random inputs are the same each
-/// time, with `all` new ones.
+/// The random inputs of the tests.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Inputs {
+    /// The same in each run.
+    Fixed,
+    /// From a new seed, and more of them.
+    New,
+}
+
+/// Runs the test programs and the examples in doc comments.
 ///
 /// # Errors
 /// A test failed; the message names its program.
-pub(super) fn run(mut programs: Vec<TestProgram>, all: bool) -> Result<()> {
+pub(super) fn run(mut programs: Vec<TestProgram>, inputs: Inputs) -> Result<()> {
     let threads = THREADS_PER_PROCESSOR * processors();
     let mut variables = vec![("RUST_TEST_THREADS", threads.to_string())];
-    if all {
+    if inputs == Inputs::New {
         let seed = random_seed()?;
         println!("PROPTEST_RNG_SEED={seed}");
         variables.push(("PROPTEST_RNG_SEED", seed.to_string()));
@@ -41,10 +49,10 @@ pub(super) fn run(mut programs: Vec<TestProgram>, all: bool) -> Result<()> {
     let mut examples = cargo_test();
     examples.args(["--doc", "--quiet"]);
     run_concurrently(commands.chain([("doc comments".to_owned(), examples)]))?;
-    if all {
+    if inputs == Inputs::New {
         let mut histories = cargo_test();
         histories.args(["--test=plans", "--test=planner", "histories"]);
-        histories.env("PROPTEST_CASES", HISTORIES_WITH_ALL);
+        histories.env("PROPTEST_CASES", NEW_HISTORIES);
         run_in_workspace(histories.envs(variables))?;
     }
     Ok(())

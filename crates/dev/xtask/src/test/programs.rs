@@ -10,7 +10,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-use crate::build::workspace;
+use crate::build::{run_in_workspace, target_dir, workspace};
 
 /// A program with the tests of a crate.
 pub(super) struct TestProgram {
@@ -53,33 +53,64 @@ struct Diagnostic {
     rendered: String,
 }
 
+/// The result of a build.
+pub(super) struct Build {
+    /// The test programs that need no machines.
+    pub(super) programs: Vec<TestProgram>,
+    has_warnings: bool,
+}
+
+impl Build {
+    /// Returns the test programs if neither the compiler nor clippy has warned.
+    pub(super) fn without_warnings(self) -> Result<Vec<TestProgram>> {
+        ensure!(!self.has_warnings, "the build has warnings");
+        Ok(self.programs)
+    }
+}
+
 /// `cargo test` for the programs that [`build`] makes.
-///
+pub(crate) fn cargo_test() -> Command {
+    cargo_with_lints("test")
+}
+
 /// It names the whole workspace: for single packages, cargo would build the dependencies again,
 /// with fewer features.
-pub(super) fn cargo_test() -> Command {
+fn cargo_with_lints(verb: &str) -> Command {
     let mut command = integration::cargo_command(&[]);
-    command.args(["test", "--workspace"]);
+    command.args([verb, "--workspace"]);
     command.env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver");
     command.current_dir(workspace());
     command
 }
 
-/// Builds all targets, and returns the test programs that need no machines.
+/// Builds all targets.
 ///
 /// # Errors
-/// The compiler or clippy has reported an error or a warning.
-pub(super) fn build() -> Result<Vec<TestProgram>> {
-    let programs = build_targets(&[])?;
+/// The compiler or clippy has reported an error.
+pub(super) fn build() -> Result<Build> {
+    let mut build = run_build(cargo_test().arg("--no-run"))?;
     // cargo builds these only if they are named
-    build_targets(&["--test=machines", "--bench=*"])?;
-    Ok(programs)
+    let named = run_build(cargo_test().args(["--no-run", "--test=machines", "--bench=*"]))?;
+    build.has_warnings |= named.has_warnings;
+    flush()?;
+    Ok(build)
 }
 
-fn build_targets(targets: &[&str]) -> Result<Vec<TestProgram>> {
-    let mut cargo = cargo_test()
-        .args(["--no-run", "--quiet", "--message-format=json"])
-        .args(targets)
+/// Builds the stories, and the programs that they run on machines.
+pub(crate) fn build_for_stories() -> Result<()> {
+    let mut cargo = cargo_with_lints("build");
+    cargo.args(["--bin=fleetd", "--bin=fleetctl"]);
+    run_build(cargo.args(["--test=machines", "--test=conformance", "--test=pid1"])).map(drop)
+}
+
+/// Waits until the build is on the disk. Meanwhile, the stores of tests would wait for seconds.
+pub(crate) fn flush() -> Result<()> {
+    run_in_workspace(Command::new("sync").arg("--file-system").arg(target_dir()))
+}
+
+fn run_build(cargo: &mut Command) -> Result<Build> {
+    let mut cargo = cargo
+        .args(["--quiet", "--message-format=json"])
         .stdout(Stdio::piped())
         .spawn()
         .context("running cargo")?;
@@ -108,8 +139,10 @@ fn build_targets(targets: &[&str]) -> Result<Vec<TestProgram>> {
     }
     let status = cargo.wait().context("waiting for cargo")?;
     ensure!(status.success(), "cargo failed ({status})");
-    ensure!(!has_warnings, "the build has warnings");
-    Ok(programs)
+    Ok(Build {
+        programs,
+        has_warnings,
+    })
 }
 
 fn name_of(target: &Target) -> String {

@@ -44,7 +44,7 @@ pub(super) fn run(
     first_seed: u64,
     duration: Duration,
 ) -> Result<()> {
-    deps::ensure_wrong_clocks()?;
+    deps::ensure(&[deps::WRONG_CLOCKS])?;
     let (mut cluster, mut units) = boot(fleet, backing)?;
     let (interrupt, start) = (Interrupt::install()?, Instant::now());
     let (mut sequences, mut summary) = (0, Vec::new());

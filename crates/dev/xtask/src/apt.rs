@@ -1,0 +1,155 @@
+//! Installs Debian packages on this host.
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+
+/// How long another program may hold one of apt's locks. A new server first installs its updates.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
+/// What apt and dpkg say if another process holds a lock.
+const LOCK_ERRORS: [&str; 2] = ["Could not get lock", "locked by another process"];
+
+/// Installs those of the packages that are missing.
+///
+/// # Errors
+/// This is not Debian, the process is not root, or `apt-get` fails.
+pub(crate) fn install(packages: &[&str]) -> Result<()> {
+    let missing = find_missing(packages)?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+    ensure!(
+        nix::unistd::geteuid().is_root(),
+        "missing Debian packages; install them as root: apt-get install {}",
+        missing.join(" ")
+    );
+    println!("Installing Debian packages: {}", missing.join(", "));
+    let install = ["--quiet", "install", "--yes", "--no-install-recommends"];
+    for arguments in [
+        vec!["--quiet=2", "update"],
+        [&install, &missing[..]].concat(),
+    ] {
+        run_when_unlocked(apt_get().args(&arguments), LOCK_TIMEOUT, |lock| {
+            println!("Waiting for another package manager: {lock}");
+        })
+        .with_context(|| format!("apt-get {} failed", arguments.join(" ")))?;
+    }
+    Ok(())
+}
+
+fn find_missing<'a>(packages: &[&'a str]) -> Result<Vec<&'a str>> {
+    // dpkg-query fails if it does not know a package, but lists the others
+    let output = Command::new("dpkg-query")
+        .args(["--show", "--showformat", "${Package} ${db:Status-Status}\n"])
+        .args(packages)
+        .output()
+        .with_context(|| {
+            format!(
+                "cannot run dpkg-query; on systems other than Debian, install the equivalents of {}",
+                packages.join(", ")
+            )
+        })?;
+    let list = String::from_utf8_lossy(&output.stdout);
+    let installed: Vec<_> = list
+        .lines()
+        .filter_map(|line| line.strip_suffix(" installed"))
+        .collect();
+    Ok(packages
+        .iter()
+        .copied()
+        .filter(|package| !installed.contains(package))
+        .collect())
+}
+
+fn apt_get() -> Command {
+    let mut command = Command::new("apt-get");
+    command.env("DEBIAN_FRONTEND", "noninteractive");
+    // systemctl does not start the services of new packages on this host
+    command.env("SYSTEMD_OFFLINE", "1");
+    // with a terminal of its own, the errors of dpkg would arrive on standard output
+    command.arg("-oDpkg::Use-Pty=0");
+    // `LOCK_ERRORS` are in English
+    command.env("LC_ALL", "C.UTF-8").env_remove("LANGUAGE");
+    command.stdin(Stdio::null()).stdout(Stdio::inherit());
+    command
+}
+
+/// Repeats `apt-get` while a lock is taken, and calls `on_wait` once for each holder.
+///
+/// apt's own `DPkg::Lock::Timeout` covers neither the lock of the lists nor that of the downloads.
+fn run_when_unlocked(
+    apt_get: &mut Command,
+    timeout: Duration,
+    mut on_wait: impl FnMut(&str),
+) -> Result<()> {
+    let deadline = Instant::now() + timeout;
+    let mut reported = String::new();
+    loop {
+        let output = apt_get.output().context("running apt-get")?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        if output.status.success() {
+            eprint!("{errors}");
+            return Ok(());
+        }
+        let names_lock = |line: &&str| LOCK_ERRORS.iter().any(|text| line.contains(text));
+        let lock = errors.lines().find(names_lock);
+        let lock = lock.with_context(|| format!("{}: {}", output.status, errors.trim()))?;
+        ensure!(
+            Instant::now() < deadline,
+            "{lock}; run this command again when that process has ended"
+        );
+        if lock != reported {
+            on_wait(lock.trim_start_matches("E: "));
+            reported = lock.to_owned();
+        }
+        std::thread::sleep(RETRY_INTERVAL);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+
+    use nix::fcntl::{FcntlArg, fcntl};
+    use nix::libc;
+
+    use super::*;
+
+    #[test]
+    fn apt_waits_for_a_lock_but_not_after_other_errors() -> Result<()> {
+        let root = tempfile::tempdir()?;
+        let (lists, config) = (
+            root.path().join("var/lib/apt/lists"),
+            root.path().join("apt.conf"),
+        );
+        fs::create_dir_all(lists.join("partial"))?;
+        fs::create_dir_all(root.path().join("var/cache/apt"))?;
+        fs::write(&config, format!("Dir {:?};", root.path()))?;
+        let mut update = apt_get();
+        update.env("APT_CONFIG", config).arg("update");
+        let lock = File::create(lists.join("lock"))?;
+        let whole_file = libc::flock {
+            l_type: libc::F_WRLCK.try_into()?,
+            l_whence: 0,
+            l_start: 0,
+            l_len: 0,
+            l_pid: 0,
+        };
+        fcntl(&lock, FcntlArg::F_SETLK(&whole_file))?;
+
+        let timed_out = run_when_unlocked(&mut update, Duration::ZERO, |_| ());
+        let holder = format!("held by process {}", std::process::id());
+        assert!(timed_out.is_err_and(|error| error.to_string().contains(&holder)));
+
+        let mut lock = Some(lock);
+        run_when_unlocked(&mut update, LOCK_TIMEOUT, |_| drop(lock.take()))?;
+        assert!(lock.is_none());
+
+        let refused = run_when_unlocked(update.arg("--nonsense"), LOCK_TIMEOUT, |_| panic!());
+        assert!(refused.is_err_and(|error| error.to_string().contains("--nonsense")));
+        Ok(())
+    }
+}

@@ -1,0 +1,50 @@
+//! Runs checks one after the other or at the same time, and reports each failure.
+
+use std::time::Instant;
+
+use anyhow::{Context, Result, bail, ensure};
+
+/// Runs a check, and prints its name, its result and its duration.
+pub(crate) fn step<T>(name: &str, check: impl FnOnce() -> Result<T>) -> Result<T> {
+    println!("== {name}");
+    let start = Instant::now();
+    let result = check();
+    let duration = start.elapsed();
+    match &result {
+        Ok(_) => println!("== {name}: ok after {duration:.1?}"),
+        Err(_) => println!("== {name}: FAILED after {duration:.1?}"),
+    }
+    result.with_context(|| format!("the check \"{name}\" failed"))
+}
+
+/// Runs two checks at the same time, and returns the result of the second.
+pub(crate) fn both<T>(
+    first: impl FnOnce() -> Result<()> + Send,
+    second: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    std::thread::scope(|scope| {
+        let first = scope.spawn(first);
+        let second = second();
+        let first = first.join();
+        match (
+            first.unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            second,
+        ) {
+            (Err(first), Err(second)) => bail!("{first:#}\n{second:#}"),
+            (first, second) => first.and(second),
+        }
+    })
+}
+
+/// Fails with the errors of all checks that have failed.
+pub(crate) fn all_passed(results: impl IntoIterator<Item = Result<()>>) -> Result<()> {
+    let failures = results.into_iter().filter_map(Result::err);
+    let failures = Vec::from_iter(failures.map(|error| format!("{error:#}")));
+    ensure!(failures.is_empty(), "{}", failures.join("\n"));
+    Ok(())
+}
+
+/// The number of processors that this process may use.
+pub(crate) fn processors() -> usize {
+    std::thread::available_parallelism().map_or(1, std::num::NonZero::get)
+}

@@ -1,0 +1,185 @@
+//! The parts of `cargo xtask test --all`. Each installs and builds what it needs.
+
+use std::fmt;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use clap::ValueEnum;
+use integration::Version;
+
+use super::crates::{self, Inputs};
+use super::{SEEDS, check_format, programs, run_demo_and_chaos, simulate};
+use crate::build::{cargo, run_in_workspace};
+use crate::steps::all_passed;
+use crate::stories::{self, Story};
+use crate::{chaos, deps, package, previous_release};
+
+/// Duration of each run of random faults.
+const CHAOS_MINUTES: u64 = 5;
+
+/// The clusters that the optimized simulation plays.
+const OPTIMIZED_SEEDS: u32 = 1_000;
+
+/// The Debian releases on which [`SYSTEMD_STORIES`] run: the oldest and the newest version of systemd
+/// in use, and one between them.
+const DEBIAN_RELEASES: [&str; 3] = ["bullseye", "trixie", "forky"];
+
+/// The stories in which the version of systemd matters.
+const SYSTEMD_STORIES: [&str; 11] = [
+    "activation::",
+    "jobs::",
+    "readiness::",
+    "systemd_versions::",
+    "unit_lifecycle::",
+    "timers::",
+    "unmet_needs::",
+    "busy_sockets::a_service",
+    "a_busy_mount",
+    "fencing::a_fenced_unit_stops",
+    "fencing::a_fenced_unit_cannot",
+];
+
+/// A part of all checks. The parts run in this order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum Part {
+    /// The format and clippy
+    Lints,
+    /// The tests of the crates, with new random inputs
+    Crates,
+    /// The demo, and a minute of known faults
+    Demo,
+    /// The short stories, as in continuous integration
+    Stories,
+    /// Long stories: volumes, backups and databases
+    Data,
+    /// Long stories: the network, names and the front
+    Network,
+    /// Long stories: containers
+    Containers,
+    /// Long stories: the commands of the manual
+    Manual,
+    /// Long stories: earlier releases, beside this one
+    Upgrades,
+    /// Long stories: the variants with an external etcd
+    Etcd,
+    /// Long stories of all other subjects
+    OtherStories,
+    /// Stories with a kernel of their own
+    VirtualMachines,
+    /// Stories with the systemd of Debian 11, 13 and testing
+    SystemdVersions,
+    /// 1,000 simulated clusters
+    Simulation,
+    /// Random faults, on both stores
+    Chaos,
+    /// Random faults and commands, with volumes
+    VolumeChaos,
+    /// The packages, installed on four Debian releases
+    Packages,
+    /// The syntax of the Vagrantfile
+    Vagrantfile,
+}
+
+impl Part {
+    /// The part that runs a story on the host's system. Every story has one.
+    fn of(story: &Story) -> Part {
+        match story.subject() {
+            _ if !story.is_long() => Part::Stories,
+            _ if story.is_in("virtual_machine") => Part::VirtualMachines,
+            "compatibility" => Part::Upgrades,
+            _ if story.is_about_upgrade() => Part::Upgrades,
+            _ if story.is_in("on_etcd") => Part::Etcd,
+            "volumes" | "volume_backups" | "postgres_ha" | "total_loss" => Part::Data,
+            "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
+            "quadlets" | "twin" => Part::Containers,
+            "guides" | "recipes" | "openapi" => Part::Manual,
+            _ => Part::OtherStories,
+        }
+    }
+
+    /// Runs the part in this process.
+    pub(super) fn run(self) -> Result<()> {
+        deps::ensure_tests()?;
+        match self {
+            Part::Lints => all_passed([
+                check_format(),
+                programs::build()?.without_warnings().map(drop),
+            ]),
+            Part::Crates => crates::run(programs::build()?.programs, Inputs::New),
+            Part::Demo => {
+                deps::ensure(&[deps::SHOP])?;
+                programs::build()?;
+                run_demo_and_chaos()
+            }
+            Part::Stories
+            | Part::Data
+            | Part::Network
+            | Part::Containers
+            | Part::Manual
+            | Part::Upgrades
+            | Part::Etcd
+            | Part::OtherStories => stories::run_on(None, &self.prepare_stories()?),
+            // an emulated machine needs a processor of its own
+            Part::VirtualMachines => {
+                let stories = self.prepare_stories()?;
+                all_passed(stories.chunks(1).map(|story| stories::run_on(None, story)))
+            }
+            Part::SystemdVersions => {
+                let mut selected = stories::select(&stories::list()?, &SYSTEMD_STORIES)?;
+                selected.retain(|story| !story.is_in("on_etcd"));
+                stories::prepare_short()?;
+                all_passed(DEBIAN_RELEASES.map(|release| stories::run_on(Some(release), &selected)))
+            }
+            Part::Simulation => {
+                programs::build()?;
+                // without optimization, all seeds would take two hours of processor time
+                cargo("build --quiet --release --package sim")?;
+                all_passed([
+                    simulate("debug", SEEDS),
+                    simulate("release", OPTIMIZED_SEEDS),
+                ])
+            }
+            Part::Chaos => all_passed([false, true].map(|etcd| self.run_chaos(etcd))),
+            Part::VolumeChaos => self.run_chaos(false),
+            Part::Packages => package::run(&package::WITH_TESTS),
+            Part::Vagrantfile => {
+                deps::ensure(&[deps::VAGRANT])?;
+                run_in_workspace(Command::new("vagrant").args(["validate", "--ignore-provider"]))
+            }
+        }
+    }
+
+    /// Installs and builds what the part's stories use, and returns them.
+    fn prepare_stories(self) -> Result<Vec<Story>> {
+        let mut selected = stories::list()?;
+        selected.retain(|story| Part::of(story) == self);
+        ensure!(!selected.is_empty(), "the part {self} has no stories");
+        stories::prepare_short()?;
+        if self != Part::Stories {
+            deps::ensure(&[deps::LONG_STORIES])?;
+        }
+        match self {
+            Part::Data | Part::Manual => drop(integration::backup_programs()?),
+            Part::Upgrades => previous_release::build(&Version::RELEASED)?,
+            Part::VirtualMachines => deps::ensure(&[deps::VIRTUAL_MACHINE])?,
+            _ => {}
+        }
+        Ok(selected)
+    }
+
+    fn run_chaos(self, etcd: bool) -> Result<()> {
+        programs::build()?;
+        chaos::run_built(&chaos::Options {
+            minutes: CHAOS_MINUTES,
+            seed: None,
+            etcd,
+            volumes: self == Part::VolumeChaos,
+        })
+    }
+}
+
+impl fmt::Display for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}

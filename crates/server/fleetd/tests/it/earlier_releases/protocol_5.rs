@@ -25,12 +25,6 @@ pub(super) async fn check_records(store: &Store) {
     });
     assert_eq!(json!(wiki.unwrap().lineage()), json!([restored]));
 
-    let operations = Vec::from_iter(
-        cluster
-            .operations
-            .values()
-            .map(|operation| json!(operation)),
-    );
     for (number, kind, state) in [
         (4, "deploy", "failed"),
         (8, "scale", "succeeded"),
@@ -38,11 +32,13 @@ pub(super) async fn check_records(store: &Store) {
         (11, "restore", "succeeded"),
         (12, "verify", "succeeded"),
     ] {
-        let found = operations
-            .iter()
-            .find(|operation| operation["number"] == number);
-        let found = found.unwrap_or_else(|| panic!("no operation {number} in {operations:?}"));
-        assert_eq!([&found["kind"], &found["state"]], [kind, state], "{found}");
+        let mut operations = cluster.operations.values();
+        let found = json!(operations.find(|operation| operation.number == number));
+        assert_eq!(
+            [&found["kind"], &found["state"]],
+            [kind, state],
+            "operation {number}"
+        );
     }
 }
 

@@ -75,10 +75,8 @@ mod long {
             let scripts = Vec::from_iter(all.iter().filter(|it| it.is_for(version)));
             let played = play_all("scripts-old", fleet.clone(), &scripts)?;
             for (script, mut outcomes) in scripts.into_iter().zip(played) {
-                if updates && recording::read(version, script).is_err() {
-                    recording::write(version, script, &outcomes)?;
-                }
-                // nobody can remove a race from a release: a recording is right if the release can give it
+                // nobody can remove a race from a release: a recording is right if the release can give it.
+                // A new recording also comes from this second play, which no earlier script has affected.
                 if let Err(error) = compare(version, script, &outcomes) {
                     println!("{error:#}");
                     outcomes = play_all("scripts-old", fleet.clone(), &[script])?.remove(0);

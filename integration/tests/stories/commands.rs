@@ -99,9 +99,9 @@ impl Session<'_> {
             }
             (5, _) => self.set_token(version)?,
             (6, _) => {
-                let forgotten = self.rng.pick(&["", "--var password="]);
+                let forgotten = self.rng.pick(&["", "--strict --var password="]);
                 // without --strict, an emptied variable is only a warning
-                let (succeeded, _) = self.run(&format!("--strict apply {forgotten} app"))?;
+                let (succeeded, _) = self.run(&format!("apply {forgotten} app"))?;
                 ensure!(!succeeded, "the password is lost");
             }
             (7 | 8, _) if self.has_backup && self.rng.percent(60) => self.restore()?,

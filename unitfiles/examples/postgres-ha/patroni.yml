@@ -19,6 +19,9 @@ postgresql:
   data_dir: /var/lib/pg/data
   pgpass: /run/pg/pgpass
   use_unix_socket: true
+  # A pg_rewind that a switchover has interrupted leaves a directory that can never start. The
+  # primary has every acknowledged commit, so the member copies the database again.
+  remove_data_directory_on_rewind_failure: true
   basebackup:
     checkpoint: fast
   authentication:

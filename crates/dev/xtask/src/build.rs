@@ -32,7 +32,7 @@ pub(crate) fn build_fleet(profile: Profile) -> Result<PathBuf> {
         Profile::Release => (
             "--release --package=fleetd --package=fleetctl",
             "release",
-            35,
+            25,
         ),
     };
     println!(

@@ -113,7 +113,7 @@ fn build_programs() -> Result<PathBuf> {
         run_in_workspace(pip.args(["install", "--quiet"]).args(ZIGBUILD))?;
     }
     let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
-    println!("Building fleetd and fleetctl: up to 35 minutes the first time");
+    println!("Building fleetd and fleetctl: up to 25 minutes the first time");
     let mut build = Command::new(tools.join("bin/cargo-zigbuild"));
     build
         .args([

@@ -82,6 +82,29 @@ fn members_that_were_away_catch_up() -> Result<()> {
     })
 }
 
+fn a_former_primary_recovers_from_an_interrupted_rewind() -> Result<()> {
+    run_story("patroni-wind-s", 3, Backing::EmbeddedStore, |cluster| {
+        let database = &Database::deploy_with_patroni(cluster)?;
+        let primary = wait_until_complete(database)?;
+        // pg_rewind deletes the diverged log before it has fetched the primary's
+        primary.write_file(
+            "/srv/rewind",
+            "#!/bin/sh\n[ $1 = --help ] || { rm /var/lib/pg/data/pg_wal/0*; exit 1; }\n",
+        )?;
+        let drop_in =
+            "[Service]\nBindReadOnlyPaths=/srv/rewind:/usr/lib/postgresql/15/bin/pg_rewind\n";
+        primary.write_file("/etc/systemd/system/pg.service.d/rewind.conf", drop_in)?;
+        primary.read(["chmod", "755", "/srv/rewind"])?;
+        commit(database)?;
+        primary.kill()?;
+        crate::support::wait_until_moved(cluster, super::DB, primary.name())?;
+        primary.boot()?;
+        wait_for_text(&["Failed to rewind"], || primary.journal("pg"))?;
+        wait_until_complete(database)?;
+        wait_for_commits(cluster, primary, 1)
+    })
+}
+
 fn a_standby_takes_over_by_hand_and_erases_no_commit() -> Result<()> {
     run_story("patroni-none-s", 3, Backing::EmbeddedStore, |cluster| {
         let database = &Database::deploy_with_patroni(cluster)?;
@@ -164,6 +187,7 @@ fn without_keys_a_lost_member_can_be_given_up() -> Result<()> {
 mod long {
     crate::support::tests! {
         members_that_were_away_catch_up,
+        a_former_primary_recovers_from_an_interrupted_rewind,
         a_standby_takes_over_by_hand_and_erases_no_commit,
         without_keys_only_the_newest_member_leads,
         without_keys_a_lost_member_can_be_given_up,

@@ -47,15 +47,12 @@ fn read_token(cluster: &Cluster, machine: &str) -> Result<u64> {
     Ok(token.context("no token")?.parse()?)
 }
 
-/// Waits until fleetd has replaced the timer that stops the fenced units. Nearly a whole lease is
-/// left then.
-fn wait_for_new_lease_timer(machine: &Machine) -> Result<()> {
-    let list = "systemctl list-units --plain --full --no-legend fleet-fence-*.timer";
-    let before = machine.read(list.split(' '))?;
-    integration::wait_for("a new lease timer", TIMEOUT, || {
-        let timers = machine.read(list.split(' '))?;
-        let is_new = |word: &str| word.ends_with(".timer") && !before.contains(word);
-        ensure!(timers.split_whitespace().any(is_new), "{timers}");
+/// Waits until fleetd has told the guard of a renewal. Nearly a whole lease is left then.
+fn wait_for_renewal(machine: &Machine) -> Result<()> {
+    let read = || machine.read(["readlink", "/run/systemd/system/.fleet-fence/lease"]);
+    let before = read()?;
+    integration::wait_for("a renewal of the lease", TIMEOUT, || {
+        ensure!(read()? != before, "it still ends at {before}");
         Ok(())
     })
 }
@@ -160,15 +157,22 @@ stories! {
 
         // restarting and killing fleetd does not disturb the unit
         let pid = cluster.machine(&victim)?.main_pid("db.service")?;
-        wait_for_new_lease_timer(cluster.machine(&victim)?)?;
+        wait_for_renewal(cluster.machine(&victim)?)?;
         cluster.machine(&victim)?.read(["systemctl", "restart", "fleet.service"])?;
         cluster.wait_for_members(3)?;
-        // fleetd is ready before it has replaced the timer, and one lease is too short for two restarts
-        wait_for_new_lease_timer(cluster.machine(&victim)?)?;
+        // fleetd is ready before it has renewed the lease, and one lease is too short for two restarts
+        wait_for_renewal(cluster.machine(&victim)?)?;
         cluster.machine(&victim)?.signal("fleetd", Signal::SIGKILL)?;
         cluster.wait_for_members(3)?;
         std::thread::sleep(TTL);
         ensure!(cluster.machine(&victim)?.main_pid("db.service")? == pid, "a restart of fleetd touched it");
+
+        // nor does a reload of systemd that outlasts the lease
+        let slow = format!("#!/bin/sh\nrm $0; exec sleep {}\n", (TTL * 2).as_secs());
+        cluster.machine(&victim)?.write_file("/root/slow", slow)?;
+        let reload = "install -D /root/slow /run/systemd/system-generators/slow; systemctl daemon-reload";
+        cluster.machine(&victim)?.read(["sh", "-ec", reload])?;
+        ensure!(cluster.machine(&victim)?.main_pid("db.service")? == pid, "a slow reload touched it");
 
         // frozen
         cluster.machine(&victim)?.freeze("fleetd")?;
@@ -221,12 +225,12 @@ stories! {
         ensure!(cluster.machine(&victim)?.property("db.service", "ActiveState")? == "deactivating");
         cluster.machine(&victim)?.heal()?;
         ensure_moved_after_kill(cluster, &victim)?;
-        let printed = cluster.machine(&victim)?.journal("fleet-lease-end@*")?;
+        let printed = cluster.machine(&victim)?.journal("fleet:fence.service")?;
         ensure!(printed.contains("db.service exceeds its stop timeout"), "{printed}");
         Ok(())
     }
 
-    /// The stop job waits for another unit, is replaced by a start job, or waits for a reload.
+    /// The stop job waits for another unit, is replaced by a start job, or waits for a reload or a shutdown.
     a_fenced_unit_ends_even_if_systemd_does_not_stop_it(3)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.fleetctl("cordon m1")?;
@@ -236,11 +240,12 @@ stories! {
             "-p Requires=db.service -p After=db.service -p KillSignal=SIGCONT sleep infinity",
             "sh -c 'while sleep 0.3; do systemctl start --no-block db; done'",
             "sh -c 'install -D /root/slow /run/systemd/system-generators/slow; exec systemctl daemon-reload'",
+            "-p After=db.service -p 'ExecStop=/bin/sleep 80' -p RemainAfterExit=yes systemctl start --no-block poweroff.target",
         ] {
             let victim = cluster.wait_active("db.service")?;
             let old = cluster.machine(&victim)?;
             old.write_file("/root/slow", "#!/bin/sh\nexec sleep 80\n")?;
-            wait_for_new_lease_timer(old)?;
+            wait_for_renewal(old)?;
             old.cut()?;
             old.read(["sh", "-c", &format!("systemd-run --no-block {obstacle}")])?;
             integration::wait_for("the move", TTL * 12, || {
@@ -355,9 +360,9 @@ fn nothing_starts_a_fenced_unit_on_a_machine_that_boots_alone() -> Result<()> {
         let by_hand = machine.run(["systemctl", "start", "db.service"])?;
         ensure!(!by_hand.status.success(), "it could be started by hand");
         machine.read(["systemctl", "start", "poke.timer"])?;
-        integration::wait_for("the timer to fail", TTL * 12, || {
+        integration::wait_for("the timer to elapse", TTL * 12, || {
             match machine.property("poke.timer", "SubState") {
-                Ok(state) if state == "failed" => Ok(()),
+                Ok(state) if state == "elapsed" => Ok(()),
                 other => Err(format!("{other:?}")),
             }
         })?;

@@ -224,7 +224,7 @@ fn install_beside_units(
 ) -> Result<()> {
     let fenced = format!("fenced-{}.service", machine.name());
     install(cluster, machine, fleet)?;
-    // once this runs, the new fleetd has set the timer that ends the lease
+    // once this runs, the new fleetd has renewed the lease for the fenced units
     let witness = format!(
         "{SLEEP}[X-Fleet]\nFence=yes\nMachineMetadata=name={}\n",
         machine.name()
@@ -233,7 +233,7 @@ fn install_beside_units(
     cluster.fleetctl("destroy witness.service")?;
     let left = time_of(machine, "fleet.service", "ActiveExit")?;
     let was_slow = time_of(machine, "fleet.service", "ActiveEnter")? - left > SAFE_ABSENCE;
-    if was_slow && time_of(machine, "fleet-lease.target", "ActiveExit")? > left {
+    if was_slow && time_of(machine, &fenced, "ActiveExit")? > left {
         let pid = wait_for(&format!("{fenced} to return"), TIMEOUT, || {
             match machine.main_pid(&fenced) {
                 Ok(pid) if pid != "0" && pid != before[&fenced].1 => Ok(pid),

@@ -1,6 +1,8 @@
 //! Data moves with its unit, is backed up, and survives its machine. A program counts its writes.
 
+mod going_back;
 mod long;
+mod one_writer;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};

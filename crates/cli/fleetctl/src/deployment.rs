@@ -46,8 +46,9 @@ pub(crate) async fn report_dry_run(client: &Client, plan: &Plan) -> anyhow::Resu
     for step in deployment.steps.iter().filter(|_| !deployment.has_ended()) {
         if let DataTask::Restore(backup) = &step.task {
             output::print(&format!(
-                "Unit {} would be restored from backup {:.8}",
-                backup.unit, backup.id
+                "Unit {} would be restored from {}",
+                backup.unit,
+                backup.describe()
             ));
         }
     }

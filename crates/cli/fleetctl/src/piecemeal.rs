@@ -12,6 +12,7 @@ use api_types::v2::{self, ApplyRequest, Deployment, DeploymentUnit, UnitSummary}
 use client::{Client, ClientError};
 use deployment_plan::Origin;
 use model::deployment::{Action, CredentialAction};
+use model::volume::{VolumeChange, VolumeRecord};
 use model::{Cluster, FileRecord, MachineId, RecordChange, UnitRecord};
 use terminal::output;
 use unit_directory::{KnownCredentials, Plan, Refusal, UnitDirectory};
@@ -144,7 +145,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
         // a unit in a rollout is submitted again, whichever file it has
         let (hash, file) = match unit.next_hash.as_str() {
             "" => (hash, files.remove(&name).map(Arc::new)),
-            next => (Hash::of(next), None),
+            next => (Hash::of(next), files.remove(&name).map(Arc::new)),
         };
         if let Some(file) = file {
             let record = FileRecord { file, revision: 0 };
@@ -161,6 +162,28 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
             && let Some(state) = summarized_state(unit, hash)
         {
             cluster.apply(RecordChange::UnitState(name, machine, Some(state)));
+        }
+    }
+    let has_volumes = |unit: &model::Unit| {
+        unit.requirements
+            .iter()
+            .any(|it| it.managed_volumes().is_some())
+    };
+    if cluster.units.values().any(has_volumes) {
+        // only a volume that has a holder is backed up
+        for volume in client
+            .volumes(false)
+            .await?
+            .volumes
+            .iter()
+            .filter(|it| it.is_managed())
+        {
+            if let (Ok(name), Ok(holder)) = (volume.name.parse(), volume.machine_id.parse()) {
+                cluster.volumes.apply(VolumeChange::Volume(
+                    name,
+                    Some(VolumeRecord::new(holder, 0, 1)),
+                ));
+            }
         }
     }
     Ok(cluster)

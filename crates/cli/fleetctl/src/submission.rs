@@ -4,6 +4,7 @@ use anyhow::Context;
 use api_types::v2::{ApplyRequest, Plan};
 use client::{Client, ClientError};
 use model::DesiredState;
+use model::deployment::BackupPolicy;
 use model::protocol::DATA_STEPS;
 use unit_directory::Refusal;
 
@@ -54,7 +55,13 @@ impl<'a> Submission<'a> {
         match client.apply_set(set, &self.request).await {
             Ok(plan) => Ok(deployment::follow(client, &plan, blocking).await?
                 && start_skipped(client, &plan.skipped, blocking).await?),
-            Err(error) => self.piecemeal(set, error).await?.apply(blocking).await,
+            Err(error) => {
+                let mut comparison = self.piecemeal(set, error).await?;
+                if !self.needs_backups && self.request.backups == Some(BackupPolicy::Require) {
+                    earlier_release::sets::back_up(client, &comparison.preview()?).await?;
+                }
+                comparison.apply(blocking).await
+            }
         }
     }
 

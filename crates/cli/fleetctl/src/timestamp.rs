@@ -29,6 +29,12 @@ pub(crate) fn format_seconds(seconds: u64) -> String {
     format(seconds.saturating_mul(1000), false)
 }
 
+/// Formats the time of some data, in seconds since the Unix epoch, together with its age.
+pub(crate) fn format_with_age(seconds: u64) -> String {
+    let age = model::text::age(seconds, os::time::unix_time().as_secs());
+    format!("{}, {age}", format_seconds(seconds))
+}
+
 /// Parses a date with an optional time and time zone, such as `2026-11-28`, `2026-11-28 10:00` or
 /// `2026-11-28T10:00:05.5+02:00`. Returns milliseconds since the Unix epoch.
 pub(crate) fn parse(text: &str, default_zone: &TimeZone) -> Option<u64> {

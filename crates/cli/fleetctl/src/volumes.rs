@@ -1,9 +1,13 @@
 //! What several commands ask and say about volumes.
 
+use std::collections::BTreeMap;
+
 use anyhow::{Context, bail};
 use api_types::v2::{Volume, VolumeAction, VolumeReply, VolumeRequest, VolumeState, Volumes};
 use api_types::warning::WarningKind;
 use client::Client;
+use model::resources::format_size;
+use model::text::shell_word;
 use terminal::{format, output, warnings};
 
 use crate::timestamp;
@@ -30,6 +34,16 @@ async fn in_use(client: &Client) -> Vec<Volume> {
     let mut volumes = for_remark(client).await;
     volumes.retain(|it| it.state == VolumeState::InUse);
     volumes
+}
+
+/// The answer to a request has broken off. Its machine may still carry it out.
+#[derive(Debug)]
+pub(crate) struct ConnectionLost;
+
+impl std::fmt::Display for ConnectionLost {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("the connection was lost; \"fleetctl operations\" shows whether the cluster has finished")
+    }
 }
 
 /// Sends a request, prints its progress, and returns its result.
@@ -61,14 +75,12 @@ pub(crate) async fn request_with(
     };
     let mut replies = client.request_volumes(&request).await?;
     loop {
-        match replies.next_item().await? {
+        match replies.next_item().await.context(ConnectionLost)? {
             Some(VolumeReply::Progress(text)) => output::eprint(&text),
             Some(VolumeReply::Done(result)) => return Ok(result),
             Some(VolumeReply::Error(problem)) => bail!(problem),
             Some(reply) => receive(reply)?,
-            None => bail!(
-                "the connection was lost; \"fleetctl operations\" shows whether the cluster has finished"
-            ),
+            None => bail!(ConnectionLost),
         }
     }
 }
@@ -129,6 +141,43 @@ pub(crate) async fn only_copies(client: &Client) -> Vec<Volume> {
     let mut volumes = for_remark(client).await;
     volumes.retain(|it| it.is_only_copy() && !(it.sticky && it.stays_behind()));
     volumes
+}
+
+/// One line for each volume whose replaced data takes notable space.
+pub(crate) async fn describe_set_aside(client: &Client) -> String {
+    const NOTABLE_BYTES: u64 = 100 << 20;
+    let is_replaced = |volume: &Volume| volume.state == VolumeState::Replaced && !volume.offline;
+    if !for_remark(client).await.iter().any(is_replaced) {
+        return String::new();
+    }
+    let mut sizes = BTreeMap::<String, Vec<Option<u64>>>::new();
+    for volume in client
+        .volumes(true)
+        .await
+        .unwrap_or_default()
+        .volumes
+        .into_iter()
+        .filter(is_replaced)
+    {
+        sizes
+            .entry(volume.name)
+            .or_default()
+            .push(volume.size_bytes);
+    }
+    let describe = |(name, sizes): (String, Vec<Option<u64>>)| {
+        let amount = match sizes.into_iter().sum() {
+            Some(..NOTABLE_BYTES) => return None,
+            Some(bytes) => format_size(bytes),
+            // measuring has taken too long
+            None => "an unknown amount".to_owned(),
+        };
+        Some(format!(
+            "Failovers or restores have set {amount} of {name} aside. \"fleetctl volume remove --old {}\" \
+             deletes that, and VolumeKeepReplacedSec= gives it a lifetime.\n",
+            shell_word(&name)
+        ))
+    };
+    sizes.into_iter().filter_map(describe).collect()
 }
 
 /// Prints a warning about data.

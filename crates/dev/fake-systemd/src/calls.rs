@@ -8,8 +8,7 @@ use std::time::{Duration, SystemTime};
 use async_trait::async_trait;
 use model::Ending;
 use model::run::Run;
-use systemd::{ChangeQueue, Job, JobResult, LEASE_TARGET, Status, Systemd, SystemdError};
-use tokio::time::Instant;
+use systemd::{ChangeQueue, Job, JobResult, Status, Systemd, SystemdError};
 use unitfile::{UnitName, UnitType};
 
 use crate::disk::LoadState;
@@ -68,16 +67,6 @@ impl FakeSystemd {
 }
 
 impl Manager {
-    /// Stops the lease target, unless the lease was renewed after it was to end at `expires_at`.
-    fn expire_lease(&mut self, target: &UnitName, expires_at: Instant) {
-        if self.lease_expires_at == Some(expires_at) {
-            self.lease_expires_at = None;
-            // a stop is never refused
-            let _ = self.enqueue(target, JobType::Stop);
-            self.dispatch();
-        }
-    }
-
     /// systemd collects its garbage between the calls that one operation consists of. That matters
     /// if the unit's file has changed, or if the unit has a run to forget.
     fn forget_if_unused(&mut self, name: &UnitName) {
@@ -265,26 +254,8 @@ impl Systemd for FakeSystemd {
         Ok(())
     }
 
-    #[expect(clippy::expect_used, reason = "the name is constant")]
-    async fn arm_lease_timer(&self, until: Instant) -> Result<bool> {
-        let target = UnitName::parse(LEASE_TARGET).expect("a valid unit name");
-        let mut manager = self.reach("arm-lease-timer")?;
-        let has_elapsed = manager.lease_expires_at.replace(until).is_none();
-        let time_left = until.saturating_duration_since(Instant::now());
-        let elapsed = tokio::time::sleep(time_left.mul_f64(manager.clock_scale));
-        let (systemd, stopped) = (self.clone(), target.clone());
-        tokio::spawn(async move {
-            elapsed.await;
-            systemd.manager().expire_lease(&stopped, until);
-        });
-        if has_elapsed || !manager.state(&target).is_active() || manager.jobs.stops(&target) {
-            manager.enqueue(&target, JobType::Start)?;
-            self.dispatch_soon();
-        }
-        if time_left.is_zero() {
-            manager.expire_lease(&target, until);
-        }
-        Ok(has_elapsed)
+    fn uptime(&self) -> Duration {
+        self.manager().uptime()
     }
 
     async fn unit_path(&self) -> Result<Vec<PathBuf>> {

@@ -36,6 +36,8 @@ pub(crate) struct Definition {
     /// The values of `ConditionPathExists=`.
     pub(crate) conditions: Vec<String>,
     pub(crate) stop_when_unneeded: bool,
+    /// `DefaultDependencies=no`
+    pub(crate) outlasts_shutdown: bool,
     /// `CollectMode=inactive-or-failed`
     pub(crate) forget_failure: bool,
     /// `StartLimitIntervalSec=`
@@ -110,6 +112,7 @@ impl Definition {
             dependencies: dependencies(name, &file),
             conditions: conditions.map(str::to_owned).collect(),
             stop_when_unneeded: last("Unit", "StopWhenUnneeded") == "yes",
+            outlasts_shutdown: last("Unit", "DefaultDependencies") == "no",
             forget_failure: last("Unit", "CollectMode") == "inactive-or-failed",
             start_limit_interval: parse_time(last("Unit", "StartLimitIntervalSec"))
                 .unwrap_or(Duration::from_secs(10)),

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 use unitfile::UnitName;
 
+use crate::guard_host::GuardHost;
 use crate::lock;
 use crate::manager::Manager;
 use crate::unit::Failure;
@@ -105,6 +106,17 @@ impl Manager {
         let process = program.0(notifier.clone());
         let failed = Event::ProcessEnded(Some(Failure::ExitStatus(1)));
         self.spawn(notifier, process, failed);
+    }
+
+    /// Runs the real guard as the process of a unit.
+    pub(crate) fn run_guard(&mut self, name: &UnitName) {
+        let notifier = self.subscribe(name);
+        let host = Arc::new(GuardHost(self.this.clone()));
+        self.spawn(
+            notifier,
+            guard::watch(self.guard_files.clone(), host),
+            Event::ProcessEnded(None),
+        );
     }
 
     /// Handles the next event. Returns false if there is none.

@@ -23,12 +23,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use systemd::{LEASE_TARGET, SystemdError};
+use systemd::SystemdError;
 use unitfile::{UnitName, UnitType};
 
 pub use self::events::Notifier;
 use self::events::Program;
-use self::jobs::JobQueue;
+use self::jobs::{JobQueue, JobType};
 use self::manager::Manager;
 pub use self::unit::{EndedInvocation, Invocation};
 use self::unit::{Failure, State};
@@ -38,6 +38,7 @@ mod definition;
 mod dependencies;
 mod disk;
 mod events;
+mod guard_host;
 mod jobs;
 mod manager;
 mod outcome;
@@ -117,12 +118,12 @@ impl FakeSystemd {
         Some(text.to_string())
     }
 
-    /// Returns the active units and their current runs, without the target of the lease.
+    /// Returns the active units and their current runs, without the guard.
     pub fn running(&self) -> BTreeMap<UnitName, Invocation> {
         let manager = self.dispatched();
         let units = manager.units.iter();
         units
-            .filter(|(name, _)| name.as_str() != LEASE_TARGET)
+            .filter(|(name, _)| name.as_str() != guard::SERVICE)
             .filter_map(|(name, unit)| Some((name.clone(), unit.invocation.as_ref()?.0)))
             .collect()
     }
@@ -198,6 +199,25 @@ impl FakeSystemd {
         for name in Vec::from_iter(manager.units.keys().cloned()) {
             if name.unit_type() == UnitType::Path && manager.state(&name) == State::Waiting {
                 manager.wait_for_trigger(&name);
+            }
+        }
+        manager.dispatch();
+    }
+
+    /// Begins or ends a slow reload, during which no job runs and no end of a process is noticed.
+    pub fn set_reloading(&self, is_reloading: bool) {
+        let mut manager = self.manager();
+        manager.is_reloading = is_reloading;
+        manager.dispatch();
+    }
+
+    /// Stops all units with default dependencies, as a shutdown does.
+    pub fn begin_shutdown(&self) {
+        let mut manager = self.manager();
+        for name in Vec::from_iter(manager.units.keys().cloned()) {
+            if !manager.definition(&name).outlasts_shutdown {
+                // a unit without a file has nothing to stop
+                let _ = manager.enqueue(&name, JobType::Stop);
             }
         }
         manager.dispatch();

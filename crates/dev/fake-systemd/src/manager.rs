@@ -33,8 +33,9 @@ pub(crate) struct Manager {
     pub(crate) unreachable: bool,
     /// The calls that were carried out, such as `start web.service`.
     pub(crate) calls: Vec<String>,
-    /// When the lease target is stopped; none if no timer is armed.
-    pub(crate) lease_expires_at: Option<Instant>,
+    pub(crate) is_reloading: bool,
+    pub(crate) guard_files: guard::GuardFiles,
+    booted_at: Instant,
     pub(crate) ended_invocations: Vec<EndedInvocation>,
     last_id: u64,
 }
@@ -54,14 +55,27 @@ impl Manager {
             latency: |_| Duration::ZERO,
             unreachable: false,
             calls: Vec::new(),
-            lease_expires_at: None,
+            is_reloading: false,
+            guard_files: guard::GuardFiles {
+                runtime_units: directory.with_file_name("runtime"),
+                drop_ins: directory.to_owned(),
+            },
+            booted_at: Instant::now(),
             ended_invocations: Vec::new(),
             last_id: 0,
         }
     }
 
+    /// The time since the boot, by the machine's clock.
+    pub(crate) fn uptime(&self) -> Duration {
+        self.booted_at.elapsed().div_f64(self.clock_scale)
+    }
+
     /// Does everything that takes no time. As in systemd, jobs run when nothing else is left to do.
     pub(crate) fn dispatch(&mut self) {
+        if self.is_reloading {
+            return;
+        }
         while self.stop_unsupported_units() || self.handle_event() || self.run_jobs() {}
         self.collect_garbage();
     }

@@ -17,7 +17,16 @@ const SIGTERM: u8 = 15;
 
 impl Manager {
     pub(crate) fn start_service(&mut self, name: &UnitName) {
-        self.begin_invocation(name);
+        // without them, no process begins
+        if self
+            .definition(name)
+            .service
+            .environment_files
+            .iter()
+            .all(|path| path.exists())
+        {
+            self.begin_invocation(name);
+        }
         let unit = self.unit(name);
         (unit.failure, unit.is_stopped) = (None, false);
         if !std::mem::take(&mut unit.is_restarting) {
@@ -106,6 +115,10 @@ impl Manager {
         self.unit(name).has_main_process = true;
         match (service.service_type, self.notify_program.clone()) {
             (ServiceType::Oneshot, _) => self.run_command(name, command, State::Start),
+            _ if name.as_str() == guard::SERVICE => {
+                self.run_guard(name);
+                self.set_state(name, State::Running);
+            }
             (ServiceType::Notify, Some(program)) => {
                 self.run_program(name, &program);
                 self.set_state(name, State::Start);

@@ -52,8 +52,8 @@ impl Disk {
         fs::write(directory.join(name), "")
     }
 
-    /// Reads all files and empty directories, without the grants of addresses, which fleetd renews
-    /// with the lease.
+    /// Reads all files and empty directories, without the grants of addresses and the files of the
+    /// guard, which fleetd renews with the lease.
     pub(crate) fn files(&self) -> Files {
         let (mut files, mut open) = (Files::new(), vec![self.0.clone()]);
         let addresses = self.directories().addresses;
@@ -67,7 +67,11 @@ impl Disk {
                     self.on_machine(&content),
                 );
             }
-            open.extend(entries.into_iter().filter(|entry| *entry != addresses));
+            open.extend(
+                entries
+                    .into_iter()
+                    .filter(|entry| *entry != addresses && !entry.ends_with(".fleet-fence")),
+            );
         }
         files
     }

@@ -11,7 +11,6 @@ use model::Ending;
 use model::run::Run;
 use systemd::{ChangeQueue, Job, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::watch;
-use tokio::time::Instant;
 use unitfile::UnitName;
 
 /// Passes the calls of one fleetd to a [`FakeSystemd`], but holds them back while fleetd is frozen.
@@ -163,8 +162,8 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.link(files)).await
     }
 
-    async fn arm_lease_timer(&self, until: Instant) -> Result<bool, SystemdError> {
-        self.when_running(self.inner.arm_lease_timer(until)).await
+    fn uptime(&self) -> std::time::Duration {
+        self.inner.uptime()
     }
 
     async fn unit_path(&self) -> Result<Vec<PathBuf>, SystemdError> {

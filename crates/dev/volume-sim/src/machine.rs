@@ -107,7 +107,7 @@ impl Machine {
             .snapshot
             .filter(|_| self.is_online() && self.custody.held.is_none())?;
         Some(Replica {
-            loss: self.loss.loss(LEASE),
+            loss: self.loss.loss(LEASE, None),
             ..Replica::of(snapshot.state, snapshot.complete_until)
         })
     }

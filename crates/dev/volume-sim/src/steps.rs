@@ -36,9 +36,11 @@ impl World {
                 .disk
                 .directory
                 .map_or(Directory::Missing, |_| Directory::Present),
+            is_open: true,
             image: machine.disk.image,
             demand: Demand {
                 mode,
+                keep_replaced: None,
                 has_units: machine.has_unit || index == self.target,
                 is_up: machine.is_up,
             },
@@ -108,7 +110,7 @@ impl World {
             .unwrap_or_default();
         let (now, custody, disk) = (machine.time(self.now), machine.custody, &mut machine.disk);
         match *step {
-            Step::Note(_) | Step::Mount | Step::Relocate => return,
+            Step::Note(_) | Step::Mount | Step::Open | Step::Relocate => return,
             Step::Write(ref next) => return self.write(index, next),
             Step::Pull(ref pull) => return self.pull(index, pull, &lineage),
             Step::Install(claim) => self.install(index, claim, &lineage),
@@ -183,7 +185,9 @@ impl World {
         if pull.size.is_none() {
             return machine.disk.incoming = Some(sent.data);
         }
-        let state = lineage.tip().at(sent.state.snapshot);
+        let Some(state) = lineage.snapshot(sent.state.generation, sent.state.snapshot) else {
+            return;
+        };
         machine
             .disk
             .keep_diverged(&lineage.of(state), machine.time(self.now));
@@ -221,10 +225,14 @@ impl World {
             return sender
                 .disk
                 .snapshot
-                .filter(|it| it.state.generation == pull.generation);
+                .filter(|it| it.state.generation <= pull.generation);
         }
         let custody = sender.custody;
-        let may_send = custody.claim.is_none()
+        let is_valid = sender
+            .seen
+            .as_ref()
+            .is_some_and(|record| record.generation == pull.generation);
+        let may_send = (custody.claim.is_none() || (pull.pass == Pass::Live && is_valid))
             && (pull.pass == Pass::Live || custody.released)
             && (pull.size.is_none() || sender.disk.image > self.full_size);
         let state = custody

@@ -47,7 +47,7 @@ pub struct Agent {
     pub(crate) runs: RunObserver,
     pub(crate) run_writer: Arc<RunWriter>,
     pub(crate) claims: Arc<Claims>,
-    pub(crate) fence: Fence,
+    pub(crate) fence: Arc<Fence>,
     pub(crate) addresses: Addresses,
     pub(crate) volumes: VolumeLink,
     pub(crate) counters: Counters,
@@ -85,6 +85,10 @@ impl Agent {
         let revision_file = RevisionFile::new(&directories);
         let in_unit_path = !own_directory.is_empty();
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
+        let claims = Arc::new(Claims::new(registry.clone()));
+        let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
+        // the new drop-ins release the units from the timers of an earlier release
+        fence.check_guard().await;
         // before fleetd is ready: needrestart runs as soon as the package manager has restarted it
         let has_new_service = files.update_address_service()?;
         if files.write_drop_ins()? || has_new_service {
@@ -92,8 +96,6 @@ impl Agent {
         }
         remove_leftovers(&*systemd, &files).await;
         revision_file.load(&registry);
-        let claims = Arc::new(Claims::new(registry.clone()));
-        let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
         let run_writer = Arc::new(RunWriter::new(registry.clone()));
         let publisher = Arc::new(Publisher::new(Arc::clone(&run_writer)));
         let addresses = Addresses::new(
@@ -156,6 +158,11 @@ impl Agent {
     /// Returns the connection to the keeper of the volumes.
     pub fn volumes(&self) -> &VolumeLink {
         &self.volumes
+    }
+
+    /// Returns what binds units and volumes to the machine's lease.
+    pub fn fence(&self) -> &Arc<Fence> {
+        &self.fence
     }
 
     /// Returns what the agent has done so far.

@@ -15,14 +15,15 @@ use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use agent_plan::Version;
+use agent_plan::{Version, volume_wait};
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
 use model::ActiveState;
 use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
 use systemd::{Job, JobResult, SystemdError};
 use tokio::sync::mpsc::{Receiver, Sender};
-use tokio::time::sleep;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use crate::agent::Agent;
@@ -37,6 +38,9 @@ const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
 
 /// How often to ask systemd after the connection to it was lost.
 const POLL_PAUSE: Duration = Duration::from_millis(200);
+
+/// How long a command waits for the volumes of its unit to arrive.
+const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Why a command cannot be run.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +89,7 @@ impl Executor for Agent {
             let text = self.service_text(&service, &version).await?;
             fs::write(service_path(&self.files, &name), text).map_err(|it| ExecError::of(&it))?;
             tokio::spawn(async move {
-                let run = |killed| self.run_service(&name, ends, killed);
+                let run = |killed| self.run_service(&name, &version, ends, killed);
                 Box::pin(relay::relay(streams, input, output, run)).await;
             });
             Ok(())
@@ -135,19 +139,41 @@ impl Agent {
         Ok(service.in_new_container(&files, &execution))
     }
 
+    /// Waits until the machine holds the volumes of a unit, and registers a command in it.
+    async fn admit(&self, unit: &Arc<Version>) -> Result<watch::Receiver<()>, String> {
+        let mut access = self.volumes.access.subscribe();
+        let granted = access.wait_for(|all| volume_wait(all, &unit.spec).is_none());
+        let _ = timeout(VOLUME_TIMEOUT, granted).await;
+        // a keeper withdraws the access before it ends the commands, so none can slip through
+        let admission = self.fence.commands.add(unit);
+        let wait = volume_wait(&access.borrow(), &unit.spec);
+        wait.map_or(Ok(admission), |wait| {
+            Err(format!("{wait}; try again when the unit runs"))
+        })
+    }
+
     /// Returns the last frame, when no process of the service is left.
     async fn run_service(
         &self,
         service: &UnitName,
+        unit: &Arc<Version>,
         ends: CommandEnds,
         killed: relay::Killed,
     ) -> Frame {
+        let mut admission = match self.admit(unit).await {
+            Ok(admission) => admission,
+            Err(reason) => {
+                remove_service(&self.files, service);
+                return Frame::Failure(reason);
+            }
+        };
         let started_at = SystemTime::now();
         // not cancelled: the stop must reach systemd after the start
         let result = match self.systemd.start(service).await {
             Ok(job) => tokio::select! {
                 result = self.follow(service, job) => self.result_of(service, result, started_at).await,
                 _ = killed => Err("the command was ended".to_owned()),
+                _ = admission.changed() => Err("the command was ended, because its unit has stopped or its data is leaving".to_owned()),
             },
             Err(error) => Err(with_causes(&error)),
         };

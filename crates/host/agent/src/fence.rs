@@ -1,45 +1,61 @@
-//! Fenced units (`Fence=yes`) on this machine. [`model::fence`] describes the protocol.
+//! Binds fenced units (`Fence=yes`) and replicated volumes to the machine's lease. [`model::fence`]
+//! describes the protocol.
 //!
-//! A fenced unit runs only while this machine has *claimed* it in etcd and its lease is valid. Each
-//! renewal of the lease re-arms a timer in systemd, which stops the fenced units if fleetd does not
-//! renew the lease in time.
+//! fleetd only grants these resources, and tells the [`guard`] when the lease ends. The guard takes them
+//! away, so that works whatever becomes of fleetd.
+//!
+//! | file | content |
+//! |---|---|
+//! | `claims` | acquires and releases the claims of fenced units |
+//! | `lease` | publishes the end of the lease, and keeps the guard running |
+//! | `volumes` | what the keeper of a volume asks for |
+//! | `commands` | ends the commands of `fleetctl exec` before their unit or volume leaves |
 
 mod claims;
-pub(crate) mod guard;
+mod commands;
 mod lease;
+mod volumes;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::SystemTime;
 
+use guard::{GuardFiles, Resource};
 use parking_lot::Mutex;
 use systemd::Systemd;
-use tokio::time::Instant;
+use tokio::task::JoinSet;
 use unitfile::UnitName;
 
+use self::commands::Commands;
 use crate::claims::Claims;
 use crate::unit_files::UnitFiles;
 
-/// The state of this machine's lease timer.
+/// fleetd's side of the guard.
 #[derive(Debug)]
-pub(crate) struct Fence {
+pub struct Fence {
     claims: Arc<Claims>,
     systemd: Arc<dyn Systemd>,
     files: Arc<UnitFiles>,
+    guard: GuardFiles,
+    pub(crate) commands: Commands,
     state: Mutex<FenceState>,
-    /// Held during each change of claims or of the timer, so that these changes follow each other.
+    /// Held during each change of claims, so that these changes follow each other.
     change: tokio::sync::Mutex<()>,
 }
 
 #[derive(Debug, Default)]
 struct FenceState {
-    /// When systemd stops the fenced units; none if the timer was not armed yet.
-    armed_until: Option<Instant>,
-    /// The lease has expired, and the reconciler has not handled that yet.
-    lease_expired: bool,
-    /// systemd has loaded the current drop-ins and lease units.
+    /// What may be granted or revoked. Without any resource, the guard needs no lease.
+    resources: BTreeSet<Resource>,
+    /// What has left `resources`, until the planner is told. It may be granted again before that.
+    ended: BTreeSet<Resource>,
+    /// The machine has given its lease up.
+    has_left: bool,
+    /// systemd has loaded the current drop-ins.
     files_loaded: bool,
-    /// The modification time of the lease units' directory when they were last written.
-    lease_units_checked: Option<SystemTime>,
+    /// The unit file of the guard has changed, and the guard has not been restarted.
+    is_guard_outdated: bool,
+    /// They outlast the agent's run, because a machine that leaves still needs its lease.
+    tasks: JoinSet<()>,
 }
 
 impl Fence {
@@ -47,32 +63,37 @@ impl Fence {
         claims: Arc<Claims>,
         systemd: Arc<dyn Systemd>,
         files: Arc<UnitFiles>,
-    ) -> Self {
+    ) -> Arc<Self> {
+        let guard = files.guard_files();
         let state = FenceState {
-            // an earlier agent may not have restarted the fenced units
-            lease_expired: files.is_marked_lease_expired(),
+            resources: guard.resources(),
             ..FenceState::default()
         };
-        Fence {
+        Arc::new(Fence {
             claims,
             systemd,
             files,
+            guard,
+            commands: Commands::default(),
             state: Mutex::new(state),
             change: tokio::sync::Mutex::default(),
-        }
+        })
     }
 
-    /// Returns whether systemd has stopped the fenced units because the lease had expired, once for
-    /// each time.
-    pub(crate) fn take_lease_expired(&self) -> bool {
-        std::mem::take(&mut self.state.lock().lease_expired)
+    /// Returns the resources whose grants have ended since the previous call.
+    pub(crate) fn take_ended(&self) -> BTreeSet<Resource> {
+        std::mem::take(&mut self.state.lock().ended)
     }
 
-    /// Whether this machine has claimed the unit, but systemd is stopping it because the lease was
-    /// not renewed.
-    pub(crate) fn is_stopped_by_timer(&self, name: &UnitName) -> bool {
-        let armed_until = self.state.lock().armed_until;
-        armed_until.is_some_and(|end| end <= Instant::now()) && self.claims.holds(name)
+    /// Whether the guard is stopping a fenced unit, or the unit is down and cannot start.
+    pub(crate) fn is_barred(&self, name: &UnitName, may_be_up: bool) -> bool {
+        self.guard.is_revoked(&Resource::Unit(name.clone()))
+            || !(may_be_up || self.files.has_token(name))
+    }
+
+    /// Whether a unit is down because the lease was not renewed.
+    pub(crate) fn is_stopped_by_guard(&self, name: &UnitName) -> bool {
+        self.claims.holds(name) && self.is_barred(name, false)
     }
 
     /// Whether systemd must reload its files before a fenced unit may start.

@@ -56,7 +56,6 @@ impl Agent {
         tokio::select! {
             (stopped, ()) = async { tokio::join!(stop, release) } => stopped?,
             () = self.addresses.renew_granted() => {}
-            () = Box::pin(self.fence.keep_lease_timer_armed(mpsc::unbounded_channel().0)) => {}
         }
         let left = self.files.scan()?.into_keys();
         let left = BTreeSet::from_iter(left.filter(|name| !name.is_template()));

@@ -10,7 +10,7 @@
 //! | `reconciler`, `isolation`, `leave` | drive the planner with the schedule, with the last schedule after a boot without the cluster, and when the machine leaves |
 //! | `lookup`, `fetch`, `file_batch`, `start_stop` | the actions: reads of the records, fetches of the files of units, changes of files, starts and stops |
 //! | `claims` | the machine's claims in the records, on fenced units and on addresses |
-//! | `fence` | the lease timer and the tokens of fenced units |
+//! | `fence` | puts fenced units and replicated volumes under the guard |
 //! | `addresses` | the grants of addresses, which systemd adds and removes (`Address=`) |
 //! | `volumes` | tells the crate `volumes` which units need which volumes |
 //! | `health` | runs the health checks of units (`HealthCheck=`) |
@@ -70,7 +70,7 @@ pub use content_source::{ContentSource, FetchResult};
 pub use counters::Counters;
 pub use credential_source::{CredentialResult, CredentialSource, RestoreResult};
 pub use exec::{ExecError, Executor};
-pub use fence::guard::guard_lease;
+pub use fence::Fence;
 pub use own_units::OwnUnits;
 pub use podman::Podman;
 pub use unit_files::{Directories, FileError, UnitHistory};

@@ -181,7 +181,7 @@ impl Reconciler {
             if let Some(state) = &mut state {
                 state.ports = self.agent.files.ports(&name);
             }
-            let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_timer(&name)
+            let cause = if !machine.may_be_up(&name) && self.agent.fence.is_stopped_by_guard(&name)
             {
                 Cause::Known("the machine's lease was not renewed in time (Fence=)")
             } else if machine.is_explaining_crash(&name) {
@@ -195,14 +195,9 @@ impl Reconciler {
 
     /// Reads the machine's claims in the background. The planner releases those that no unit needs.
     fn recover_claims(&mut self) {
-        let machine = &self.driver.machine;
-        let has_started = machine.versions().any(|(name, version)| {
-            version.spec.requirements.fence
-                && (machine.is_launched(name) || machine.may_be_up(name))
-        });
         let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
         self.driver.spawn(async move {
-            agent.fence.recover(has_started).await;
+            agent.fence.recover().await;
             drop(results.send(TaskResult::Observed(Vec::new())));
         });
     }

@@ -3,13 +3,11 @@
 use std::sync::Arc;
 
 use records::Membership;
-use tokio::sync::{mpsc, watch};
-use tokio::task::JoinSet;
+use tokio::sync::watch;
 
 use crate::agent::{Agent, AgentError};
 use crate::last_schedule::keep_last_schedule;
 use crate::reconciler::Reconciler;
-use crate::task_result::TaskResult;
 
 impl Agent {
     /// Runs the units of this machine until the future is dropped, which stops no unit.
@@ -25,6 +23,7 @@ impl Agent {
         memberships: watch::Receiver<Membership>,
     ) -> Result<(), AgentError> {
         self.claims.follow(memberships.clone());
+        self.fence.follow_lease(memberships.clone());
         let mut reconciler = Reconciler::adopt(&self, memberships.clone()).await?;
         self.liveness.set_reconciler(reconciler.result_sender());
         let read_files = || self.files.read_all();
@@ -32,12 +31,9 @@ impl Agent {
         let last_schedule =
             keep_last_schedule(&self.files, machine.clone(), reconciler.units_to_save());
         let publisher = self.publisher.run(memberships.clone(), read_files);
-        let mut lease = JoinSet::new();
-        lease.spawn(Arc::clone(&self).follow_lease(reconciler.result_sender()));
         tokio::join!(
             Box::pin(reconciler.run()),
             Box::pin(publisher),
-            lease.join_all(),
             Box::pin(last_schedule),
             Box::pin(self.run_writer.run(&machine, self.systemd())),
             self.revision_file.keep_saved(&self.registry, memberships),
@@ -46,11 +42,5 @@ impl Agent {
             self.own_units.release_names()
         );
         Ok(())
-    }
-
-    /// Extends the time of fenced units with the lease. It needs a task of its own,
-    /// because the reconciler's task waits for the disk.
-    async fn follow_lease(self: Arc<Self>, results: mpsc::UnboundedSender<TaskResult>) {
-        self.fence.keep_lease_timer_armed(results).await;
     }
 }

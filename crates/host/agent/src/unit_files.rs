@@ -57,7 +57,7 @@ pub struct Directories {
     pub receipts: PathBuf,
     /// Marks of units that fleetd has started. Must not survive a reboot.
     pub marks: PathBuf,
-    /// Fencing tokens, drop-ins with credentials and the units of the machine's lease. systemd must
+    /// Fencing tokens, drop-ins with credentials and the files of the guard. systemd must
     /// look for units here, and the directory must not survive a reboot.
     pub runtime_units: PathBuf,
     /// Copies of credentials. Must be in memory.

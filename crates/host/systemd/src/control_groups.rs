@@ -1,4 +1,4 @@
-//! Reads the memory and processor time of units from their control groups (cgroup v2), and kills their
+//! Reads the memory and processor time of units from their control groups (cgroup v2), and lists their
 //! processes.
 //!
 //! systemd has the same figures, but two calls for each of many thousand units would keep PID 1 busy
@@ -9,7 +9,6 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::Bus;
@@ -47,17 +46,14 @@ fn below(mount: &Path, bus: Bus) -> PathBuf {
     }
 }
 
-/// Kills the processes of a unit without systemd's help. Returns whether it had any; they may have
-/// started further ones.
-pub fn kill_processes(bus: Bus, unit: &str) -> bool {
+/// Returns the processes of the selected units by name, without asking systemd.
+pub fn processes_of(bus: Bus, is_selected: impl Fn(&str) -> bool) -> BTreeMap<String, Vec<Pid>> {
     let root = root(bus).unwrap_or_else(|| below(LEGACY_MOUNT.as_ref(), bus));
-    let groups = of_units(&root, |name| name == unit);
-    let pids = Vec::from_iter(groups.iter().flat_map(|(_, group)| processes(group)));
-    for pid in &pids {
-        // it may have ended since
-        let _ = kill(*pid, Signal::SIGKILL);
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    for (name, group) in of_units(&root, is_selected) {
+        found.entry(name).or_default().extend(processes(&group));
     }
-    !pids.is_empty()
+    found
 }
 
 /// Returns the usage of the selected units that have processes, by name.

@@ -13,7 +13,6 @@ use model::{ActiveState, Ending};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, Semaphore};
-use tokio::time::Instant;
 use unitfile::UnitName;
 use zbus::wire::Type;
 use zbus::{Message, OwnedObjectPath, OwnedVariant};
@@ -268,8 +267,8 @@ impl Systemd for DbusSystemd {
         self.link_files(files).await
     }
 
-    async fn arm_lease_timer(&self, until: Instant) -> Result<bool, SystemdError> {
-        self.replace_lease_timer(until).await
+    fn uptime(&self) -> std::time::Duration {
+        crate::uptime()
     }
 
     async fn unit_path(&self) -> Result<Vec<PathBuf>, SystemdError> {

@@ -35,12 +35,11 @@ use std::fmt::Debug;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use model::Ending;
 use model::run::Run;
-use tokio::time::Instant;
 use unitfile::UnitName;
 
 mod change_queue;
@@ -56,7 +55,6 @@ mod install;
 mod job;
 mod journal;
 mod latest_run;
-mod lease_timer;
 mod object_path;
 mod own_job;
 mod process;
@@ -68,13 +66,12 @@ mod tools;
 
 pub use change_queue::{ChangeQueue, ChangedUnits};
 pub use connection::Bus;
-pub use control_groups::{ResourceUsage, kill_processes};
+pub use control_groups::{ResourceUsage, processes_of};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use error::SystemdError;
 pub use execution::Execution;
 pub use job::{Job, JobResult};
-pub use lease_timer::{LEASE_END_SERVICE, LEASE_GUARD_SERVICE, LEASE_TARGET, LeaseClock};
 pub use model::Status;
 pub use own_job::OwnJob;
 pub use shutdown_inhibitor::ShutdownInhibitor;
@@ -226,14 +223,8 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     /// reboot.
     async fn link(&self, files: &[PathBuf]) -> Result<(), SystemdError>;
 
-    /// Makes systemd stop all units that require [`LEASE_TARGET`] at the time `until`, even if this
-    /// process is dead or frozen by then. Replaces the time of the previous call, and starts the
-    /// target.
-    ///
-    /// Returns true if no timer was running, or if it elapsed before this call: the units may have
-    /// been stopped. If `until` has passed when systemd handles the call, the target does not stay
-    /// active.
-    async fn arm_lease_timer(&self, until: Instant) -> Result<bool, SystemdError>;
+    /// Returns the time since the boot of the machine, including suspensions. It never waits for systemd.
+    fn uptime(&self) -> Duration;
 
     /// Returns the directories in which systemd looks for unit files.
     async fn unit_path(&self) -> Result<Vec<PathBuf>, SystemdError>;
@@ -241,6 +232,14 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     /// Returns the queue of changed units. It has one consumer: entries are removed when they are
     /// read.
     fn changes(&self) -> Arc<ChangeQueue>;
+}
+
+/// The [`Systemd::uptime`] of this machine.
+pub fn uptime() -> Duration {
+    // the clock exists since Linux 2.6.39
+    nix::time::ClockId::CLOCK_BOOTTIME
+        .now()
+        .map_or(Duration::ZERO, Duration::from)
 }
 
 /// The pattern of all instances of a template, as systemd and journalctl understand it.

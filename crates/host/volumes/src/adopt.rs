@@ -1,8 +1,8 @@
 //! Lets a unit continue with a state that this machine has, or without data.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use model::Cluster;
-use model::volume::VolumeName;
+use model::volume::{State, VolumeName};
 use volume_plan::{Found, Location, find_states};
 
 use crate::Volumes;
@@ -18,7 +18,7 @@ impl Volumes {
     pub(crate) async fn adopt(
         &self,
         subject: &Subject,
-        wish: Wish,
+        wish: Wish<'_>,
         progress: &Progress,
     ) -> Result<String> {
         let _requests = self.lock(subject.names().map(Lock::Request)).await;
@@ -43,18 +43,61 @@ impl Volumes {
         ))
     }
 
-    fn select(&self, cluster: &Cluster, volume: &Volume, wish: Wish) -> Result<Option<Found>> {
+    fn select(&self, cluster: &Cluster, volume: &Volume, wish: Wish<'_>) -> Result<Option<Found>> {
         let mut all = find_states(cluster, &volume.name).into_iter();
         let newest = all
             .find(|it| it.machine == self.machine)
             .filter(|it| it.location != Location::Directory);
         Ok(match wish {
             Wish::Empty => None,
+            Wish::SetAside(paths) => {
+                let mut all = Place::find(volume)?.old_directories().into_iter();
+                let old = all
+                    .find(|old| paths.contains(&old.path))
+                    .with_context(|| self.lacks(volume))?;
+                Some(Found {
+                    machine: self.machine.clone(),
+                    state: old.state,
+                    written: old.written,
+                    location: Location::Old(old),
+                })
+            }
             Wish::Directory if has_entries(&Place::find(volume)?.directory) => {
                 Some(self.own_directory(&volume.name))
             }
             _ => newest.or_else(|| Some(self.own_directory(&volume.name))),
         })
+    }
+
+    /// Returns the path at which this machine has set all writes of a generation aside, for each volume.
+    pub(crate) fn find_set_aside(
+        &self,
+        subject: &Subject,
+        generations: &[u64],
+    ) -> Result<Vec<String>> {
+        let find = |(volume, generation): (&Volume, &u64)| {
+            let is_wanted =
+                |state: State| (state.generation, state.snapshot) == (*generation, State::END);
+            let mut all = Place::find(volume)?.old_directories().into_iter();
+            Ok(all
+                .rfind(|old| old.state.is_some_and(is_wanted))
+                .with_context(|| self.lacks(volume))?
+                .path)
+        };
+        subject
+            .volumes()
+            .iter()
+            .zip(generations)
+            .map(find)
+            .collect()
+    }
+
+    fn lacks(&self, volume: &Volume) -> String {
+        format!(
+            "machine {} does not have that state of {}; \"fleetctl volume list\" shows where data is set aside",
+            self.machine.short(),
+            volume.name
+        )
     }
 
     fn own_directory(&self, name: &VolumeName) -> Found {

@@ -14,6 +14,8 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::Volumes;
 use crate::operation::persist;
 use crate::progress::Progress;
+use crate::replication::Unprotected;
+use crate::requests::Wish;
 
 /// The pause before the next attempt to restore a backup.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -80,19 +82,44 @@ impl Volumes {
                 backup.id = id;
                 Ok(text)
             }
-            DataTask::Find(UnitBackup { unit, id, .. }) => self.find_backup(unit, id).await,
-            DataTask::Restore(UnitBackup { unit, id, .. }) => {
-                // while this machine was cut off, another one may have finished the step
-                let is_wanted = async {
-                    ensure!(
-                        self.registry.is_due(due).await?,
-                        "the deployment no longer needs this step"
-                    );
-                    Ok(())
-                };
-                self.restore(unit, unit, id, is_wanted, progress).await
+            DataTask::Find(backup) if backup.set_aside.is_empty() => {
+                self.find_backup(&backup.unit, &backup.id).await
             }
+            DataTask::Find(backup) => {
+                let subject = self.subject(backup.unit.as_str()).await?;
+                Ok(self.find_set_aside(&subject, &backup.set_aside)?.join(", "))
+            }
+            DataTask::Restore(backup) => match self.restore_step(due, backup).await {
+                // another attempt would keep the set down, and bring no replica back
+                Err(error) if error.is::<Unprotected>() => {
+                    Ok(format!("{}; WARNING: {error}", backup.describe()))
+                }
+                result => result,
+            },
             DataTask::Stop | DataTask::Load | DataTask::Unknown => bail!("no task of a holder"),
         }
+    }
+
+    async fn restore_step(&self, due: &DueStep, backup: &UnitBackup) -> Result<String> {
+        let (unit, progress) = (&backup.unit, &Progress::default());
+        // while this machine was cut off, another one may have finished the step
+        let is_wanted = async {
+            ensure!(
+                self.registry.is_due(due).await?,
+                "the deployment no longer needs this step"
+            );
+            Ok(())
+        };
+        if backup.set_aside.is_empty() {
+            return self
+                .restore(unit, unit, &backup.id, is_wanted, progress)
+                .await;
+        }
+        let subject = self.subject(unit.as_str()).await?;
+        let paths = self.find_set_aside(&subject, &backup.set_aside)?;
+        is_wanted.await?;
+        self.adopt(&subject, Wish::SetAside(&paths), progress)
+            .await?;
+        Ok(paths.join(", "))
     }
 }

@@ -17,6 +17,9 @@ pub(crate) fn root(volume: &VolumeName) -> PathBuf {
     Path::new(DIRECTORY).join(volume.file_name())
 }
 
+/// The name of the subvolume that units write to.
+pub(crate) const LIVE: &str = "live";
+
 pub(crate) fn file(volume: &VolumeName) -> PathBuf {
     root(volume).with_extension("img")
 }

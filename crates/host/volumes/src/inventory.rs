@@ -115,6 +115,9 @@ impl Volumes {
             // an operator may be adopting the directory
             let _request = self.lock([Lock::Request(name.clone())]).await;
             let expired = volume_plan::expired(&self.read_cluster().await?, name, &entry.old, now);
+            for old in &expired {
+                tracing::info!(volume = %name, path = old.path, "deleting data whose lifetime has ended");
+            }
             Task::Upkeep(
                 volume,
                 Upkeep::Expire(expired.into_iter().cloned().collect()),

@@ -1,8 +1,9 @@
 //! Follows the plan for one managed volume: observes, plans, and takes one step at a time.
 
-mod events;
+pub(crate) mod events;
 mod peers;
 mod pulling;
+mod writing;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -44,6 +45,8 @@ pub(crate) struct Keeper {
     failure: Option<Failure>,
     /// Whether the image keeps failing to mount.
     is_broken: bool,
+    /// Whether the latest change of the files was [`Step::Open`].
+    has_opened: bool,
 }
 
 /// A step that has failed.
@@ -65,6 +68,7 @@ impl Keeper {
             pulling,
             failure: None,
             is_broken: false,
+            has_opened: false,
         }
     }
 
@@ -78,6 +82,7 @@ impl Keeper {
             }
             if !self.volumes.managed_names().contains(&self.name) {
                 self.volumes.set_access(&self.name, None);
+                self.volumes.fence.forget_volume(&self.name);
                 self.pulling.forget(false);
                 self.pulling.publish(&self.volumes, &self.name).await;
                 return self.name;
@@ -156,6 +161,7 @@ impl Keeper {
             is_after_rollback: rollback.is_some_and(|it| it.elapsed() < ROLLBACK_TIME),
             custody: &custody,
             directory: self.directory(custody.size.is_some()),
+            is_open: self.is_open(),
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
             demand: volumes.demand(name),
             copied: self.pulling.copied,
@@ -212,6 +218,11 @@ impl Keeper {
     }
 
     async fn carry_out(&mut self, step: &Step, record: Option<&VolumeRecord>) -> Result<()> {
+        if *step == Step::Open {
+            self.put_under_guard().await?;
+        } else if step.ends_writing(&self.volumes.ledger.get(&self.name).custody) {
+            self.close().await?;
+        }
         let (volumes, name) = (&self.volumes, &self.name);
         if matches!(step, Step::Pull(_) | Step::Pack(_)) {
             volumes.ledger.update(name, |it| it.has_copy = true).await?;
@@ -238,6 +249,7 @@ impl Keeper {
             Step::Discard => Some(Change::Discard),
             Step::Pack(size) => Some(Change::Pack(size)),
             Step::Mount => Some(Change::Mount),
+            Step::Open => Some(Change::Open),
             Step::Relocate => Some(Change::Relocate),
             Step::Grow(size) => Some(Change::Grow(size)),
             Step::Unpack => Some(Change::Unpack),
@@ -246,7 +258,7 @@ impl Keeper {
         if let Some(change) = change {
             tracing::info!(volume = %name, ?change, "changing a volume");
             Task::Change(volume, change, history).run().await?;
-            self.is_broken = false;
+            (self.is_broken, self.has_opened) = (false, *step == Step::Open);
         }
         let noted = volumes.ledger.update(name, |entry| {
             entry.custody = entry.custody.after(step, record, unix_time());
@@ -287,6 +299,12 @@ impl Keeper {
             tracing::warn!(volume = %self.name, problem, "a step for a volume has failed: retrying");
         }
         let [shortest, longest] = RETRY_DELAYS;
+        // the units are down until the lease returns, and no longer
+        let longest = if step == Step::Open {
+            shortest
+        } else {
+            longest
+        };
         let earlier = self.failure.take().filter(|it| it.step == step);
         let (attempts, mut backoff) = earlier.map_or((0, Backoff::new(shortest, longest)), |it| {
             (it.attempts, it.backoff)

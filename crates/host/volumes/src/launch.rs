@@ -8,8 +8,9 @@ use tokio::process::{ChildStdin, ChildStdout};
 use crate::task::{Report, ResticTask, Task};
 
 /// A task must also start while the machine shuts down. restic removes its locks only after SIGINT.
-const PROPERTIES: [&str; 5] = [
+const PROPERTIES: [&str; 6] = [
     "DefaultDependencies=no",
+    "IgnoreOnIsolate=yes",
     "KillSignal=SIGINT",
     "TimeoutStopSec=10",
     "LogLevelMax=warning",

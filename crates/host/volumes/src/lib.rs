@@ -16,6 +16,8 @@
 //! | `place`, `images`, `files` | where a volume is, and its image; walks through its files |
 //! | `inventory` | finds the volumes on the disks, and publishes them |
 //! | `keeper` | follows the plan for one managed volume |
+//! | `in_sync` | vouches for the replicas that keep up |
+//! | `replication` | waits for replicas, before a shutdown and after a restore |
 //! | `backup` | makes, finds, verifies, restores and deletes backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |
 //! | `adopt` | continues with a state that the machine has |
@@ -28,6 +30,7 @@ mod backup;
 mod deployments;
 mod files;
 mod images;
+mod in_sync;
 mod inventory;
 mod keeper;
 mod launch;
@@ -37,6 +40,7 @@ mod operation;
 mod place;
 mod progress;
 mod protocol;
+mod replication;
 mod requests;
 mod sessions;
 pub mod task;

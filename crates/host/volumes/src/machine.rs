@@ -8,7 +8,6 @@ use std::ops::Deref;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use agent::{CredentialSource, VolumeLink};
 use anyhow::{Context, Result};
@@ -18,16 +17,11 @@ use model::volume::{Access, VolumeName, VolumeRecord, VolumeRecords, permit_path
 use parking_lot::Mutex;
 use records::{Membership, RecordKind, Registry};
 use tokio::sync::{OwnedMutexGuard, watch};
-use tokio::time::timeout;
 use volume_plan::Demand;
 
 use crate::ledger::{Entries, Ledger};
 
 const LEDGER: &str = "/var/lib/fleet/volumes.json";
-
-/// How long a machine that leaves waits until another one asks for a replicated volume, and until that
-/// one has the last writes.
-const HANDOVER_TIMEOUTS: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(10)];
 
 /// What the volumes of a machine need.
 pub struct Options {
@@ -43,6 +37,8 @@ pub struct Options {
     pub credentials: Option<Arc<dyn CredentialSource>>,
     /// The connection to the agent.
     pub link: VolumeLink,
+    /// The connection to the guard.
+    pub fence: Arc<agent::Fence>,
     /// Runs the commands of `VolumeDump=`.
     pub executor: Arc<dyn agent::Executor>,
 }
@@ -59,6 +55,7 @@ pub struct Shared {
     pub(crate) cluster: Option<ClusterHandle>,
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
     pub(crate) link: VolumeLink,
+    pub(crate) fence: Arc<agent::Fence>,
     pub(crate) executor: Arc<dyn agent::Executor>,
     pub(crate) ledger: Ledger,
     /// The managed volumes, and this machine's inventory.
@@ -105,6 +102,7 @@ impl Volumes {
             cluster,
             credentials,
             link,
+            fence,
             executor,
         } = options;
         Volumes(Arc::new(Shared {
@@ -114,6 +112,7 @@ impl Volumes {
             cluster,
             credentials,
             link,
+            fence,
             executor,
             ledger: Ledger::new(LEDGER.into()),
             records: watch::Sender::default(),
@@ -139,8 +138,10 @@ impl Volumes {
         self.records.send_replace(watch.records().clone());
         let interrupted = self.lock([Lock::Interrupted]).await;
         let end_interrupted = async {
-            crate::operation::OwnOperation::fail_interrupted(&self.registry, &self.machine).await;
+            let resumed =
+                crate::operation::OwnOperation::interrupted(&self.registry, &self.machine).await;
             drop(interrupted);
+            self.resume(resumed).await;
             std::future::pending().await
         };
         self.is_loaded.send_replace(true);
@@ -155,38 +156,13 @@ impl Volumes {
             never = Box::pin(end_interrupted) => never,
             never = self.run_keepers() => never,
             never = self.keep_inventory() => never,
+            never = Box::pin(self.vouch_for_replicas()) => never,
             never = self.keep_up() => never,
             never = self.back_up_on_time() => never,
             never = self.serve_deployments() => never,
             result = self.forward_sessions() => result?,
         };
         match never {}
-    }
-
-    /// Gives the replicated volumes to the next machines, after all units have stopped.
-    #[boxed::future]
-    pub async fn hand_over(&self) {
-        self.link.users.send_replace(Some(Vec::new()));
-        let is_own =
-            |it: &VolumeRecord| it.machine == self.machine && it.size.is_some() && !it.ended;
-        let mut records = self.records.subscribe();
-        let [asked, copied] = HANDOVER_TIMEOUTS;
-        let all_asked = |it: &VolumeRecords| {
-            it.all
-                .values()
-                .all(|it| !is_own(it) || it.transfer.is_some())
-        };
-        let _ = timeout(asked, records.wait_for(all_asked)).await;
-        let all_taken = |it: &VolumeRecords| {
-            it.all
-                .values()
-                .all(|it| !is_own(it) || it.transfer.is_none())
-        };
-        if timeout(copied, records.wait_for(all_taken)).await.is_err() {
-            tracing::warn!(
-                "leaving before another machine has the last writes of a replicated volume"
-            );
-        }
     }
 }
 
@@ -257,13 +233,41 @@ impl Shared {
     pub(crate) fn demand(&self, name: &VolumeName) -> Demand {
         let users = self.users_of(name);
         let assigned = users.iter().filter(|it| it.is_assigned);
-        let modes =
-            assigned.filter_map(|it| Some(it.version.spec.requirements.volumes.as_ref()?.mode));
+        let options = assigned.filter_map(|it| it.version.spec.requirements.volumes.as_ref());
+        let modes = options.clone().map(|it| it.mode);
         Demand {
             mode: modes.max_by_key(|mode| (mode.is_managed(), mode.size())),
+            keep_replaced: options.filter_map(|it| it.keep_replaced).max(),
             has_units: !users.is_empty(),
             is_up: users.iter().any(|it| it.is_up),
         }
+    }
+
+    /// Whether systemd may start the units of a volume. That outlasts a restart of fleetd.
+    pub(crate) fn is_permitted(name: &VolumeName) -> bool {
+        Path::new(crate::RUNTIME_DIRECTORY)
+            .join(permit_path(name))
+            .exists()
+    }
+
+    /// The replicated volumes that the records give to this machine.
+    pub(crate) fn held_replicated(&self) -> BTreeMap<VolumeName, VolumeRecord> {
+        let records = self.records.borrow();
+        let held = records.all.iter().filter(|(_, record)| {
+            record.machine == self.machine && record.size.is_some() && !record.ended && !record.lost
+        });
+        held.map(|(name, record)| (name.clone(), record.clone()))
+            .collect()
+    }
+
+    /// Reads the present record of a volume, its holder and its replicas.
+    pub(crate) async fn read_volume(&self, name: &VolumeName) -> Result<model::Cluster> {
+        let record = self.record(name).context("it has no record")?;
+        let replicas = Vec::from_iter(&record.replicas);
+        Ok(self
+            .registry
+            .volume(name, &record.machine, &replicas)
+            .await?)
     }
 
     /// Tells systemd and the agent what the units of a volume may do. Returns whether that is new.
@@ -327,6 +331,12 @@ pub(crate) struct Changes {
 }
 
 impl Changes {
+    pub(crate) async fn until(&mut self, condition: impl Fn() -> bool) {
+        while !condition() {
+            self.next().await;
+        }
+    }
+
     /// Cancel safe.
     pub(crate) async fn next(&mut self) {
         tokio::select! {

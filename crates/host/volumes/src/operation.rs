@@ -44,13 +44,20 @@ impl<'a> OwnOperation<'a> {
             VolumeAction::Restore { unit, .. } => {
                 (Kind::Restore, unit, &[Fetch, Replace, AwaitReady])
             }
-            VolumeAction::Adopt { unit, .. } => (Kind::Adopt, unit, &[Replace]),
+            VolumeAction::Adopt { unit, .. } | VolumeAction::AdoptOld { unit, .. } => {
+                (Kind::Adopt, unit, &[Replace])
+            }
             _ => return Ok(None),
         };
         let step = |it: &Action| Ok(Step::new(unit.parse()?, *it).on(Some(machine)));
         let steps = actions.iter().map(step).collect::<Result<_>>()?;
         let begun = registry.begin_operation(Operation {
             pending_timeout: PLACEMENT_LIMIT,
+            request: if kind == Kind::Restore {
+                serde_json::to_string(action)?
+            } else {
+                String::new()
+            },
             ..Operation::new(kind, unit, author, steps, unix_time())
         });
         Ok(begun.await?.map(|record| OwnOperation {
@@ -60,23 +67,41 @@ impl<'a> OwnOperation<'a> {
         }))
     }
 
-    /// Fails the steps that an earlier process of fleetd has left open.
-    pub(crate) async fn fail_interrupted(registry: &'a Registry, machine: &'a MachineId) {
+    /// Returns the restores that an earlier process of fleetd has left open, and fails all other work.
+    pub(crate) async fn interrupted(
+        registry: &'a Registry,
+        machine: &'a MachineId,
+    ) -> Vec<(Self, VolumeAction)> {
         let cluster = persist(|| registry.snapshot(&[RecordKind::Operations])).await;
+        let mut resumable = Vec::new();
         for mut record in cluster.operations.into_values() {
-            if record.step_of(machine).is_some() {
-                let (id, unit) = (machine.short(), &record.subject);
-                let problem =
-                    anyhow!("fleetd on machine {id} has restarted; see \"fleetctl why {unit}\"");
-                OwnOperation {
-                    registry,
-                    machine,
-                    record,
+            if record.step_of(machine).is_none() {
+                continue;
+            }
+            let operation = OwnOperation {
+                registry,
+                machine,
+                record,
+            };
+            match serde_json::from_str(&operation.record.request) {
+                Ok(action) => resumable.push((operation, action)),
+                _ => {
+                    let (id, unit) = (machine.short(), &operation.record.subject);
+                    let problem = anyhow!(
+                        "fleetd on machine {id} has restarted; see \"fleetctl why {unit}\""
+                    );
+                    operation.report(|_| true, &Err(problem)).await;
                 }
-                .report(|_| true, &Err(problem))
-                .await;
             }
         }
+        resumable
+    }
+
+    /// The unit, if the operation has begun to replace its data, and the time of the request by this
+    /// machine's clock in microseconds.
+    pub(crate) fn replacing(&self) -> Option<(&str, u128)> {
+        let unit = self.record.begun_replacement()?.unit.as_str();
+        Some((unit, u128::from_str_radix(&self.record.id, 16).ok()? / 1000))
     }
 
     /// Does the work unless the operation is cancelled, and returns its result at the operation's end.

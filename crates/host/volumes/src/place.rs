@@ -69,6 +69,8 @@ pub(crate) struct Label {
     pub(crate) state: Option<State>,
     /// See [`OldDirectory::written`].
     pub(crate) written: Option<u64>,
+    /// See [`OldDirectory::since`], for a directory that has left the image and got a later name.
+    pub(crate) since: Option<u64>,
 }
 
 impl Label {
@@ -168,13 +170,17 @@ impl Place {
             let name = entry.file_name();
             let (kind, since) = name.to_str()?.split_once('-')?;
             let mut kinds = [OldKind::Moved, OldKind::Replaced].into_iter();
-            let Label { state, written } = Label::read(&entry.path()).unwrap_or_default();
+            let Label {
+                state,
+                written,
+                since: first,
+            } = Label::read(&entry.path()).unwrap_or_default();
             Some(OldDirectory {
                 state,
                 written,
                 path: entry.path().to_str()?.to_owned(),
                 kind: kinds.find(|it| it.as_str() == kind)?,
-                since: since.parse().ok()?,
+                since: first.or(since.parse().ok())?,
             })
         }));
         all.sort_by_key(|it| it.since);
@@ -183,7 +189,13 @@ impl Place {
 
     /// A name for a directory that is set aside now.
     pub(crate) fn old_name(&self, kind: OldKind) -> String {
-        let next = self.old_directories().last().map_or(0, |it| it.since + 1);
+        let time_in_name = |old: &OldDirectory| old.path.rsplit('-').next()?.parse::<u64>().ok();
+        let next = self
+            .old_directories()
+            .iter()
+            .filter_map(time_in_name)
+            .max()
+            .map_or(0, |time| time + 1);
         format!(
             "{}-{}",
             kind.as_str(),

@@ -56,7 +56,9 @@ impl Subject {
 
 /// The data with which a unit continues.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish {
+pub(crate) enum Wish<'a> {
+    /// The directories that were set aside at these paths, one for each volume.
+    SetAside(&'a [String]),
     /// None.
     Empty,
     /// The machine's newest state.
@@ -102,6 +104,51 @@ impl Volumes {
             }
             None => Box::pin(self.act(action, None, progress)).await,
         }
+    }
+
+    /// Carries out the requests that an earlier process of fleetd has begun. Their clients have left.
+    pub(crate) async fn resume(&self, interrupted: Vec<(OwnOperation<'_>, VolumeAction)>) {
+        // the request needs a membership, and the machine's units
+        let _ = self.link.users.subscribe().wait_for(Option::is_some).await;
+        let progress = &Progress::default();
+        for (operation, action) in interrupted {
+            let work = Box::pin(async {
+                match operation.replacing() {
+                    Some((unit, since)) => self.finish_replacement(unit, since).await,
+                    None => self.act(action, Some(&operation), progress).await,
+                }
+            });
+            if let Err(error) = operation.carry_out(work, progress).await {
+                tracing::warn!(%error, "an interrupted restore has failed");
+            }
+        }
+    }
+
+    /// Finds out what has become of a restore that was interrupted at its last step. It is not repeated,
+    /// because the unit may have written since.
+    async fn finish_replacement(&self, unit: &str, since: u128) -> Result<String> {
+        for name in self.subject(unit).await?.names() {
+            self.changes()
+                .until(|| self.ledger.get(&name).custody.claim.is_none())
+                .await;
+            // the branch is the time of the claim
+            let is_claimed = u128::from(self.ledger.get(&name).custody.branch) >= since;
+            ensure!(
+                is_claimed
+                    && self
+                        .record(&name)
+                        .is_some_and(|record| record.lineage().is_root()),
+                "fleetd on machine {} has restarted, and has not replaced {name}; try again",
+                self.machine.short()
+            );
+            self.await_protection(
+                &name,
+                self.count_replicas(&name).await?,
+                &Progress::default(),
+            )
+            .await?;
+        }
+        Ok("its backup".to_owned())
     }
 
     async fn act(
@@ -157,6 +204,15 @@ impl Volumes {
                 self.adopt(&self.subject(&unit).await?, wish, progress)
                     .await
             }
+            VolumeAction::AdoptOld { unit, paths } => {
+                may_stop.await?;
+                self.adopt(
+                    &self.subject(&unit).await?,
+                    Wish::SetAside(&paths),
+                    progress,
+                )
+                .await
+            }
             VolumeAction::Remove { volume, old } => self.remove(&volume.parse()?, old).await,
         }
     }
@@ -175,8 +231,8 @@ impl Volumes {
             .context("it has no managed volume")
     }
 
-    /// Claims all volumes of a unit with one note, and waits until their keepers have installed them.
-    /// Each source comes with its state, if that is known.
+    /// Claims all volumes of a unit with one note, and waits until their keepers have installed them
+    /// and they have as many replicas as before. Each source comes with its state, if that is known.
     pub(crate) async fn claim(
         &self,
         subject: &Subject,
@@ -187,6 +243,13 @@ impl Volumes {
             sources.len() == subject.options.names.len(),
             "not all volumes are ready"
         );
+        let mut replicated = Vec::new();
+        for name in subject
+            .names()
+            .filter(|_| subject.options.mode.size().is_some())
+        {
+            replicated.push((self.count_replicas(&name).await?, name));
+        }
         let custodies = self.lock(subject.names().map(Lock::Custody)).await;
         let mut stamps = Vec::new();
         let note = |all: &mut Entries| {
@@ -218,6 +281,9 @@ impl Volumes {
                 held == stamp,
                 "another machine has taken {name} meanwhile; try again"
             );
+        }
+        for (count, name) in replicated {
+            self.await_protection(&name, count, progress).await?;
         }
         Ok(())
     }

@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::http::Request;
 use futures_util::{StreamExt, stream};
 use model::MachineId;
+use model::volume::VolumeName;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -21,7 +22,6 @@ use tokio_util::task::AbortOnDropHandle;
 use volume_plan::Pass;
 
 use crate::Volumes;
-use crate::ledger::Entries;
 use crate::protocol::{Session, socket_path};
 use crate::task::Task;
 
@@ -46,6 +46,22 @@ impl Volumes {
                 }
             });
         }
+    }
+
+    /// Whether the directory has this generation. A claim replaces it only after the record has changed.
+    fn may_send(&self, name: &VolumeName, generation: u64, pass: Pass) -> bool {
+        let custody = self.ledger.get(name).custody;
+        let is_valid = || {
+            self.record(name)
+                .is_some_and(|record| record.generation == generation)
+        };
+        custody
+            .held
+            .is_some_and(|held| held.generation == generation)
+            && match pass {
+                Pass::Live => custody.claim.is_none() || is_valid(),
+                Pass::Final => custody.claim.is_none() && custody.released,
+            }
     }
 
     async fn forward(&self, stream: UnixStream) -> Result<()> {
@@ -96,15 +112,10 @@ impl Volumes {
                 takes_holes,
             } => {
                 let volume = self.ledger.volume(&name);
-                let may_send = move |entries: &Entries| {
-                    entries.get(&name).map(|it| it.custody).is_some_and(|it| {
-                        it.held.is_some_and(|held| held.generation == generation)
-                            && it.claim.is_none()
-                            && (it.released || pass == Pass::Live)
-                    })
-                };
-                let mut entries = self.ledger.entries.subscribe();
-                let noted = timeout(NOTE_TIMEOUT, entries.wait_for(&may_send))
+                let volumes = self.clone();
+                let may_send = move || volumes.may_send(&name, generation, pass);
+                let mut changes = self.changes();
+                let noted = timeout(NOTE_TIMEOUT, changes.until(&may_send))
                     .await
                     .is_ok();
                 let held = self.ledger.get(&volume.name).custody.state();
@@ -120,7 +131,7 @@ impl Volumes {
                         to,
                         takes_holes,
                     },
-                    Some((entries, may_send)),
+                    Some((changes, may_send)),
                 )
             }
         };
@@ -134,7 +145,7 @@ impl Volumes {
         });
         let is_given_up = async move {
             match held {
-                Some((mut entries, may_send)) => drop(entries.wait_for(|it| !may_send(it)).await),
+                Some((mut changes, may_send)) => changes.until(|| !may_send()).await,
                 None => std::future::pending().await,
             }
         };

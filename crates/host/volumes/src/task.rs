@@ -9,6 +9,7 @@
 //! | `command` | runs programs |
 //! | `connect` | a task's end of a session |
 //! | `prepare`, `directory`, `old` | replaces the directory of a volume; sets states aside |
+//! | `writing` | opens and closes the directory for writing |
 //! | `owners` | keeps the names of owners |
 //! | `rsync` | copies a directory from its holder |
 //! | `pool` | the image with btrfs that contains a replicated volume |
@@ -32,6 +33,7 @@ mod rsync;
 mod send;
 mod snapshots;
 mod subvolumes;
+mod writing;
 
 use std::fs::File;
 use std::io::{self, BufRead, Read, Write};
@@ -64,6 +66,10 @@ pub(crate) enum Task {
     Change(Volume, Change, Box<History>),
     /// Looks after a volume, beside these changes.
     Upkeep(Volume, Upkeep),
+    /// Ends all writing to a volume.
+    Close(Volume),
+    /// Ends the writers of a volume, and reports a snapshot with all writes of this generation.
+    LastSnapshot(Volume, State),
     /// Uses a repository.
     Restic(Box<Repository>, ResticTask),
     /// Serves a session: lets a machine read this generation of a volume.
@@ -75,7 +81,7 @@ pub(crate) enum Task {
         to: MachineId,
         takes_holes: bool,
     },
-    /// Serves a session: lets a machine copy this machine's replica of this generation.
+    /// Serves a session: lets a machine copy this machine's replica, up to this generation.
     SendReplica(Volume, u64),
     /// Serves a session: lets a machine use the backups on this one.
     KeepBackups,
@@ -93,6 +99,7 @@ pub(crate) enum Change {
     Discard,
     Pack(u64),
     Mount,
+    Open,
     Relocate,
     Grow(u64),
     Unpack,
@@ -113,7 +120,7 @@ pub(crate) enum Upkeep {
     Remove,
     /// Deletes all that was set aside.
     RemoveOld,
-    /// Deletes these directories, which moves have left behind.
+    /// Deletes these directories, whose time is over.
     Expire(Vec<OldDirectory>),
 }
 
@@ -128,6 +135,8 @@ pub(crate) enum Report {
     Found(Replica),
     /// A snapshot that the sender has just sent or confirmed.
     Replica(Replica),
+    /// A snapshot begins to arrive.
+    Receiving,
     /// The next snapshot does not fit beside the newest one.
     Obstructed,
     /// The replica is as recent as the holder could make it.
@@ -178,6 +187,11 @@ impl Task {
             Task::ProbeBtrfs => pool::probe(),
             Task::Change(volume, change, history) => change.carry_out(&volume, &history),
             Task::Upkeep(volume, upkeep) => directory::keep_up(&Place::find(&volume)?, upkeep),
+            Task::Close(volume) => writing::close(&Place::find(&volume)?),
+            Task::LastSnapshot(volume, held) => {
+                writing::quiesce(&Place::find(&volume)?)?;
+                send::take_last_snapshot(&volume, held)
+            }
             Task::Restic(repository, task) => backup::carry_out(&repository, task),
             Task::Send {
                 volume,
@@ -225,6 +239,7 @@ impl Change {
             Change::Discard => directory::discard(&place, history),
             Change::Pack(size) => directory::pack(&place, size, history),
             Change::Mount => directory::mount(&place, history),
+            Change::Open => writing::open(&place),
             Change::Relocate => directory::relocate(&place),
             Change::Grow(size) => pool::Pool::require(&place.name)?.grow(size),
             Change::Unpack => directory::copy_to_restored(&place, &place.directory),

@@ -4,8 +4,8 @@
 //! stopped. The record `claim/<unit>` names the machine that may be running the unit; meanwhile no
 //! other machine can claim it.
 //!
-//! A machine whose lease expires stops its claimed units by a timer in systemd, which works without
-//! fleetd and without a network. The leader deletes the claim of a lost machine once the timer must
+//! A machine whose lease expires stops its claimed units by its guard, a process that works without
+//! fleetd and without a network. The leader deletes the claim of a lost machine once the guard must
 //! have stopped the unit, or when the machine has booted again; see
 //! [`ClaimExpiry`](crate::ClaimExpiry). A copy of the machine has another boot ID, too: it does not
 //! register before the units of the original must have stopped.
@@ -29,13 +29,13 @@ use crate::{Machine, MachineId};
 /// stop timeout, in case the machine is configured otherwise.
 pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The time that systemd needs for its jobs and the inaccuracy of its timers. With the drift of a
+/// The time that the guard may need to notice and kill a late unit. With the drift of a
 /// short lease, it stays below two seconds: claims count whole seconds.
 const STOP_OVERHEAD: Duration = Duration::from_millis(1900);
 
 /// How long a unit with `VolumeMode=replicate` may take to stop when the lease has ended. It is killed
 /// after that: the next machine continues without its last writes in any case.
-const REPLICATED_STOP_TIME: Duration = Duration::from_secs(1);
+pub const REPLICATED_STOP_TIME: Duration = Duration::from_secs(1);
 
 /// The longest stop timeout that is accepted, in seconds: 30 years.
 const MAX_STOP_TIMEOUT: u64 = 1_000_000_000;

@@ -64,6 +64,9 @@ pub struct Operation {
     /// Why it was cancelled.
     #[serde(skip_serializing_if = "is_default")]
     pub cancellation: String,
+    /// The request in JSON, if its machine can take it up again after a restart.
+    #[serde(skip_serializing_if = "is_default")]
+    pub request: String,
     /// A step begins when the earlier ones have succeeded. All starts begin with the request.
     pub steps: Vec<Step>,
     /// The revision of the record's last write.

@@ -10,6 +10,7 @@
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
+//! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=` |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -31,7 +32,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: DATA_STEPS,
+        latest: SET_ASIDE,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.
@@ -136,6 +137,10 @@ pub const NETWORK: u32 = 5;
 /// The protocol that has added the vault, with the front and the alarms. An earlier leader would neither
 /// renew certificates nor send alarms.
 pub const VAULT: u32 = 5;
+
+/// The protocol that has added the return to data that was set aside. In such a step of a deployment, an
+/// earlier release would restore a backup.
+pub const SET_ASIDE: u32 = 6;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

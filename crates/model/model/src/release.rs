@@ -11,6 +11,7 @@ pub enum Release {
     V1_2,
     V1_3,
     V1_4,
+    V1_5,
 }
 
 impl Release {

@@ -38,6 +38,14 @@ impl Unit {
     }
 }
 
+impl Requirements {
+    /// Whether a stand-in could run on another machine than the data of its unit. Such a unit is updated
+    /// without one.
+    pub fn stand_in_lacks_data(&self) -> bool {
+        self.has_stand_in && self.sticky && self.machine_id.is_none()
+    }
+}
+
 /// Why a unit cannot run beside its stand-in.
 pub(crate) fn refusal(unit: &UnitName, file: &UnitFile, it: &Requirements) -> Option<String> {
     let kind = file.values(SECTION, QUADLET).last();

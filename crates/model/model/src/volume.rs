@@ -23,8 +23,8 @@ pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
 pub use protection::{Directory, Level, Protection};
 pub use records::{
-    CopyFailure, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer, VolumeChange,
-    VolumeRecord, VolumeRecords,
+    CopyFailure, InSync, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer,
+    VolumeChange, VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
 pub use size::{Shortfall, shortfalls, shortfalls_of};
@@ -78,6 +78,8 @@ pub struct Volumes {
     pub verify_times: Vec<String>,
     /// `VolumeDump=`.
     pub dump: Option<String>,
+    /// `VolumeKeepReplacedSec=`.
+    pub keep_replaced: Option<Duration>,
 }
 
 /// What becomes of the volumes of a unit that leaves its machine.

@@ -71,6 +71,20 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
     if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
         state.departure = Some(departure(&state.units, limits, now));
     }
+    wait_for_fenced_units(state, now);
+}
+
+/// Postpones the end of a departure while a fenced unit stops. The lease ends with the departure, and
+/// the guard would then kill the unit before a replica has its last writes.
+fn wait_for_fenced_units(state: &mut State, now: Duration) {
+    const POSTPONEMENT: Duration = Duration::from_secs(2);
+    let is_stopping =
+        |unit: &Unit| unit.is_fenced() && unit.may_be_up() && unit.attempt.failure.is_none();
+    if let Some(departure) = &mut state.departure
+        && state.units.values().any(is_stopping)
+    {
+        departure.deadline = departure.deadline.max(now + POSTPONEMENT);
+    }
 }
 
 /// Returns the templates that neither the schedule nor a unit of the machine refers to. A template has no

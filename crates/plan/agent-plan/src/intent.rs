@@ -130,7 +130,7 @@ impl Basis {
 /// How long a machine that leaves waits for its units.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct LeaveLimits {
-    /// For the units to stop.
+    /// For the units to stop. Fenced units take as long as systemd lets them.
     pub stop: Duration,
     /// For other machines to start units with `MoveOrder=start-first`.
     pub handover: Duration,
@@ -148,7 +148,7 @@ impl LeaveLimits {
         }
     }
 
-    /// The limits before a shutdown of the machine. Only jobs hold it up: they may be lost otherwise.
+    /// The limits before a shutdown of the machine. Only jobs and fenced units hold it up.
     pub fn before_shutdown() -> LeaveLimits {
         LeaveLimits {
             stop: Duration::from_secs(10),

@@ -22,7 +22,7 @@
 //! | `hold` | Which claims, on fenced units and on addresses, does the machine acquire and release? |
 //!
 //! Health checks run beside the plans: [`Machine::checks`] lists them, and `unit::health` judges their
-//! results.
+//! results. [`guard`] decides for the process that ends fenced units without fleetd.
 //!
 //! A new rule is a [`Wait`] or an [`Action`], in the stage that it belongs to, with a scenario in
 //! `tests/scenarios`.
@@ -34,6 +34,7 @@ mod claims;
 mod decide;
 mod failure;
 mod follow;
+pub mod guard;
 mod hold;
 mod inquiry;
 mod intent;
@@ -63,5 +64,5 @@ pub use phase::Phase;
 pub use plan::{Action, Note, Plan};
 pub use time::Time;
 pub use version::{FileState, Version};
-pub use volumes::VolumeUser;
+pub use volumes::{VolumeUser, volume_wait};
 pub use wait::Wait;

@@ -27,8 +27,8 @@ pub enum Observation {
     Dependency(UnitName, Status),
     /// systemd was reloaded, as after the installation of a package.
     Reloaded,
-    /// systemd has stopped the fenced units, because the machine's lease had expired.
-    LeaseExpired,
+    /// The guard stops a fenced unit or has stopped it, because the machine's lease had expired.
+    LeaseExpired(UnitName),
     /// The claims of this machine, by their names.
     Claims(BTreeMap<UnitName, Hold>),
     /// The machine has acquired this claim, or could not.

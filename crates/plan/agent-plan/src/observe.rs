@@ -36,7 +36,7 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
         }
         Observation::Dependency(name, status) => drop(state.dependencies.insert(name, status)),
         Observation::Reloaded => state.has_new_units = true,
-        Observation::LeaseExpired => lease_expired(state),
+        Observation::LeaseExpired(name) => lease_expired(state, name),
         Observation::Claims(held) => {
             state.claims.held = held;
             state.claims.update_problems(&mut state.changed);
@@ -382,17 +382,17 @@ fn start_ended(unit: &mut Unit, result: StartResult) {
     unit.advance(Transition::StartEnded);
 }
 
-/// Makes the fenced units count as not started, so that they start again if they still belong to this
-/// machine.
-fn lease_expired(state: &mut State) {
-    for (name, unit) in state.units.iter_mut().filter(|(_, unit)| unit.is_fenced()) {
-        if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
-            *is_revoked = true;
-        } else if unit.phase.is_launched() {
-            stopped_with_lease(unit);
-            state.notes.push((name.clone(), Note::NotLaunched));
-            state.changed.insert(name.clone());
-        }
+/// Makes a fenced unit count as not started, so that it starts again if it still belongs to this machine.
+fn lease_expired(state: &mut State, name: UnitName) {
+    let Some(unit) = state.units.get_mut(&name).filter(|unit| unit.is_fenced()) else {
+        return;
+    };
+    if let Some(Operation::Start { is_revoked }) = &mut unit.attempt.operation {
+        *is_revoked = true;
+    } else if unit.phase.is_launched() {
+        stopped_with_lease(unit);
+        state.notes.push((name.clone(), Note::NotLaunched));
+        state.changed.insert(name);
     }
 }
 

@@ -61,10 +61,15 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
 
 /// Why a unit must not start because of its volumes.
 pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
+    volume_wait(&state.volumes, spec)
+}
+
+/// Why no process may run in the context of a unit because of its volumes.
+pub fn volume_wait(access: &BTreeMap<VolumeName, Access>, spec: &UnitSpec) -> Option<Wait> {
     let is_managed = spec.requirements.managed_volumes().is_some();
     let mut names = spec.requirements.volume_names().iter();
     names.find_map(|name| {
-        let reason = match state.volumes.get(name) {
+        let reason = match access.get(name) {
             Some(Access::Granted) => return None,
             Some(Access::Waiting(reason) | Access::Revoked(reason)) => reason.as_str(),
             None if is_managed => "looking for its data",

@@ -2,9 +2,10 @@
 
 use model::deployment::{
     Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, Phase,
-    UnitBackup,
+    Progress, UnitBackup,
 };
-use model::protocol::DATA_STEPS;
+use model::protocol::{DATA_STEPS, SET_ASIDE};
+use model::volume::State;
 use model::{Cluster, DesiredState, Kind, Requirements};
 
 use crate::request::Files;
@@ -19,11 +20,7 @@ pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -
         let names = &present.managed_volumes()?.names;
         let has_data = names.iter().all(|it| cluster.volumes.managed(it).is_some());
         let is_wanted = has_data && requirements(unit)?.volumes?.backup_before_deployment;
-        is_wanted.then_some(UnitBackup {
-            unit: unit.name.clone(),
-            volume: names.first()?.clone(),
-            id: String::new(),
-        })
+        is_wanted.then_some(UnitBackup::new(unit.name.clone(), names.first()?.clone()))
     };
     let changes_job = std::cell::LazyCell::new(|| {
         let changed = content.units.iter().filter(|it| it.action.is_change());
@@ -66,7 +63,7 @@ pub(crate) fn check_replacement(latest: &Deployment, request: &Request) -> Optio
 
 impl Request {
     /// Makes an undo also return the data, to the backups before the first deployment that it takes
-    /// back. A later backup may have another schema.
+    /// back and that was not rolled back. A later backup may have another schema.
     ///
     /// # Errors
     /// If that deployment lacks a backup, or the cluster cannot restore one.
@@ -81,15 +78,24 @@ impl Request {
         let undone = (target + 1..=latest).map(|it| set.get(it).ok_or(UndoError::NotKept(it)));
         let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
         undone.retain(|it| it.has_reached_units());
-        let first = undone.first().ok_or(UndoError::NothingSince(target))?;
-        if first.restores_data() {
-            return Err(UndoError::Restored(first.number));
+        // the programs of the target have gone on writing after these
+        while let [first, next, ..] = undone[..]
+            && next.undoes.is_none()
+            && has_left_nothing(cluster, first)
+        {
+            undone.remove(0);
         }
-        let made = backups_of(first).filter(|it| !it.id.is_empty());
-        self.restores = made
-            .filter(|it| self.units.contains_key(&it.unit))
-            .cloned()
-            .collect();
+        let first = undone.first().ok_or(UndoError::NothingSince(target))?;
+        self.restores = if first.restores_data() {
+            self.replaced_by(first, target, cluster)?
+        } else {
+            backups_of(first)
+                .filter(|it| !it.id.is_empty())
+                .cloned()
+                .collect()
+        };
+        self.restores.retain(|it| self.units.contains_key(&it.unit));
+        self.data_before = Some(first.number);
         if self.restores.is_empty() {
             return Err(UndoError::NoBackup(first.number));
         }
@@ -98,17 +104,92 @@ impl Request {
                 return Err(UndoError::NoBackupOf(first.number, unit.clone()));
             }
         }
-        for UnitBackup { unit, volume, .. } in &self.restores {
+        for UnitBackup {
+            unit,
+            volume,
+            replaced,
+            ..
+        } in &mut self.restores
+        {
             let requirements = Requirements::from_unit_file(unit, &self.units[unit].file);
             let volumes = requirements.managed_volumes();
             match volumes.filter(|it| it.names.contains(volume)) {
                 Some(it) if it.dump.is_some() => return Err(UndoError::Dump(unit.clone())),
-                Some(_) => {}
+                Some(volumes) => {
+                    let generation = |name| Some(cluster.volumes.managed(name)?.generation);
+                    *replaced = volumes
+                        .names
+                        .iter()
+                        .map(generation)
+                        .collect::<Option<_>>()
+                        .unwrap_or_default();
+                }
                 None => return Err(UndoError::NoBackupOf(first.number, unit.clone())),
             }
         }
         Ok(self)
     }
+
+    /// The data that an earlier undo has set aside. A repeated command must not bring it back by
+    /// accident, so this needs `--to`.
+    fn replaced_by(
+        &self,
+        undo: &Deployment,
+        target: u64,
+        cluster: &Cluster,
+    ) -> Result<Vec<UnitBackup>, UndoError> {
+        let restores = undo.steps.iter().filter(|step| step.is_restore());
+        let reversed = Vec::from_iter(restores.filter_map(|step| step.task.backup()).map(
+            |restored| UnitBackup {
+                set_aside: restored.replaced.clone(),
+                ..UnitBackup::new(restored.unit.clone(), restored.volume.clone())
+            },
+        ));
+        if cluster.machine_without(SET_ASIDE).is_some()
+            || reversed.iter().any(|it| it.set_aside.is_empty())
+        {
+            Err(UndoError::Restored(undo.number))
+        } else if self.is_target_given {
+            reversed
+                .iter()
+                .try_for_each(|data| check_within_reach(cluster, data))?;
+            Ok(reversed)
+        } else {
+            Err(UndoError::NeedsTarget(undo.number, target))
+        }
+    }
+}
+
+/// Checks that the data was set aside on the present holder, which carries the step out.
+fn check_within_reach(cluster: &Cluster, data: &UnitBackup) -> Result<(), UndoError> {
+    let is_wanted = |state: State| {
+        state.snapshot == State::END && data.set_aside.first() == Some(&state.generation)
+    };
+    let found = cluster.volumes.inventories.iter().find(|(_, inventory)| {
+        let mut old = inventory
+            .volumes
+            .get(&data.volume)
+            .into_iter()
+            .flat_map(|entry| &entry.old);
+        old.any(|old| old.state.is_some_and(is_wanted))
+    });
+    match found.zip(cluster.volumes.managed(&data.volume)) {
+        Some(((machine, _), record)) if *machine != record.machine => Err(
+            UndoError::SetAsideElsewhere(data.unit.clone(), machine.clone()),
+        ),
+        // the holder reports data that has been deleted, before any unit stops
+        _ => Ok(()),
+    }
+}
+
+/// Whether a deployment has failed, and neither a service nor a job of it has succeeded.
+fn has_left_nothing(cluster: &Cluster, deployment: &Deployment) -> bool {
+    let remains = |unit: &DeployedUnit| deployment.progress_of(unit) == Progress::Done;
+    deployment.phase == Phase::Failed
+        && !deployment.restores_data()
+        && cluster
+            .deployment_content(deployment)
+            .is_some_and(|content| !content.units.iter().any(remains))
 }
 
 fn backups_of(deployment: &Deployment) -> impl Iterator<Item = &UnitBackup> {

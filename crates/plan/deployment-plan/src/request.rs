@@ -47,10 +47,14 @@ pub struct Request {
     pub origin: Origin,
     /// The earlier deployment to which the request returns.
     pub undoes: Option<u64>,
+    /// Whether the operator has given its number.
+    pub is_target_given: bool,
     /// What becomes of the backups of `VolumeBackup=deployment`.
     pub backups: BackupPolicy,
     /// The backups that an undo returns to.
     pub restores: Vec<UnitBackup>,
+    /// The deployment at whose beginning that data was saved.
+    pub data_before: Option<u64>,
 }
 
 /// A unit as the cluster is to have it.
@@ -121,6 +125,12 @@ pub enum UndoError {
         "deployment {0} has returned the data already; \"fleetctl volume list\" shows what it has set aside"
     )]
     Restored(u64),
+    /// The first deployment to take back is an undo with data, and the operator has not named the target.
+    #[error("deployment {0} has returned the data already; \"--to {1} --with-data\" reverses that")]
+    NeedsTarget(u64, u64),
+    /// The unit has left the machine that has set its data aside.
+    #[error("the replaced data of {0} is on machine {id}; run \"fleetctl move {0} {id}\" first", id = .1.short())]
+    SetAsideElsewhere(UnitName, MachineId),
     /// The backup of this unit is a dump.
     #[error(
         "the backup of {0} is the output of VolumeDump=, which only its program can load; fetch it with \
@@ -198,6 +208,7 @@ impl Request {
             is_set_given: true,
             origin,
             undoes: Some(number),
+            is_target_given: to.is_some(),
             ..Request::default()
         })
     }

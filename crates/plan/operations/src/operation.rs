@@ -76,8 +76,7 @@ pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(),
         Some(Source::Deployment(it)) if !it.may_be_cancelled() => {
             Err("it is replacing data or removing units; another apply or undo replaces it")
         }
-        _ if operation.begun_replacement().is_some() => Err("it has begun to replace the data"),
-        _ => Ok(()),
+        _ => steps::check_cancellable(cluster, operation),
     }
 }
 

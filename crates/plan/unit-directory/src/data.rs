@@ -6,6 +6,7 @@ use api_types::warning::{Warning, WarningKind};
 use deployment_plan::{Plan, Request};
 use model::deployment::{Action, Content};
 use model::files::{self, words};
+use model::requirements::{SECTION, VOLUME_MODE};
 use model::volume::{self, DATA_DIRECTORY, VolumeName};
 use model::{Cluster, Requirements};
 use quadlet::{MountSource, Quadlet};
@@ -19,7 +20,7 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
     cluster.units.get(unit)?.requirements.as_deref()
 }
 
-/// Names the data that an undo leaves as it is, although its programs return.
+/// Names the data to which an undo returns, and that which it leaves as it is.
 pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning> {
     if request.restores.is_empty() {
         let has_backup = request.clone().with_data(cluster).is_ok();
@@ -47,7 +48,29 @@ pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning
             "{name} has no backup from before that deployment, and stays as it is"
         ))
     };
-    all.difference(&restored).map(warning).collect()
+    describe_restores(request, cluster)
+        .into_iter()
+        .flatten()
+        .chain(all.difference(&restored).map(warning))
+        .collect()
+}
+
+fn describe_restores(request: &Request, cluster: &Cluster) -> Option<Vec<Warning>> {
+    let deployment = cluster.sets.get(&request.set)?.get(request.data_before?)?;
+    let age = model::text::rough_span(
+        request
+            .origin
+            .time
+            .as_secs()
+            .saturating_sub(deployment.time),
+    );
+    let notes = request.restores.iter().map(|backup| {
+        Warning::note(format!(
+            "Unit {} returns to {} from before deployment {}, which is {age} old; later writes are set aside",
+            backup.unit, backup.describe(), deployment.number
+        ))
+    });
+    Some(notes.collect())
 }
 
 /// Warns of each `VolumeSize=` that a machine cannot provide.
@@ -89,6 +112,8 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
                  replicate in [X-Fleet], or scratch if that does not matter"
             )));
         }
+        warnings.extend(overruled_options(&service, &unit.file, &requirements));
+        warnings.extend(shorter_lifetime(&requirements, cluster));
         warnings.extend(written_files(&unit.file).map(|path| {
             WarningKind::TemporaryData.says(format!(
                 "{service}: later versions delete what it writes to {path}; use a StateDirectory="
@@ -101,6 +126,48 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
         .filter(|it| it.action != Action::Unchanged);
     warnings.extend(changing.flat_map(|it| given_up(&it.name, &wanted, cluster)));
     warnings.into_iter().collect()
+}
+
+/// Warns if a new `VolumeKeepReplacedSec=` applies to data that is set aside already.
+fn shorter_lifetime(requirements: &Requirements, cluster: &Cluster) -> Option<Warning> {
+    let volumes = requirements.managed_volumes()?;
+    let lifetime = volumes.keep_replaced?;
+    let is_affected = |name: &&VolumeName| {
+        let before = cluster
+            .volumes
+            .managed(name)
+            .and_then(|record| record.keep_replaced);
+        let entries = cluster
+            .volumes
+            .inventories
+            .values()
+            .filter_map(|inventory| inventory.volumes.get(*name));
+        before.is_none_or(|before| lifetime < before)
+            && entries
+                .flat_map(|entry| &entry.old)
+                .any(|old| old.kind == volume::OldKind::Replaced)
+    };
+    let name = volumes.names.iter().find(is_affected)?;
+    Some(WarningKind::DataAtRisk.says(format!(
+        "VolumeKeepReplacedSec= also deletes what is set aside of {name} already; \"fleetctl volume list\" shows that"
+    )))
+}
+
+/// Warns of an option that has no effect because of the unit's data.
+fn overruled_options(
+    service: &UnitName,
+    file: &UnitFile,
+    requirements: &Requirements,
+) -> Option<Warning> {
+    let says_local = file.values(SECTION, VOLUME_MODE).last().map(str::trim) == Some("local");
+    let text = if requirements.stand_in_lacks_data() {
+        "UpdateOrder=start-first starts no stand-in, which would lack the data of this sticky unit; remove it, or set Sticky=no"
+    } else if says_local && requirements.managed_volumes().is_some() {
+        "VolumeBackup= makes its data follow it in spite of VolumeMode=local; set VolumeMode=follow, and MachineID= if it must stay"
+    } else {
+        return None;
+    };
+    Some(WarningKind::LocalData.says(format!("{service}: {text}")))
 }
 
 /// The writable paths among the files that travel with a unit.

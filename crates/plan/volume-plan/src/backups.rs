@@ -18,7 +18,7 @@ mod schedule;
 use model::volume::BackupRecord;
 use serde::{Deserialize, Serialize};
 
-pub use choice::{NoChoice, latest};
+pub use choice::{NoChoice, latest, to_restore};
 pub use history::{begin, diverge, made, removed, restored};
 pub use retention::expired;
 pub use schedule::{is_due, reschedule};

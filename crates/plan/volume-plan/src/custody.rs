@@ -183,7 +183,12 @@ impl Custody {
             Step::Unpack => self
                 .claiming(Source::Restored, self.state(), record, now)
                 .because(Reason::Copy),
-            Step::Write(_) | Step::Pull(_) | Step::Discard | Step::Mount | Step::Relocate => self,
+            Step::Write(_)
+            | Step::Pull(_)
+            | Step::Discard
+            | Step::Mount
+            | Step::Open
+            | Step::Relocate => self,
         }
     }
 }

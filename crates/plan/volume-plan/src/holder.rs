@@ -151,6 +151,9 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         }
         _ => {}
     }
+    if custody.size.is_some() && !situation.is_open {
+        return Plan::new(waiting("opening it for writing"), Step::Open);
+    }
     Plan {
         access: Some(Access::Granted),
         step: maintain(situation, record),
@@ -169,8 +172,12 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     };
     if size.is_none() {
         next.replicas.clear();
+        next.in_sync = None;
     } else if let Some(replicas) = situation.replicas {
         next.replicas.clone_from(replicas);
+    }
+    if situation.demand.mode.is_some() {
+        next.keep_replaced = situation.demand.keep_replaced;
     }
     let next_machine = record.transfer.as_ref().map(|it| &it.to);
     // a machine keeps its turn until the replicas are chosen again: it may not have heard of a restore

@@ -21,7 +21,8 @@
 //! |---|---|
 //! | `holder`, `other` | the next step of a machine with a generation, and without one |
 //! | `retention` | which states may be deleted |
-//! | `succession`, `loss` | whether a replica may take over |
+//! | `succession`, `loss`, `in_sync` | whether a replica may take over |
+//! | `replication` | whether a shutdown or a restore must still wait for replicas |
 //! | `adoption` | with which state an operator continues |
 //! | `replicas`, `space` | where the replicas are; what fits, and when a volume grows |
 //! | `backups` | when a backup is due, which one is restored, and which expire |
@@ -30,9 +31,11 @@ mod adoption;
 pub mod backups;
 mod custody;
 mod holder;
+mod in_sync;
 mod loss;
 mod other;
 mod replicas;
+mod replication;
 mod retention;
 mod situation;
 pub mod space;
@@ -41,8 +44,10 @@ mod succession;
 
 pub use adoption::{Found, Location, choose_machine, find_states, machine_for_new_data};
 pub use custody::{Claim, Custody, Reason, Source, Stamp};
+pub use in_sync::LagMeter;
 pub use loss::LossMeter;
 pub use replicas::ReplicaNeeds;
+pub use replication::Replication;
 pub use retention::{expired, must_set_aside, superseded};
 pub use situation::{Copied, Demand, Directory, Situation};
 pub use space::size_to_grow_to;
@@ -94,12 +99,20 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
         _ => {
             let mut next = situation.record_for(claim.stamp.end(claim.branch), claim.base);
             next.is_copy = claim.reason == Reason::Copy;
+            if claim.reason != Reason::Choice {
+                next.in_sync = record.and_then(|previous| in_sync::inherit(previous, &next));
+            }
             if claim.source == Source::Restored {
                 // no replica has a snapshot of it, and their machines may be gone for good
                 next.size = None;
                 next.replicas.clear();
             }
-            Plan::new(waiting, Step::Write(next))
+            if claim.source == Source::InPlace {
+                Plan::new(waiting, Step::Write(next))
+            } else {
+                // the present generation stays valid, and replicated, for as long as units write to it
+                situation.when_down(revoked, Step::Write(next))
+            }
         }
     }
 }
@@ -114,6 +127,7 @@ impl Situation<'_> {
             next.revision = record.revision;
             next.unknown_fields = record.unknown_fields.clone();
             next.size = record.size;
+            next.keep_replaced = record.keep_replaced;
             next.rebuilding = record.rebuilding.clone();
             next.replicas = record.replicas.clone();
             next.replicas

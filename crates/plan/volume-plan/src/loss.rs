@@ -2,7 +2,8 @@
 //!
 //! The age of a replica overstates that: it includes the time until the holder's lease has ended, and
 //! all the time for which the holder has been down since. The replica's machine measures it on its
-//! monotonic clock.
+//! monotonic clock. For a time in which it was off or had no majority, it relies on the holder's word
+//! ([`InSync`](model::volume::InSync)).
 
 use std::time::Duration;
 
@@ -19,8 +20,10 @@ pub struct LossMeter {
     news: Option<(Duration, Duration)>,
     /// For how long the holder has been down since then.
     downtime: Duration,
-    /// The latest look, if the holder was down.
-    down_at: Option<Duration>,
+    /// For how long the machine has seen the holder up since then.
+    uptime: Duration,
+    /// The time of the latest look, and whether the holder was down.
+    latest: Option<(Duration, bool)>,
 }
 
 impl LossMeter {
@@ -34,18 +37,36 @@ impl LossMeter {
 
     /// Notes a look at the records. A holder is down if it is lost, or has lost its data.
     pub fn note_holder(&mut self, is_down: bool, now: Duration) {
-        let gap = self.down_at.take().map(|it| now.saturating_sub(it));
-        self.downtime += gap.filter(|it| *it <= MAX_GAP).unwrap_or_default();
-        self.down_at = is_down.then_some(now);
+        if let Some((time, was_down)) = self.latest.replace((now, is_down)) {
+            let gap = Some(now.saturating_sub(time)).filter(|gap| *gap <= MAX_GAP);
+            let sum = if was_down {
+                &mut self.downtime
+            } else {
+                &mut self.uptime
+            };
+            *sum += gap.unwrap_or_default();
+        }
     }
 
-    /// See [`Replica::loss`](model::volume::Replica::loss).
-    pub fn loss(&self, lease: Duration) -> Option<Duration> {
-        let (age, time) = self.news?;
+    /// See [`Replica::loss`](model::volume::Replica::loss). `vouched` is the loss that the holder has
+    /// vouched for.
+    pub fn loss(&self, lease: Duration, vouched: Option<Duration>) -> Option<Duration> {
+        let ((age, heard_at), (now, true)) = (self.news?, self.latest?) else {
+            return None;
+        };
+        let detection = LossMeter::detection_time(lease);
+        let at_most = age + now.saturating_sub(heard_at + self.downtime + detection);
+        // a store that refuses writes keeps a holder from taking its word back
+        let at_least = self.uptime.saturating_sub(detection);
         Some(
-            age + self
-                .down_at?
-                .saturating_sub(time + self.downtime + lease + DETECTION_MARGIN),
+            vouched
+                .filter(|loss| (at_least..at_most).contains(loss))
+                .unwrap_or(at_most),
         )
+    }
+
+    /// The time that [`loss`](Self::loss) leaves out. A holder that is only cut off still writes in it.
+    pub fn detection_time(lease: Duration) -> Duration {
+        lease + DETECTION_MARGIN
     }
 }

@@ -121,6 +121,9 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
             let newest = succession.newer_replica();
             reason = match newest.map(MachineId::short) {
                 Some(newest) => format!("copying the newest replica from machine {newest}"),
+                None if *succession == Succession::Unknown => {
+                    format!("checking whether it can take over from machine {holder}")
+                }
                 None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
                 None => format!("its machine {holder} is offline; {WAYS_OUT}"),
             };

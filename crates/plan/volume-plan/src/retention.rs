@@ -1,6 +1,7 @@
 //! Which states of a volume may be deleted.
 //!
-//! A state goes only if a complete state exists that descends from it, or an operator deletes it.
+//! A state goes only if a complete state exists that descends from it, or an operator deletes it or
+//! has given it a lifetime.
 
 use std::time::Duration;
 
@@ -24,7 +25,7 @@ pub fn superseded<'a>(old: &'a [OldDirectory], successor: &Lineage) -> Vec<&'a O
         .collect()
 }
 
-/// What moves have left behind, and may be deleted now. A wrong clock only changes when that happens.
+/// What was set aside, and may be deleted now. A wrong clock only changes when that happens.
 pub fn expired<'a>(
     cluster: &Cluster,
     name: &VolumeName,

@@ -23,6 +23,9 @@ pub struct Situation<'a> {
     pub custody: &'a Custody,
     /// What is at the volume's path.
     pub directory: Directory,
+    /// Whether [`Step::Open`](crate::Step::Open) has succeeded for this directory, and the lease has
+    /// lasted since.
+    pub is_open: bool,
     /// The size of the machine's image, if it has one.
     pub image: Option<u64>,
     /// What the machine's units need.
@@ -59,6 +62,8 @@ pub enum Directory {
 pub struct Demand {
     /// The mode of the units that are assigned to the machine; none without such units.
     pub mode: Option<VolumeMode>,
+    /// Their `VolumeKeepReplacedSec=`.
+    pub keep_replaced: Option<Duration>,
     /// Whether the machine has the file of any of the volume's units, so that systemd could start it.
     pub has_units: bool,
     /// Whether any of them may have processes.

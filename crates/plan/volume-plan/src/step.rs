@@ -4,7 +4,7 @@ use model::MachineId;
 use model::volume::{Access, OldKind, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::{Claim, Custody};
+use crate::{Claim, Custody, Source};
 
 /// The result of planning.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -50,12 +50,33 @@ pub enum Step {
     Pack(u64),
     /// Mount the directory in the image at the volume's path.
     Mount,
+    /// Put that directory under the guard, and make it writable.
+    Open,
     /// Move that mount into `/var/lib/private`, or out of it.
     Relocate,
     /// Grow the image to this size.
     Grow(u64),
     /// Copy the directory out of its image.
     Unpack,
+}
+
+impl Step {
+    /// Whether a write to the directory would be lost from this step on. The units are down by then, and
+    /// all other processes that write to it must end first.
+    pub fn ends_writing(&self, custody: &Custody) -> bool {
+        match self {
+            Step::Note(next) => next.released && !custody.released,
+            Step::Install(claim) => claim.source != Source::InPlace && custody.held.is_some(),
+            Step::SetAside(_) | Step::Pack(_) | Step::Unpack => true,
+            Step::Write(_)
+            | Step::Pull(_)
+            | Step::Discard
+            | Step::Mount
+            | Step::Open
+            | Step::Relocate
+            | Step::Grow(_) => false,
+        }
+    }
 }
 
 /// A copy from the holder.

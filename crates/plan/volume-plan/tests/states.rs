@@ -12,14 +12,19 @@ use model::volume::{
     VolumeRecord, shortfalls,
 };
 use model::{Cluster, Machine, MachineId, RecordChange};
-use volume_plan::{Location, LossMeter, expired, find_states, must_set_aside, size_to_grow_to};
+use volume_plan::{
+    LagMeter, Location, LossMeter, Replication, expired, find_states, must_set_aside,
+    size_to_grow_to,
+};
 
+const MAX_LOSS: Duration = Duration::from_secs(30);
 const DAY: u64 = 24 * 3600;
 
 #[derive(Default)]
 struct Player {
     cluster: Cluster,
     meter: LossMeter,
+    lags: LagMeter,
     now: Duration,
 }
 
@@ -136,6 +141,30 @@ impl Player {
                 inventory.images.insert(name(), number(size) << 20);
                 (inventory.room, inventory.can_replicate) = (Some(number(room) << 20), true);
             }
+            ["replica", machine, "offline"] => {
+                self.cluster
+                    .volumes
+                    .apply(VolumeChange::Replica(name(), id(machine), None))
+            }
+            ["replica", machine, it, ref details @ ..] => {
+                let mut replica = Replica::of(state(it).unwrap(), Duration::ZERO);
+                match *details {
+                    ["current"] => replica.current = true,
+                    ["failing"] => replica.problem = "its image is full".to_owned(),
+                    ["loss", seconds] => replica.loss = Some(Duration::from_secs(number(seconds))),
+                    _ => {}
+                }
+                self.record().size = Some(1);
+                self.record().replicas.insert(id(machine));
+                self.cluster.volumes.apply(VolumeChange::Replica(
+                    name(),
+                    id(machine),
+                    Some(replica),
+                ));
+            }
+            ["keep-replaced", days] => {
+                self.record().keep_replaced = Some(Duration::from_secs(number(days) * DAY))
+            }
             ["snapshot-arrives", age] => self
                 .meter
                 .note_news(Duration::from_secs(number(age)), self.now),
@@ -189,10 +218,46 @@ impl Player {
                     .chain(growth)
                     .collect()
             }
-            ["loss"] => Vec::from_iter(
-                self.meter
-                    .loss(Duration::from_secs(6))
-                    .map(|it| format!("{it:?}")),
+            ["loss", ref vouched @ ..] => {
+                let loss = self
+                    .meter
+                    .loss(Duration::from_secs(6), vouched.first().map(|_| MAX_LOSS));
+                Vec::from_iter(loss.map(|it| format!("{it:?}")))
+            }
+            ["in-sync", "after", seconds] => {
+                let elapsed = Duration::from_secs(number(seconds));
+                self.now += elapsed;
+                let in_sync = self.lags.look(
+                    &self.cluster.volumes,
+                    &name(),
+                    (MAX_LOSS, 0),
+                    (elapsed, self.now),
+                );
+                in_sync
+                    .unwrap()
+                    .machines
+                    .iter()
+                    .map(ToString::to_string)
+                    .collect()
+            }
+            ["successors"] => {
+                let successors = self.cluster.volumes.successors(&name(), MAX_LOSS, self.now);
+                successors.iter().map(ToString::to_string).collect()
+            }
+            ["replication", "of", it, "to", count] => {
+                let judged = Replication::judge(
+                    &self.cluster.volumes,
+                    &name(),
+                    state(it).unwrap(),
+                    count.parse().unwrap(),
+                );
+                vec![format!("{judged:?}")]
+            }
+            ["previous"] => Vec::from_iter(
+                self.record()
+                    .lineage()
+                    .replaced_generation()
+                    .map(|it| it.to_string()),
             ),
             _ => {
                 self.change(&words);

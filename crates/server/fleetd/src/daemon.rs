@@ -39,7 +39,7 @@ pub(crate) use self::task_group::TaskGroup;
 use crate::config::Config;
 use crate::notify::LivenessCheck;
 
-/// Maximum time for the units to stop when the machine leaves. systemd stops fleetd after 90 s.
+/// Maximum time for the units to stop when the machine leaves, unless they are fenced.
 const UNIT_STOP_TIMEOUT: Duration = Duration::from_secs(75);
 
 /// Maximum time for the engine to give up its leadership.
@@ -186,6 +186,7 @@ impl Daemon {
                 cluster: cluster.as_ref().map(|parts| parts.cluster.clone()),
                 credentials,
                 link: agent.volumes().clone(),
+                fence: agent.fence().clone(),
                 executor: agent.clone(),
             })
         });
@@ -289,11 +290,12 @@ impl Daemon {
             Some(limits) => self.hand_over_units(limits).await,
             None => false,
         };
-        if let Some(volumes) = self.volumes.as_ref().filter(|_| may_leave) {
-            volumes.hand_over().await;
+        if let Some(volumes) = self.volumes.as_ref().filter(|_| limits.is_some()) {
+            volumes.hand_over(may_leave).await;
         }
         self.components.membership.stop().await;
         if may_leave {
+            self.agent.fence().end_lease();
             self.leave_cluster().await;
         }
         if timeout(API_STOP_TIMEOUT, self.components.api.stop())

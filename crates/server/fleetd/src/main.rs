@@ -37,8 +37,12 @@ fn main() -> ExitCode {
         Ok(args::Command::ServeNames { directory, role }) => {
             return run_service(c"fleet-names", dns::serve(&NameFiles::new(directory), role));
         }
-        Ok(args::Command::GuardLease(tokens, drop_ins)) => {
-            return run_service(c"fleet-fence", agent::guard_lease(&tokens, &drop_ins));
+        Ok(args::Command::GuardLease(runtime_units, drop_ins)) => {
+            let files = guard::GuardFiles {
+                runtime_units,
+                drop_ins,
+            };
+            return run_service(c"fleet-fence", guard::serve(files));
         }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));

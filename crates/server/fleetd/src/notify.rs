@@ -40,6 +40,19 @@ pub fn stopping() {
     notify(&[NotifyState::Stopping]);
 }
 
+/// Keeps systemd from killing a fleetd that hands its units over, for as long as systemd lets a whole
+/// shutdown take. The lease would end with fleetd, while a database may still be writing.
+pub async fn extend_stop_timeout() {
+    const MINUTE_IN_MICROSECONDS: u32 = 60_000_000;
+    let extend = async {
+        loop {
+            notify(&[NotifyState::ExtendTimeoutUsec(MINUTE_IN_MICROSECONDS)]);
+            sleep(Duration::from_secs(2)).await;
+        }
+    };
+    let _: Result<(), _> = tokio::time::timeout(Duration::from_secs(30 * 60), extend).await;
+}
+
 /// Notifies the watchdog as long as the checks succeed. There is none while fleetd starts. Returns at
 /// once if systemd has no watchdog for fleetd.
 pub async fn watchdog(check: watch::Receiver<Option<LivenessCheck>>) {

@@ -413,7 +413,10 @@ async fn stop(daemon: Daemon, servers: Servers, shutdown: Shutdown) -> Result<()
     if let Some(store) = leaving_store {
         store.store().announce_departure();
     }
+    let extension =
+        leaves.then(|| AbortOnDropHandle::new(tokio::spawn(notify::extend_stop_timeout())));
     daemon.stop(shutdown).await;
+    drop(extension);
     if let Some(store) = leaving_store {
         store.store().hand_over_vote().await;
     }

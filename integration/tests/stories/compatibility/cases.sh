@@ -8,7 +8,7 @@ printf '%s\n' "$@" | sed "s/FIRST/$FIRST/" >$file
 clean_up() { trap "fleetctl destroy $* >/dev/null 2>&1" EXIT; }
 
 # Leaves out what each cluster chooses for itself, and the dependencies on fleetd's own services.
-stable() { sed -E 's/^(CredentialVersion=.*):.*/\1/; s/(PORT\w*=)2[0-9]{4}/\1/g; /^(Wants|After)=fleet/d'; }
+stable() { sed -E 's/^(CredentialVersion=.*):.*/\1/; s/(PORT\w*=)2[0-9]{4}/\1/g; /^(Wants|Requisite|After)=fleet/d'; }
 
 submit() { clean_up $unit ${file#*/}; fleetctl submit $set/$unit >&2 && fleetctl cat $unit | stable; }
 

@@ -53,7 +53,8 @@ deployment. By default, that is the last deployment that succeeded before the pr
 
 --with-data takes back a migration. All units of the set stop, the backups of
 VolumeBackup=deployment are restored, and the earlier programs start. The replaced data is set
-aside. Nothing changes if such a backup is missing.
+aside. Nothing changes if such a backup is missing. To reverse that undo, run it again with --to and
+the number of the undone deployment.
 
 With a unit, or a template for all its instances, running units are updated one after the other, as
 with `fleetctl start --replace`. A second `undo` returns to the state before the first one.

@@ -1,5 +1,6 @@
 //! `fleetctl volume ...`: lists, backs up, restores and removes the data of units.
 
+mod adopt;
 mod backups;
 mod list;
 mod remove;
@@ -29,7 +30,7 @@ enum VolumeCommand {
     Backups(backups::List),
     Verify(backups::Verify),
     Restore(restore::Options),
-    Adopt(replace::Adopt),
+    Adopt(adopt::Options),
     Remove(remove::Options),
     RemoveBackups(backups::Remove),
     Target(target::Options),
@@ -54,7 +55,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(VolumeCommand::Restore(options)) => restore::run(client, options).await,
         Some(VolumeCommand::Verify(options)) => backups::verify(client, options).await,
         Some(VolumeCommand::RemoveBackups(options)) => backups::remove(client, options).await,
-        Some(VolumeCommand::Adopt(options)) => replace::adopt(client, options).await,
+        Some(VolumeCommand::Adopt(options)) => adopt::run(client, options).await,
         Some(VolumeCommand::Remove(options)) => remove::run(client, options).await,
         Some(VolumeCommand::Target(options)) => target::run(client, options).await,
     }

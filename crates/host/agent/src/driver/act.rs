@@ -33,7 +33,7 @@ impl Driver {
     /// Plans, and starts the actions. Returns whether the machine has come as far as it can.
     pub(crate) fn act(&mut self, intents: &Intents) -> bool {
         self.observe_claims();
-        let has_lease_expired = self.observe_fence();
+        self.observe_fence();
         let access = self.volume_access.borrow_and_update().clone();
         self.observe(Observation::Volumes(access));
         let plan = self.machine.plan(intents, self.clock.now());
@@ -42,10 +42,6 @@ impl Driver {
         for (name, action) in plan.actions {
             self.sort(name, action, &mut work);
         }
-        // after the notes about the units that the expiry has stopped
-        if has_lease_expired && let Err(error) = self.agent.files.remove_lease_expired_mark() {
-            tracing::warn!(error = %with_causes(&error), "cannot remove mark of expired lease");
-        }
         self.start_work(work, intents);
         self.end_fetches();
         self.log_new_waits(&plan.waits);
@@ -53,18 +49,23 @@ impl Driver {
         plan.is_final
     }
 
-    /// Returns whether the lease has expired since the previous call.
-    fn observe_fence(&mut self) -> bool {
-        if !self.agent.fence.take_lease_expired() {
-            return false;
-        }
-        for (unit, version) in self.machine.versions() {
-            if version.spec.requirements.fence && self.machine.is_launched(unit) {
+    /// Tells the planner which fenced units the guard has taken.
+    fn observe_fence(&mut self) {
+        let fenced = self
+            .machine
+            .versions()
+            .filter(|(_, version)| version.spec.requirements.fence);
+        let (fence, ended) = (&self.agent.fence, self.agent.fence.take_ended());
+        let is_barred = |unit: &&UnitName| {
+            ended.contains(&guard::Resource::Unit((*unit).clone()))
+                || fence.is_barred(unit, self.machine.may_be_up(unit))
+        };
+        for unit in Vec::from_iter(fenced.map(|(unit, _)| unit).filter(is_barred).cloned()) {
+            if self.machine.is_launched(&unit) && self.agent.claims.holds(&unit) {
                 tracing::warn!(%unit, "unit stopped: the machine's lease was not renewed in time");
             }
+            self.observe(Observation::LeaseExpired(unit));
         }
-        self.observe(Observation::LeaseExpired);
-        true
     }
 
     /// Adds an action to its group, or carries it out if it has none.

@@ -1,7 +1,8 @@
 //! Binds fenced units to the lease when they are claimed, and unbinds them when they are down.
 
-use agent_plan::{Claim, Failure, Subject};
-use model::Assignment;
+use agent_plan::{Claim, Failure, Subject, Wait};
+use guard::Resource;
+use model::{Assignment, Requirements};
 use unitfile::UnitName;
 
 use super::Fence;
@@ -20,24 +21,56 @@ impl Fence {
         };
         let _change = self.change.lock().await;
         let (tenure, has_token) = (self.claims.tenure()?, self.files.has_token(name));
-        let is_in_use = is_running && has_token;
+        let (is_in_use, resource) = (is_running && has_token, Resource::Unit(name.clone()));
+        let (membership, mut new_token) = (&tenure.membership, None);
         // a unit that runs keeps its token, and its claim outlasts its assignment
-        let membership = &tenure.membership;
-        if is_in_use && membership.has_claim(name).await.map_err(unanswered)? {
-            self.arm_lease_timer().await?;
-        } else {
-            let written = self.claims.write(&tenure, claim, assignment, is_in_use);
-            let token = written.await?;
+        if !(is_in_use && membership.has_claim(name).await.map_err(unanswered)?) {
+            let written = self
+                .claims
+                .write(&tenure, claim, assignment, is_in_use)
+                .await;
+            if has_token
+                && matches!(
+                    written.as_ref().map_err(Failure::wait),
+                    Err(Some(Wait::Claim(_)))
+                )
+            {
+                // restored records name another machine; the planner stops the unit too
+                let _ = self.guard.revoke(&resource, self.systemd.uptime());
+            }
+            new_token = Some(written?);
             if !has_token {
                 self.claims.check_rollback(claim)?;
             }
-            self.arm_lease_timer().await?;
-            if self.files.write_token(name, &version.file, token)? {
+        }
+        let write = || {
+            if !is_running {
+                self.require_open_volume(&version.spec.requirements)?;
+            }
+            if let Some(token) = new_token
+                && self.files.write_token(name, &version.file, token)?
+            {
                 self.files_changed();
             }
-        }
+            Ok(())
+        };
+        self.grant(resource, membership, write).await?;
         self.claims.confirm(claim, tenure);
         Ok(())
+    }
+
+    /// Fails if the guard has closed the replicated volume of a unit. Its keeper may not have noticed yet.
+    fn require_open_volume(&self, requirements: &Requirements) -> Result<(), Failure> {
+        let replicated = requirements
+            .managed_volumes()
+            .filter(|volumes| volumes.mode.size().is_some());
+        let mut names = replicated.into_iter().flat_map(|volumes| &volumes.names);
+        match names.find(|name| !self.guards_volume(name)) {
+            Some(name) => {
+                Err(Wait::Volume(name.clone(), "opening it for writing".to_owned()).into())
+            }
+            None => Ok(()),
+        }
     }
 
     /// Releases the claim on a unit that is down. Repeats that until the records answer.
@@ -45,6 +78,7 @@ impl Fence {
         let release = || async {
             let _change = self.change.lock().await;
             self.files.remove_token(name)?;
+            self.commands.end(|spec| spec.names.record == *name).await;
             self.claims.delete(name).await
         };
         if self.claims.forget(name) {
@@ -55,16 +89,10 @@ impl Fence {
 
     /// Reads the claims of this machine after the agent has started, the machine has rejoined, or the
     /// records were rolled back. Repeats that until they answer.
-    ///
-    /// If fleetd `has_started` fenced units, the timer tells whether the lease has stopped them.
-    pub(crate) async fn recover(&self, has_started: bool) {
+    pub(crate) async fn recover(&self) {
         let recover = || async {
             let _change = self.change.lock().await;
-            self.claims.read().await?;
-            if has_started || self.claims.has_fenced_units() {
-                self.arm_lease_timer().await?;
-            }
-            Ok(())
+            self.claims.read().await
         };
         self.claims.repeat("recover the claims", recover).await;
     }

@@ -1,122 +1,188 @@
-//! Keeps the timer armed with which systemd stops the fenced units when the machine's lease ends.
+//! Publishes the end of the machine's lease for the guard, and keeps the guard running.
 
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_plan::Failure;
-use tokio::sync::{mpsc, watch};
+use guard::{Resource, SERVICE};
+use model::ActiveState;
+use records::Membership;
+use systemd::JobResult;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
+use unitfile::UnitName;
 
-use super::Fence;
+use super::{Fence, FenceState};
 use crate::failure::systemd_failure;
-use crate::task_result::TaskResult;
-use crate::unit_files::FileError;
 
-/// Pause after the timer could not be armed.
-const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// How often fleetd checks that nobody has stopped the guard.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Fence {
-    /// Re-arms the timer at each renewal of the lease, while this machine has claims. Never
-    /// returns.
-    pub(crate) async fn keep_lease_timer_armed(&self, results: mpsc::UnboundedSender<TaskResult>) {
-        let Some(mut memberships) = self.claims.memberships() else {
-            return std::future::pending().await;
-        };
-        loop {
-            let mut renewals = memberships.borrow_and_update().renewals();
-            tokio::select! {
-                () = self.follow_renewals(&mut renewals, &results) => {}
-                // a machine that leaves keeps its last membership
-                Ok(()) = memberships.changed() => {}
-            }
+    /// Follows the lease for as long as the fence exists. The task for the renewals waits for nothing
+    /// else, so a slow systemd or disk stops no unit.
+    pub(crate) fn follow_lease(self: &Arc<Self>, memberships: watch::Receiver<Membership>) {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(publish_renewals(Arc::downgrade(self), memberships));
+        tasks.spawn(keep_guard_running(Arc::downgrade(self)));
+        self.state.lock().tasks = tasks;
+    }
+
+    /// Lets the guard close what is still open. Call this before the machine gives its lease up.
+    pub fn end_lease(&self) {
+        let (mut state, now) = (self.state.lock(), self.systemd.uptime());
+        state.has_left = true;
+        if self.needs_guard(&mut state)
+            && let Err(error) = self.guard.renew_lease(now, now)
+        {
+            tracing::warn!(%error, "cannot tell the guard that the lease ends");
         }
     }
 
-    async fn follow_renewals(
+    /// Grants a resource with `write`, under a valid lease and a running guard.
+    pub(super) async fn grant(
         &self,
-        renewals: &mut watch::Receiver<Instant>,
-        results: &mpsc::UnboundedSender<TaskResult>,
-    ) {
-        loop {
-            renewals.borrow_and_update();
-            let mut logged_problem = String::new();
-            while let Err(failure) = self.rearm_lease_timer(results).await {
-                let problem = failure.problem;
-                if problem != logged_problem {
-                    tracing::warn!(problem, "cannot extend the runtime of fenced units");
-                    logged_problem = problem;
-                }
-                tokio::select! {
-                    () = sleep(RETRY_PAUSE) => {}
-                    Ok(()) = renewals.changed() => {}
-                }
-            }
-            if renewals.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
-    }
-
-    async fn rearm_lease_timer(
-        &self,
-        results: &mpsc::UnboundedSender<TaskResult>,
+        resource: Resource,
+        membership: &Membership,
+        write: impl FnOnce() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
-        if !self.claims.has_fenced_units() {
-            return Ok(());
+        self.publish(&self.state.lock())?;
+        // the records have answered for this membership, which may not be the latest one
+        time_left(membership)?;
+        if self.guard.is_revoked(&resource) {
+            return Err(Failure::transient(
+                "it is being stopped, because the machine's lease was not renewed in time",
+            ));
         }
-        let _change = self.change.lock().await;
-        self.arm_lease_timer().await?;
-        if self.state.lock().lease_expired {
-            // wakes the reconciler, which may have ended
-            let _ = results.send(TaskResult::Observed(Vec::new()));
-        }
-        Ok(())
+        self.note_ended(&mut self.state.lock());
+        write()?;
+        self.state.lock().resources.insert(resource);
+        self.start_guard().await
     }
 
-    /// Sets the timer to the end of the lease, and notes whether the previous timer has elapsed.
-    pub(super) async fn arm_lease_timer(&self) -> Result<(), Failure> {
-        let not_renewed = || Failure::transient("this machine's lease is not being renewed");
-        let membership = self.claims.membership()?;
-        let lease_end = *membership.renewals().borrow() + membership.ttl;
-        let previous = self.state.lock().armed_until;
-        if lease_end <= Instant::now() {
-            return Err(not_renewed());
+    fn note_ended(&self, state: &mut FenceState) {
+        let has_ended = |resource: &Resource| {
+            !self.guard.is_granted(resource) && !self.guard.is_revoked(resource)
+        };
+        let (mut ended, present) = std::mem::take(&mut state.resources)
+            .into_iter()
+            .partition(has_ended);
+        state.resources = present;
+        state.ended.append(&mut ended);
+    }
+
+    fn needs_guard(&self, state: &mut FenceState) -> bool {
+        self.note_ended(state);
+        !state.resources.is_empty()
+    }
+
+    /// Writes the end of the lease. The lock of `state` keeps the writes in order.
+    fn publish(&self, state: &FenceState) -> Result<(), Failure> {
+        if state.has_left {
+            return Err(Failure::transient("this machine has left the cluster"));
         }
-        if previous == Some(lease_end) {
-            return Ok(());
+        // in this order, a delay can only shorten the lease
+        let now = self.systemd.uptime();
+        let end = now + time_left(&self.claims.membership()?)?;
+        self.guard
+            .renew_lease(end, now)
+            .map_err(|error| self.write_failure(&error))
+    }
+
+    pub(super) fn write_failure(&self, error: &std::io::Error) -> Failure {
+        Failure::transient(format!(
+            "cannot write to {}: {error}",
+            self.guard.directory().display()
+        ))
+    }
+
+    /// Starts the guard if it has something to guard, and replaces that of another release.
+    pub(crate) async fn check_guard(&self) {
+        if self.needs_guard(&mut self.state.lock())
+            && let Err(failure) = self.start_guard().await
+        {
+            tracing::debug!(problem = failure.problem, "cannot check the guard");
         }
-        self.write_lease_units()?;
-        let may_have_elapsed = previous.is_none_or(|end| end <= Instant::now());
-        if may_have_elapsed {
-            // systemd reports an elapsed timer once, and this process may die before it has
-            // restarted the units
-            self.files.mark_lease_expired()?;
-        }
-        let has_elapsed = self
+    }
+
+    async fn start_guard(&self) -> Result<(), Failure> {
+        let service =
+            UnitName::parse(SERVICE).map_err(|error| Failure::permanent(error.to_string()))?;
+        let failed = |error| systemd_failure("fence", &error);
+        let has_changed = self.files.write_guard_service()?;
+        self.state.lock().is_guard_outdated |= has_changed;
+        let status = self
             .systemd
-            .arm_lease_timer(lease_end)
+            .status(std::slice::from_ref(&service))
             .await
-            .map_err(|error| systemd_failure("fence", &error))?;
-        let mut state = self.state.lock();
-        state.armed_until = Some(lease_end);
-        state.lease_expired |= has_elapsed;
-        if lease_end <= Instant::now() {
-            return Err(not_renewed());
+            .map_err(failed)?;
+        let is_active = status
+            .values()
+            .any(|status| status.active_state() == ActiveState::Active);
+        let is_loaded = status.values().any(|status| status.load == "loaded");
+        let must_reload = !is_loaded || (is_active && self.state.lock().is_guard_outdated);
+        if must_reload {
+            self.systemd.reload().await.map_err(failed)?;
+            self.systemd.try_restart(&service).await.map_err(failed)?;
         }
-        if may_have_elapsed && !state.lease_expired {
-            self.files.remove_lease_expired_mark()?;
+        self.state.lock().is_guard_outdated = false;
+        if is_active && !must_reload {
+            return Ok(());
         }
-        Ok(())
+        match self
+            .systemd
+            .start(&service)
+            .await
+            .map_err(failed)?
+            .result()
+            .await
+        {
+            JobResult::Done => Ok(()),
+            _ => Err(Failure::transient(format!(
+                "{SERVICE} does not start; see \"journalctl -u {SERVICE}\""
+            ))),
+        }
     }
+}
 
-    /// Writes the units of the lease if a file was added to or removed from their directory.
-    fn write_lease_units(&self) -> Result<(), FileError> {
-        let changed_at = self.files.lease_units_directory_changed_at();
-        if changed_at.is_none() || self.state.lock().lease_units_checked != changed_at {
-            if self.files.write_lease_units()? {
-                self.files_changed();
+fn time_left(membership: &Membership) -> Result<Duration, Failure> {
+    let end = *membership.renewals().borrow() + membership.ttl;
+    let left = end
+        .checked_duration_since(Instant::now())
+        .filter(|left| !left.is_zero());
+    left.ok_or_else(|| Failure::transient("this machine's lease is not being renewed"))
+}
+
+async fn publish_renewals(fence: Weak<Fence>, mut memberships: watch::Receiver<Membership>) {
+    loop {
+        let mut renewals = memberships.borrow_and_update().renewals();
+        renewals.borrow_and_update();
+        if let Some(fence) = fence.upgrade() {
+            let mut state = fence.state.lock();
+            if fence.needs_guard(&mut state)
+                && let Err(failure) = fence.publish(&state)
+            {
+                tracing::warn!(
+                    problem = failure.problem,
+                    "cannot extend the runtime of fenced units"
+                );
             }
-            self.state.lock().lease_units_checked = changed_at;
         }
-        Ok(())
+        tokio::select! {
+            Ok(()) = renewals.changed() => {}
+            // a machine that leaves keeps its last membership
+            Ok(()) = memberships.changed() => {}
+            else => return,
+        }
+    }
+}
+
+async fn keep_guard_running(fence: Weak<Fence>) {
+    loop {
+        sleep(CHECK_INTERVAL).await;
+        if let Some(fence) = fence.upgrade() {
+            fence.check_guard().await;
+        }
     }
 }

@@ -1,68 +1,22 @@
 //! The files that bind fenced units to the machine's lease (`Fence=yes`).
 //!
-//! Each fenced unit has a drop-in, which makes it require `fleet-lease.target` and an environment file
-//! with its fencing token. Both exist only after this machine has claimed the unit. The drop-in is
-//! beside the unit file, and the token is gone after a reboot: until fleetd has claimed the unit
-//! again, nothing can start it. The units of the lease are described in `systemd::LEASE_TARGET`.
+//! Each fenced unit has a drop-in, which makes it require an environment file with its fencing token.
+//! That file exists only after this machine has claimed the unit. The drop-in is beside the unit file,
+//! and the token is gone after a reboot: until fleetd has claimed the unit again, nothing can start it.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::time::{Duration, SystemTime};
 
+use guard::{DROP_IN_NAME, GuardFiles, SERVICE, TOKEN_NAME, UNIT_FILE};
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
-use systemd::{LEASE_END_SERVICE, LEASE_GUARD_SERVICE, LEASE_TARGET};
+use quadlet::Quadlet;
 use unitfile::{UnitFile, UnitName};
 
 use super::drop_in::{DropIn, remove_empty_directory};
 use super::error::OrFileError as _;
 use super::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
 
-/// systemd reads drop-ins in the order of their names. This one is last, so its settings win.
-const DROP_IN_NAME: &str = "zz-fleet-fence.conf";
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
-/// The environment file with the fencing token. systemd ignores it as a drop-in because of its
-/// suffix.
-const TOKEN_NAME: &str = "fleet-fence.env";
 const TOKEN: DropIn = DropIn::Runtime(TOKEN_NAME);
-/// Beside the launch marks: systemd may have stopped the fenced units, and no agent has restarted
-/// them.
-const LEASE_EXPIRED: &str = ".fleet-lease-expired";
-
-const LEASE_TARGET_FILE: &str = "# written by fleetd; active while the lease of this machine is valid\n[Unit]\n\
-                                 Description=Lease of this machine in its fleet\n";
-
-const LEASE_END_FILE: &str = "# written by fleetd; started when the lease of this machine has ended\n[Unit]\n\
-                              Description=End of this machine's fleet lease\n[Service]\n";
-
-const LEASE_GUARD_FILE: &str = "# written by fleetd; kills fenced units that outlast the lease of this machine\n[Unit]\n\
-    Description=Guard of this machine's fleet lease\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
-    [Service]\nRestart=on-failure\nRestartSec=1\nCPUWeight=1000\nOOMScoreAdjust=-900\nNoNewPrivileges=yes\n";
-
-/// The file with the fencing token of a unit.
-pub(crate) struct Token {
-    pub(crate) unit: String,
-    pub(crate) path: PathBuf,
-    /// How long the unit may outlast the lease.
-    pub(crate) stop_time: Duration,
-}
-
-/// Returns the tokens of all units.
-pub(crate) fn tokens(runtime_units: &Path, drop_ins: &Path) -> impl Iterator<Item = Token> {
-    os::file::entries(runtime_units).filter_map(move |entry| {
-        let unit = entry.file_name().to_str()?.strip_suffix(".d")?.to_owned();
-        let path = Some(entry.path().join(TOKEN_NAME)).filter(|it| it.exists())?;
-        let drop_in = drop_ins.join(entry.file_name()).join(DROP_IN_NAME);
-        let text = fs::read_to_string(drop_in).unwrap_or_default();
-        let seconds = text
-            .lines()
-            .find_map(|it| it.strip_prefix("StopSec=")?.parse().ok());
-        Some(Token {
-            unit,
-            path,
-            stop_time: Duration::from_secs(seconds.unwrap_or(0)),
-        })
-    })
-}
 
 impl UnitFiles {
     /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
@@ -139,52 +93,24 @@ impl UnitFiles {
         remove_file(&self.drop_in_path(name, TOKEN))
     }
 
-    /// Writes the units of the lease. Returns whether systemd must reload its files.
-    pub(crate) fn write_lease_units(&self) -> Result<bool, FileError> {
+    pub(crate) fn guard_files(&self) -> GuardFiles {
+        GuardFiles {
+            runtime_units: self.directories.runtime_units.clone(),
+            drop_ins: self.lasting_drop_ins.clone(),
+        }
+    }
+
+    /// Writes the unit file of the guard. Returns whether it has changed.
+    pub(crate) fn write_guard_service(&self) -> Result<bool, FileError> {
         let directory = &self.directories.runtime_units;
-        let script = directory.join("fleet-lease-end.sh");
-        write_if_changed(&script, include_str!("lease-end.sh"))?;
-        let (script, drop_ins) = (
-            escape_specifiers(&script),
-            escape_specifiers(&self.lasting_drop_ins),
-        );
-        let command = format!("ExecStart=/bin/sh {script} {drop_ins}\n");
-        let service = format!("{LEASE_END_FILE}{command}");
-        let target_changed = write_if_changed(&directory.join(LEASE_TARGET), LEASE_TARGET_FILE)?;
-        let service_changed = write_if_changed(&directory.join(LEASE_END_SERVICE), &service)?;
-        let (program, units) = (
-            escape_specifiers(&os::program::own_program()),
-            escape_specifiers(directory),
-        );
-        let guard =
-            format!("{LEASE_GUARD_FILE}ExecStart={program} guard-lease {units} {drop_ins}\n");
-        let guard_changed = write_if_changed(&directory.join(LEASE_GUARD_SERVICE), &guard)?;
-        Ok(target_changed || service_changed || guard_changed)
-    }
-
-    /// Returns when a file was last added to or removed from the directory of the lease units.
-    pub(crate) fn lease_units_directory_changed_at(&self) -> Option<SystemTime> {
-        let metadata = fs::metadata(&self.directories.runtime_units).ok()?;
-        metadata.modified().ok()
-    }
-
-    /// Notes that systemd may have stopped the fenced units because the lease had expired.
-    pub(crate) fn mark_lease_expired(&self) -> Result<(), FileError> {
-        let path = self.lease_expired_mark();
-        fs::write(&path, "").or_file_error("write", &path)
-    }
-
-    /// Removes that note: the units were handled, or the lease had not expired.
-    pub(crate) fn remove_lease_expired_mark(&self) -> Result<(), FileError> {
-        remove_file(&self.lease_expired_mark())
-    }
-
-    pub(crate) fn is_marked_lease_expired(&self) -> bool {
-        self.lease_expired_mark().exists()
-    }
-
-    fn lease_expired_mark(&self) -> PathBuf {
-        self.directories.marks.join(LEASE_EXPIRED)
+        let [program, tokens, drop_ins] = [
+            &os::program::own_program(),
+            directory,
+            &self.lasting_drop_ins,
+        ]
+        .map(|path| escape_specifiers(path));
+        let text = format!("{UNIT_FILE}ExecStart={program} guard-lease {tokens} {drop_ins}\n");
+        write_if_changed(&directory.join(SERVICE), &text)
     }
 
     /// The stop timeout in the unit file determines how long other machines wait. The drop-in
@@ -200,48 +126,21 @@ impl UnitFiles {
             None if model::quadlet::QuadletName::of(file).is_some() => "mixed",
             _ => "control-group",
         };
+        // the guard skips the stop commands, and podman then fails once to remove the container
+        let cleanup = Quadlet::of(file).map(|container| {
+            let (arguments, name) = (
+                container.values("GlobalArgs").join(" "),
+                container.podman_name(),
+            );
+            format!("ExecStartPre=-podman {arguments} rm --force --ignore --time=0 {name}\n")
+        });
+        let cleanup = cleanup.unwrap_or_default();
         format!(
             "# written by fleetd because of Fence=yes: stops the unit when the machine's lease ends\n\
-             [Unit]\nRequisite={LEASE_TARGET}\nAfter={LEASE_TARGET}\n\
+             [Unit]\nWants={SERVICE}\nAfter={SERVICE}\n\
              [Service]\nEnvironmentFile={token}\nTimeoutStopSec={timeout}\n\
              TimeoutStopFailureMode=terminate\nKillMode={kill_mode}\nSendSIGKILL=yes\nFinalKillSignal=SIGKILL\n\
-             [X-Fleet-Fence]\nStopSec={total}\n"
+             {cleanup}[X-Fleet-Fence]\nStopSec={total}\n"
         )
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
-
-    use std::os::unix::fs::PermissionsExt;
-    use std::process::Command;
-
-    use super::*;
-
-    /// `-a.service` is a valid unit name, which a command could mistake for an option.
-    #[test]
-    fn lease_end_script_handles_unit_names_that_begin_with_a_dash() {
-        let directory = tempfile::tempdir().unwrap();
-        let path = |name: &str| directory.path().join(name);
-        fs::write(path("fleet-lease-end.sh"), include_str!("lease-end.sh")).unwrap();
-        fs::create_dir(path("-a.service.d")).unwrap();
-        fs::write(path("-a.service.d/fleet-fence.env"), "").unwrap();
-        fs::write(path("-a.service.d/zz-fleet-fence.conf"), "StopSec=0\n").unwrap();
-        let systemctl = "#!/bin/sh\necho \"$*\" >>\"$LOG\"\n";
-        fs::write(path("systemctl"), systemctl).unwrap();
-        fs::set_permissions(path("systemctl"), PermissionsExt::from_mode(0o755)).unwrap();
-        let search_path = format!("{}:/usr/bin:/bin", directory.path().display());
-        let mut script = Command::new("sh");
-        script.arg(path("fleet-lease-end.sh")).arg(directory.path());
-        script.env("PATH", search_path).env("LOG", path("log"));
-        let output = script.output().unwrap();
-        assert_eq!(String::from_utf8(output.stderr).unwrap(), "");
-        let log = fs::read_to_string(path("log")).unwrap();
-        assert!(log.lines().count() >= 2, "{log}");
-        assert!(
-            log.lines().all(|line| line.ends_with("-- -a.service")),
-            "{log}"
-        );
     }
 }

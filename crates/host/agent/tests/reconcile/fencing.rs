@@ -29,10 +29,14 @@ async fn fenced_unit_is_claimed_from_its_start_to_its_stop() {
         .units
         .join("db.service.d/zz-fleet-fence.conf");
     let bound = std::fs::read_to_string(&drop_in).unwrap();
-    assert!(bound.contains("Requisite=fleet-lease.target"), "{bound}");
+    assert!(bound.contains("Wants=fleet:fence.service"), "{bound}");
     assert!(bound.contains("\nTimeoutStopSec=5\n"), "{bound}");
     assert!(bound.contains("\nStopSec=10\n"), "{bound}");
-    assert_eq!(machine.systemd.calls(), ["reload", "start db.service"]);
+    let calls = machine.systemd.calls().join(", ");
+    assert!(
+        calls.ends_with("start fleet:fence.service, reload, start db.service"),
+        "{calls}"
+    );
 
     machine.load(&[("db.service", &fenced())]).await;
     machine
@@ -145,17 +149,28 @@ async fn unit_stopped_by_the_lease_while_the_agent_was_down_is_restarted() {
     machine.wait_until_up("db.service").await;
 }
 
-/// systemd reports an elapsed timer only once: here, to the agent that died.
 #[tokio::test(start_paused = true)]
-async fn unit_is_restarted_if_the_agent_died_after_it_learned_of_the_expiry() {
-    let mut machine = stopped_while_the_agent_was_dead().await;
-    let mark = machine.directories.marks.join(".fleet-lease-expired");
-    std::fs::write(&mark, "").unwrap();
-    let until = tokio::time::Instant::now() + machine.memberships.borrow().ttl;
-    assert!(machine.systemd.arm_lease_timer(until).await.unwrap());
-    machine.restart_agent().await;
-    machine.wait_until_up("db.service").await;
-    assert!(!mark.exists());
+async fn fenced_unit_keeps_running_while_systemd_does_not_answer() {
+    let mut machine = TestMachine::start().await;
+    machine.keep_lease_renewed();
+    machine.launch(&[("db.service", &fenced())]).await;
+    machine.wait_until_running("db.service").await;
+    let (before, ttl) = (machine.systemd.running(), machine.memberships.borrow().ttl);
+    machine.systemd.set_unreachable(true);
+    tokio::time::sleep(ttl * 3).await;
+    assert_eq!(machine.systemd.running(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_guard_that_was_stopped_is_started_again() {
+    let mut machine = TestMachine::start().await;
+    machine.launch(&[("db.service", &fenced())]).await;
+    machine.wait_until_running("db.service").await;
+    let stop = machine.systemd.stop(&unit(guard::SERVICE)).await.unwrap();
+    stop.result().await;
+    let ttl = machine.memberships.borrow().ttl;
+    tokio::time::sleep(ttl + Duration::from_secs(1)).await;
+    assert!(machine.systemd.running().is_empty());
 }
 
 #[tokio::test(start_paused = true)]

@@ -3,6 +3,7 @@
 use anyhow::{Result, bail, ensure};
 use api_types::v2::{VolumeBackup, VolumeReply};
 use futures_util::future::join_all;
+use model::deployment::Deployment;
 use model::protocol;
 use model::volume::BackupRecord;
 use records::RecordKind;
@@ -25,6 +26,8 @@ pub(super) struct Catalog {
     /// The hash of the backup target.
     pub(super) target: String,
     pub(super) repositories: Vec<(Repository, Vec<Snapshot>)>,
+    /// The kept deployments that have saved or restored data of the unit.
+    deployments: Vec<Deployment>,
     /// Why backups may be missing.
     problems: Vec<String>,
 }
@@ -48,12 +51,25 @@ impl Catalog {
             .collect()
     }
 
-    /// An empty `id` stands for the latest backup, which must then be known.
+    /// An empty `id` stands for the latest backup that no undo has rejected, which must then be known.
     pub(super) fn select(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
+        self.select_after(id, &self.deployments)
+    }
+
+    /// An empty `id` stands for the very latest backup.
+    pub(super) fn select_to_verify(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
+        self.select_after(id, &[])
+    }
+
+    fn select_after(
+        &self,
+        id: &str,
+        deployments: &[Deployment],
+    ) -> Result<(&Snapshot, &Repository)> {
         let (unit, all) = (&self.unit, self.backups());
         let list = format!("\"fleetctl volume backups {unit}\"");
         let id = match (
-            backups::latest(&self.record, &all, &self.target),
+            backups::to_restore(&self.record, &all, &self.target, deployments),
             self.problems.first(),
         ) {
             (Err(NoChoice::None), Some(problem)) => bail!("{problem}"),
@@ -64,6 +80,9 @@ impl Catalog {
             ),
             (Err(NoChoice::Ambiguous), None) => bail!(
                 "{unit} has several series of backups, as from different clusters; name a backup from {list}"
+            ),
+            (Err(NoChoice::Rejected), None) => bail!(
+                "all backups of {unit} have data that an undo has rejected; name one from {list}"
             ),
             (Err(NoChoice::OutOfReach), _) | (_, Some(_)) => {
                 bail!("the latest backup may be out of reach; name one from {list}")
@@ -86,11 +105,25 @@ impl Volumes {
             self.backup_target().await?,
             self.registry.backup_record(unit).await?,
         );
-        let online = self
+        let cluster = self
             .registry
-            .snapshot(&[RecordKind::Machines])
-            .await?
-            .machines;
+            .snapshot(&[RecordKind::Machines, RecordKind::Sets])
+            .await?;
+        let concerns_unit = |deployment: &&Deployment| {
+            deployment
+                .steps
+                .iter()
+                .filter_map(|step| step.task.backup())
+                .any(|backup| backup.unit == *unit)
+        };
+        let deployments = cluster
+            .sets
+            .values()
+            .flat_map(|set| &set.deployments)
+            .filter(concerns_unit)
+            .cloned()
+            .collect();
+        let online = cluster.machines;
         for machine in record
             .machines
             .iter()
@@ -132,6 +165,7 @@ impl Volumes {
             record,
             target,
             repositories,
+            deployments,
             problems,
         };
         // without any backup, the problem is the request's error

@@ -1,4 +1,4 @@
-//! Restores, exports and verifies a backup. An empty `id` stands for the latest one.
+//! Restores, exports and verifies a backup. An empty `id` leaves the choice to the catalog.
 
 use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::VolumeReply;
@@ -148,7 +148,7 @@ impl Volumes {
             .take_turn(vec![Lock::Verification(unit.clone())], progress)
             .await;
         let catalog = self.catalog(unit, progress).await?;
-        let (snapshot, repository) = catalog.select(id)?;
+        let (snapshot, repository) = catalog.select_to_verify(id)?;
         let read = repository
             .task(ResticTask::Verify(snapshot.clone()))
             .run()
@@ -198,6 +198,7 @@ fn future_subject(cluster: &Cluster, unit: &UnitName, snapshot: &Snapshot) -> Re
         verify_times: Vec::new(),
         state_directories: Vec::new(),
         dump: None,
+        keep_replaced: None,
     };
     Ok(Subject {
         unit: unit.clone(),

@@ -1,8 +1,10 @@
 //! The events that a keeper records.
 
+use std::time::Duration;
+
 use model::event::{Event, EventKind};
 use model::volume::{HAS_MOVED, Replica, VolumeName, VolumeRecord};
-use volume_plan::{Claim, Reason, Source};
+use volume_plan::{Claim, LossMeter, Reason, Source};
 
 use crate::{Volumes, unix_time};
 
@@ -30,9 +32,18 @@ pub(super) fn of_claim(
     let reason = match (claim?.source, claim?.reason, previous) {
         (_, Reason::Copy, Some(previous)) => format!("{HAS_MOVED} {}", previous.short()),
         (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
-            let age = replica.map(|it| unix_time().saturating_sub(it.complete_until).as_secs() + 1);
+            let lease = volumes.membership().ok()?.ttl;
+            let age = replica.map(|replica| {
+                // the holder has not written while it was down, or without a majority
+                let loss = replica.loss.map_or(Duration::MAX, |loss| {
+                    loss + LossMeter::detection_time(lease)
+                });
+                loss.min(unix_time().abs_diff(replica.complete_until))
+                    .as_secs()
+                    + 1
+            });
             let missing = age.map_or("later writes".to_owned(), |it| {
-                format!("what was written in the last {it} s")
+                format!("what was written in the last {it} s at most")
             });
             format!("continues with its replica, which lacks {missing}")
         }
@@ -47,7 +58,7 @@ pub(super) fn of_claim(
     Some(event(EventKind::VolumeChanged, volumes, name, &reason))
 }
 
-pub(super) fn of_failure(volumes: &Volumes, name: &VolumeName, problem: &str) -> Event {
+pub(crate) fn of_failure(volumes: &Volumes, name: &VolumeName, problem: &str) -> Event {
     event(
         EventKind::VolumeCopyFailed,
         volumes,

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use model::fence::REPLICATED_STOP_TIME;
 use model::volume::{Ties, VolumeMode, VolumeName, VolumeRecord};
 use model::{Cluster, MachineId};
 use tokio::time::Instant;
@@ -20,8 +21,14 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// How long a replica may be absent or failing before another machine takes its place. A reboot is shorter.
 const PATIENCE: Duration = Duration::from_secs(120);
 
+/// The guard of a lost holder has closed the volume after this time. Its units wait longer for their
+/// claims, but other processes need no claim.
+const CLOSING_TIME: Duration = REPLICATED_STOP_TIME.saturating_add(Duration::from_millis(400));
+
 #[derive(Default)]
 pub(super) struct Peers {
+    /// Since when the holder of this generation has been down.
+    down_since: Option<(u64, Instant)>,
     findings: Findings,
     /// The revision of the record, the mode and the question at the latest look.
     looked_for: Option<(i64, Option<VolumeMode>, Option<Question>)>,
@@ -147,6 +154,7 @@ impl Peers {
             return Ok(None);
         }
         self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
+        self.wait_for_guard_of_holder(record.generation);
         match question {
             Question::Succession => {}
             Question::ValidDirectory => {
@@ -162,6 +170,19 @@ impl Peers {
             }
         }
         Ok(Some(self.findings.succession != Succession::HolderOnline))
+    }
+
+    fn wait_for_guard_of_holder(&mut self, generation: u64) {
+        let succession = &mut self.findings.succession;
+        if *succession == Succession::HolderOnline {
+            self.down_since = None;
+            return;
+        }
+        self.down_since.take_if(|(known, _)| *known != generation);
+        let (_, since) = self.down_since.get_or_insert((generation, Instant::now()));
+        if matches!(succession, Succession::Successor(_)) && since.elapsed() < CLOSING_TIME {
+            *succession = Succession::Unknown;
+        }
     }
 
     /// Chooses the machines for the replicas, if the present ones will not do.

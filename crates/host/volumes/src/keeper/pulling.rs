@@ -23,6 +23,8 @@ pub(super) struct Pulling {
     previous_pass: Option<(u64, Duration)>,
     task: Option<Running>,
     replica: Option<Replica>,
+    /// The generation of which a snapshot has last begun to arrive, and whether room was made for it.
+    receiving: Option<(u64, bool)>,
     loss: LossMeter,
     /// The beginning of the times of `loss`.
     epoch: Instant,
@@ -53,6 +55,7 @@ impl Pulling {
             previous_pass: None,
             task: None,
             replica: None,
+            receiving: None,
             loss: LossMeter::default(),
             epoch: Instant::now(),
             heard_at: None,
@@ -163,6 +166,15 @@ impl Pulling {
                 self.note_replica(replica, pull.replica.is_none())
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
+            Ok(Some(Report::Receiving)) => {
+                // after a restore, the end of the previous session says nothing about the long copy that
+                // follows; a mere repetition keeps its problem
+                let attempt = Some((pull.generation, pull.may_drop));
+                if self.receiving < attempt {
+                    self.receiving = attempt;
+                    self.replica.iter_mut().for_each(|it| it.problem.clear());
+                }
+            }
             Ok(Some(Report::Obstructed)) => task.is_obstructed = true,
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
@@ -219,7 +231,10 @@ impl Pulling {
         let Ok(membership) = volumes.membership() else {
             return;
         };
-        let loss = self.loss.loss(membership.ttl);
+        let vouched = volumes
+            .record(name)
+            .and_then(|record| record.vouched_loss(&volumes.machine, volumes.registry.epoch()));
+        let loss = self.loss.loss(membership.ttl, vouched);
         self.replica.iter_mut().for_each(|it| it.loss = loss);
         let significant = self.replica.clone().map(|it| Replica {
             complete_until: if it.current {

@@ -40,7 +40,11 @@ fn label_of(directory: &Path, state: Option<State>) -> Label {
         written = written.max(u64::try_from(metadata.mtime()).ok());
         Ok(())
     });
-    Label { state, written }
+    Label {
+        state,
+        written,
+        since: None,
+    }
 }
 
 fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) -> Result<()> {
@@ -144,6 +148,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
                     Label {
                         state: old.state,
                         written: old.written,
+                        since: Some(old.since),
                     },
                 )?,
             )?;

@@ -26,7 +26,7 @@ use super::command::{
 use crate::files::space;
 use crate::images::{self, DIRECTORY};
 
-pub(super) const LIVE: &str = "live";
+pub(super) use crate::images::LIVE;
 
 pub(super) const SNAPSHOTS: &str = "snapshots";
 
@@ -144,8 +144,13 @@ impl Pool {
     pub(super) fn ensure_headroom(&self) {
         if space(&self.root).is_ok_and(|it| it.free < HEADROOM) {
             // the next step says if the space is still missing
-            let _ = self.size().and_then(|it| self.grow(it + 2 * HEADROOM));
+            let _ = self.size().and_then(|it| self.grow_beyond(it));
         }
+    }
+
+    /// Lets the image be large enough for snapshots of data that fills `size`.
+    pub(super) fn grow_beyond(&self, size: u64) -> Result<()> {
+        self.grow(size + 2 * HEADROOM)
     }
 
     fn format(&self, size: u64) -> Result<()> {

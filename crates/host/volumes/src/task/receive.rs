@@ -64,6 +64,8 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
         let _ = pool.accept(snapshot, &pool.note(snapshot), time);
     }
     if result.as_ref().is_err_and(is_full) {
+        // the holder's image may be full to the last byte; the next attempt says if space is still missing
+        let _ = pool.grow_beyond(size);
         old::move_out_of_image(place)?;
         pool.free_space_beside(pool.snapshots()?.pop())?;
         report(&Report::Obstructed)?;
@@ -88,13 +90,16 @@ impl Receiver<'_> {
                     has_diverged,
                     owners,
                 } => {
+                    let state = self.lineage.snapshot(snapshot.generation, snapshot.number);
+                    let state = state.context("the snapshot is of another history")?;
                     self.keep_diverged((!has_diverged).then_some(snapshot))?;
                     if !is_incremental && self.pull.may_drop {
                         self.drop_snapshots()?;
                     }
+                    report(&Report::Receiving)?;
                     let time = receive_snapshot(&self.pool, &mut sender)?;
                     let note = Note {
-                        of: self.lineage.tip(),
+                        of: state,
                         owners,
                         ..Note::default()
                     };
@@ -145,7 +150,8 @@ impl Receiver<'_> {
 
     /// Sets the newest snapshot aside, unless `successor` descends from it.
     fn keep_diverged(&self, successor: Option<Snapshot>) -> Result<()> {
-        let lineage = successor.map(|it| self.lineage.of(self.lineage.tip().at(it.number)));
+        let state = successor.and_then(|it| self.lineage.snapshot(it.generation, it.number));
+        let lineage = state.map(|it| self.lineage.of(it));
         old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
     }
 

@@ -21,7 +21,7 @@ use super::connect;
 use super::owners::Owners;
 use super::pool::{LIVE, Pool};
 use super::snapshots::Snapshot;
-use super::{read_line, write_line};
+use super::{Report, read_line, report, write_line};
 use crate::place::Volume;
 use crate::unix_time;
 
@@ -70,7 +70,7 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
     let pool = Pool::require(volume)?;
     let newest = pool.snapshots()?.pop();
     let newest = newest
-        .filter(|it| it.generation == generation)
+        .filter(|it| it.generation <= generation)
         .context("it has no replica")?;
     let (mut output, mut input) = (connect::accept()?, io::stdin().lock());
     let theirs: Vec<Snapshot> = read_line(&mut input)?;
@@ -122,6 +122,29 @@ pub(super) fn follow(
             return Ok(());
         }
         std::thread::sleep(INTERVAL.saturating_sub(started.elapsed()));
+    }
+}
+
+/// Takes a snapshot with all writes, which the sessions then send.
+pub(super) fn take_last_snapshot(volume: &Volume, held: State) -> Result<()> {
+    let (pool, _lock) = (Pool::require(&volume.name)?, lock(&volume.name)?);
+    pool.flush()?;
+    let latest = pool
+        .snapshots()?
+        .pop()
+        .filter(|it| it.generation == held.generation);
+    if latest.map_or(Ok(true), |it| pool.has_changed_since(it))? {
+        let take = || pool.take_snapshot(held, owners(volume, &pool)?, &[]);
+        take().or_else(|_| pool.grow_beyond(pool.size()?).and_then(|()| take()))?;
+    }
+    report(&Report::Found(pool.replica()?))
+}
+
+fn owners(volume: &Volume, pool: &Pool) -> Result<Owners> {
+    if volume.layout.is_for_container {
+        Ok(Owners::default())
+    } else {
+        Owners::of_machine(&pool.path(LIVE))
     }
 }
 
@@ -197,11 +220,7 @@ impl Sender<'_> {
     }
 
     fn take_snapshot(&self) -> Result<Snapshot> {
-        let owners = if self.volume.layout.is_for_container {
-            Owners::default()
-        } else {
-            Owners::of_machine(&self.pool.path(LIVE))?
-        };
+        let owners = owners(self.volume, &self.pool)?;
         self.pool.take_snapshot(self.held, owners, &self.theirs)
     }
 

@@ -269,6 +269,13 @@ pub enum VolumeAction {
         #[serde(default)]
         newest: bool,
     },
+    /// Makes directories that a machine has set aside the valid data. The request must name the machine.
+    AdoptOld {
+        /// The unit.
+        unit: String,
+        /// The path of a candidate for each of its volumes.
+        paths: Vec<String>,
+    },
     /// Deletes a volume that no unit uses on a machine.
     Remove {
         /// The name of the volume.

@@ -25,4 +25,10 @@ pub struct VolumeCandidate {
     pub path: Option<String>,
     /// The time of its data in seconds since the Unix epoch, if that is known.
     pub time: Option<u64>,
+    /// Whether it is on the machine that an adoption chooses by itself.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub preferred: bool,
+    /// Whether the latest restore, adoption or failover has set it aside.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub previous: bool,
 }

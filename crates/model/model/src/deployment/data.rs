@@ -68,6 +68,35 @@ pub struct UnitBackup {
     /// The ID of the backup; empty until it is made.
     #[serde(rename = "backup", default, skip_serializing_if = "String::is_empty")]
     pub id: String,
+    /// The generation of each volume whose directory takes the place of a backup. An earlier undo has
+    /// set them aside.
+    #[serde(rename = "setAside", default, skip_serializing_if = "Vec::is_empty")]
+    pub set_aside: Vec<u64>,
+    /// The generation of each volume that a restore replaces.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<u64>,
+}
+
+impl UnitBackup {
+    /// A backup that has yet to be made.
+    pub fn new(unit: UnitName, volume: VolumeName) -> Self {
+        UnitBackup {
+            unit,
+            volume,
+            id: String::new(),
+            set_aside: Vec::new(),
+            replaced: Vec::new(),
+        }
+    }
+
+    /// Names the data for people.
+    pub fn describe(&self) -> String {
+        if self.set_aside.is_empty() {
+            format!("backup {:.8}", self.id)
+        } else {
+            "the replaced data".to_owned()
+        }
+    }
 }
 
 /// How the latest attempt of a step has ended.
@@ -135,10 +164,7 @@ impl DataStep {
     pub fn describe(&self) -> String {
         use DataTask::{AttemptBackup, BackUp, Find, Load, Restore, Stop, Unknown};
         use StepOutcome::{Done, Failed};
-        let (unit, id) = self
-            .task
-            .backup()
-            .map_or(("", ""), |it| (it.unit.as_str(), &it.id));
+        let unit = self.task.backup().map_or("", |it| it.unit.as_str());
         match (&self.task, &self.outcome) {
             (BackUp(_) | AttemptBackup(_), None) => format!("Backing up {unit}"),
             (BackUp(_) | AttemptBackup(_), Some(Done(it))) => format!("Unit {unit} saved in {it}"),
@@ -146,7 +172,7 @@ impl DataStep {
             (AttemptBackup(_), Some(Failed(it))) => {
                 format!("WARNING: continuing without a backup of {unit}: {it}")
             }
-            (Find(_), None) => format!("Looking for backup {id:.8} of {unit}"),
+            (Find(backup), None) => format!("Looking for {} of {unit}", backup.describe()),
             (Find(_), Some(Done(it))) => format!("Found {it}"),
             (Stop, None) => "Stopping all units of the set".to_owned(),
             (Stop, Some(_)) => "All units stopped".to_owned(),

@@ -164,7 +164,11 @@ impl RecordedUnit {
             // The event was derived from the problem, which is reported before the state changes.
             return None;
         }
-        let kind = self.transition(phase, state)?;
+        let kind = match (self.transition(phase, state)?, cause, phase) {
+            // the guard has stopped it, so it has counted as not launched since before it was down
+            (EventKind::Exited, Some(_), Phase::Loaded) => EventKind::Stopped,
+            (kind, ..) => kind,
+        };
         let reason = match (cause, kind, phase) {
             (Some(cause), ..) => cause.to_owned(),
             (None, EventKind::Stopped, Phase::Failed) => {

@@ -120,6 +120,8 @@ options! {
         VOLUME_SIZE "VolumeSize": VolumeSize, V1_3, [Resets, CheckedEarly];
         /// the most writes, in seconds, that a replica may lack for the unit to start on it by itself
         VOLUME_MAX_LOSS "VolumeMaxLossSec": Seconds = "30s", V1_3, [Resets, CheckedEarly];
+        /// for how long machines keep the data that a failover or a restore has set aside
+        VOLUME_KEEP_REPLACED "VolumeKeepReplacedSec": Seconds, V1_5, [AllMachines, Resets, CheckedEarly];
     }
     "../guides/volume-backups.md" {
         /// a calendar time of a backup, or `deployment`; a list

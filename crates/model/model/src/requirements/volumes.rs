@@ -5,8 +5,8 @@ use std::time::Duration;
 use unitfile::{UnitFile, UnitName};
 
 use super::options::{
-    QUADLET_USES, STICKY, VOLUME_BACKUP, VOLUME_DUMP, VOLUME_MAX_LOSS, VOLUME_MODE, VOLUME_PATH,
-    VOLUME_SIZE, VOLUME_VERIFY, typed,
+    QUADLET_USES, STICKY, VOLUME_BACKUP, VOLUME_DUMP, VOLUME_KEEP_REPLACED, VOLUME_MAX_LOSS,
+    VOLUME_MODE, VOLUME_PATH, VOLUME_SIZE, VOLUME_VERIFY, typed,
 };
 use super::section::Section;
 use super::values::{BEFORE_DEPLOYMENT, MIN_SIZE, REPLICATE};
@@ -61,6 +61,9 @@ pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
         verify_times: since_reset(section.file, SECTION, VOLUME_VERIFY)
             .map(str::to_owned)
             .collect(),
+        keep_replaced: section
+            .get(typed::VOLUME_KEEP_REPLACED)
+            .map(Duration::from_secs),
         dump: section.last_value(VOLUME_DUMP).filter(|it| !it.is_empty()),
     }))
 }
@@ -160,9 +163,14 @@ pub(super) fn validate(
             Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
             _ => Ok(()),
         };
-    let backups = [VOLUME_BACKUP, VOLUME_DUMP, VOLUME_VERIFY];
+    let of_managed = [
+        VOLUME_BACKUP,
+        VOLUME_DUMP,
+        VOLUME_VERIFY,
+        VOLUME_KEEP_REPLACED,
+    ];
     needs(
-        &backups,
+        &of_managed,
         mode.is_managed(),
         "VolumeMode=follow or replicate",
     )?;

@@ -58,6 +58,11 @@ impl Lineage {
         self.0.last().copied().unwrap_or_default()
     }
 
+    /// Whether the tip descends from no other state, as after a restore.
+    pub fn is_root(&self) -> bool {
+        self.0.len() == 1
+    }
+
     /// Whether the tip is `state`, or descends from it.
     pub fn includes(&self, state: State) -> bool {
         self.0.iter().any(|it| it.includes(state))
@@ -70,6 +75,23 @@ impl Lineage {
                 .0
                 .windows(2)
                 .all(|it| it[0].generation + 1 == it[1].generation)
+    }
+
+    /// The state of a snapshot of the tip's generation, or of one that has led to it.
+    pub fn snapshot(&self, generation: u64, number: u64) -> Option<State> {
+        let end = self.0.iter().find(|state| state.generation == generation)?;
+        Some(end.at(number))
+    }
+
+    /// The latest generation whose writes the next one has not taken over: a restore, an adoption or a
+    /// failover has replaced it.
+    pub fn replaced_generation(&self) -> Option<u64> {
+        let is_complete = |generation| {
+            self.0
+                .iter()
+                .any(|state| (state.generation, state.snapshot) == (generation, State::END))
+        };
+        (1..self.tip().generation).rfind(|generation| !is_complete(*generation))
     }
 
     /// The lineage of a state, as far as this one has its ancestors.

@@ -56,6 +56,12 @@ pub struct VolumeRecord {
     /// The one machine that may delete its snapshots to make room for a full copy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rebuilding: Option<MachineId>,
+    /// The replicas for which the holder vouches.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub in_sync: Option<InSync>,
+    /// The `VolumeKeepReplacedSec=` that its units had last.
+    #[serde(default, with = "optional_millis", skip_serializing_if = "is_default")]
+    pub keep_replaced: Option<Duration>,
     /// The revision of the record's last write.
     #[serde(skip)]
     pub revision: i64,
@@ -82,6 +88,8 @@ impl VolumeRecord {
             size: None,
             replicas: BTreeSet::new(),
             rebuilding: None,
+            in_sync: None,
+            keep_replaced: None,
             revision: 0,
             unknown_fields: UnknownFields::default(),
         }
@@ -117,11 +125,35 @@ impl VolumeRecord {
         }
     }
 
+    /// The most writes that the replica of a machine lacks, if the holder vouches for it.
+    pub fn vouched_loss(&self, machine: &MachineId, epoch: u64) -> Option<Duration> {
+        let in_sync = self.in_sync.as_ref()?;
+        let is_valid = (in_sync.generation, in_sync.epoch) == (self.generation, epoch);
+        (is_valid && in_sync.machines.contains(machine)).then_some(in_sync.max_loss)
+    }
+
     /// Whether a machine needs no more than the latest changes before it can run the units.
     pub fn is_prepared_on(&self, machine: &MachineId) -> bool {
         let mut transfer = self.transfer.iter();
         self.machine == *machine || transfer.any(|it| it.to == *machine && it.copied)
     }
+}
+
+/// The replicas that keep up with their holder, like the in-sync replicas of Kafka.
+///
+/// A holder removes one that falls behind. A holder that cannot do so has no lease either, and stops
+/// writing. So this stays true however long machines are off.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InSync {
+    /// The machines of the replicas.
+    pub machines: BTreeSet<MachineId>,
+    /// The most writes that each lacks, without those of the holder's last lease.
+    #[serde(with = "millis")]
+    pub max_loss: Duration,
+    /// The generation for which this holds. An earlier release copies the field into the next one.
+    pub generation: u64,
+    /// The epoch in which this holds. Restored records know nothing of the time after their backup.
+    pub epoch: u64,
 }
 
 /// The copy of a volume to the next machine of its units.
@@ -269,14 +301,18 @@ pub struct OldDirectory {
 
 impl OldDirectory {
     /// From when on it may be deleted, in seconds since the Unix epoch. None if only an operator
-    /// deletes it, because the valid directory does not descend from it.
+    /// deletes it: the valid directory does not descend from it, and its units set no lifetime.
     pub fn expires(&self, record: Option<&VolumeRecord>) -> Option<u64> {
-        let lineage = record.filter(|it| !it.lost && !it.removed)?.lineage();
+        let record = record.filter(|it| !it.lost && !it.removed)?;
+        let lineage = record.lineage();
         let has_descendant = self.state.map_or(lineage.includes_unlabeled_moves(), |it| {
             lineage.includes(it)
         });
-        (self.kind == OldKind::Moved && has_descendant)
-            .then(|| self.since.saturating_add(KEEP_MOVED.as_secs()))
+        let lifetime = match self.kind {
+            OldKind::Moved if has_descendant => KEEP_MOVED,
+            _ => record.keep_replaced?,
+        };
+        Some(self.since.saturating_add(lifetime.as_secs()))
     }
 }
 
@@ -286,7 +322,7 @@ impl OldDirectory {
 pub enum OldKind {
     /// All of it was copied. See [`OldDirectory::expires`].
     Moved,
-    /// It may have data that the valid directory lacks. Only an operator deletes it.
+    /// It may have data that the valid directory lacks.
     #[serde(other)]
     Replaced,
 }
@@ -370,6 +406,25 @@ impl VolumeRecords {
         })
     }
 
+    /// The replicas on which a volume could continue. One of an earlier generation counts if the present
+    /// generation descends from it and its loss is known, as when a successor dies before its first
+    /// snapshot.
+    fn usable_replicas(&self, name: &VolumeName) -> impl Iterator<Item = (&MachineId, &Replica)> {
+        let replicated = self.managed(name).filter(|record| record.size.is_some());
+        let lineage = replicated.map(VolumeRecord::lineage).unwrap_or_default();
+        let ancestors =
+            self.replicas
+                .get(name)
+                .into_iter()
+                .flatten()
+                .filter(move |(_, replica)| {
+                    replica.generation < lineage.tip().generation
+                        && replica.loss.is_some()
+                        && replica.state().is_some_and(|state| lineage.includes(state))
+                });
+        self.replicas_of(name).chain(ancestors)
+    }
+
     /// The machines that may continue when the holder is lost: their replicas lack at most
     /// `max_loss`. Those that are behind first copy the newest replica.
     pub fn successors(
@@ -379,15 +434,15 @@ impl VolumeRecords {
         now: Duration,
     ) -> Vec<&MachineId> {
         let recent = self
-            .replicas_of(name)
+            .usable_replicas(name)
             .filter(|it| it.1.loss.unwrap_or(it.1.age(now)) <= max_loss);
         recent.map(|(machine, _)| machine).collect()
     }
 
     /// The machines that have the latest snapshot of a volume.
     pub fn newest_replicas(&self, name: &VolumeName) -> Vec<&MachineId> {
-        let replicas = self.replicas_of(name);
-        with_highest(replicas.map(|(machine, it)| (it.snapshot, machine)))
+        let replicas = self.usable_replicas(name);
+        with_highest(replicas.map(|(machine, it)| ((it.generation, it.snapshot), machine)))
     }
 
     /// Whether a machine has said that it has btrfs.
@@ -412,7 +467,7 @@ impl Cluster {
     }
 }
 
-fn with_highest<T>(items: impl Iterator<Item = (u64, T)>) -> Vec<T> {
+fn with_highest<K: Ord + Copy, T>(items: impl Iterator<Item = (K, T)>) -> Vec<T> {
     let items = Vec::from_iter(items);
     let highest = items.iter().map(|(key, _)| *key).max();
     let items = items.into_iter().filter(|(key, _)| Some(*key) == highest);

@@ -48,7 +48,12 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|it| !it.seen.is_up())));
     // all questions are asked at once
     for other in others {
-        gate = match (gate, own_gate(draft, stopping, other)) {
+        let of_other = own_gate(draft, stopping, other);
+        let of_other = match (of_other, claim_wait(draft, name, other)) {
+            (Gate::Open, Some(wait)) => Gate::Closed(wait),
+            (of_other, _) => of_other,
+        };
+        gate = match (gate, of_other) {
             (Gate::Closed(wait), _) => Gate::Closed(wait),
             (_, Gate::Closed(wait)) => Gate::Closed(Wait::Dependency(other.clone(), wait.into())),
             (Gate::Open, Gate::Open) => Gate::Open,
@@ -72,6 +77,24 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
         Some((Answer::OtherCopy(Some(machine)), _)) => Gate::Closed(Wait::RunsOn(machine.clone())),
         Some((Answer::Unknown(cause), _)) => Gate::Closed(Wait::OthersUnknown(cause.clone())),
         _ => Gate::Undecided,
+    }
+}
+
+/// Why a fenced unit that systemd would start together with `name` has no claim yet. Both starts would fail.
+fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<Wait> {
+    let units = &draft.state.units;
+    let unit = units.get(fenced)?;
+    let is_due = starting_spec(units, fenced)?.requirements.fence
+        && draft.state.basis.is_schedule()
+        && unit.order.intent.is_run()
+        && !unit.phase.is_launched()
+        && !draft.state.claims.held.contains_key(fenced)
+        // neither would ever begin
+        && !started_together(units, fenced).contains(name);
+    match &unit.attempt.failure {
+        _ if !is_due => None,
+        Some(failure) => failure.wait().cloned(),
+        None => Some(Wait::ClaimChanging),
     }
 }
 

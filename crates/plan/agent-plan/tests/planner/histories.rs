@@ -155,7 +155,7 @@ fn disturb(world: &mut World, event: &Event) {
         Event::LeaseExpired => {
             world.set_state(&unit("db.service"), "inactive");
             world.read(&unit("db.service"), None);
-            world.observe(Observation::LeaseExpired);
+            world.observe(Observation::LeaseExpired(unit("db.service")));
         }
         Event::Rejoin => world.doubt_claims(),
         Event::RestartAgent => world.restart_agent(),

@@ -8,7 +8,7 @@
 //! | `edit UNIT V EARLIER OPTION...` | defines the version `V`: an earlier one with further options |
 //! | `order UNIT VERB SERIAL` | orders it to restart, reload or stop |
 //! | `basis confirmed`, `unconfirmed`, `outdated`, `alone`, `leaving` | sets the basis of the intents |
-//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired`, `reloaded` | observations |
+//! | `status UNIT STATE [ENDING]`, `restarts UNIT N`, `start-failed UNIT`, `lease-expired UNIT`, `reloaded` | observations |
 //! | `rejoin`, `unclaimed CLAIM`, `not-added CLAIM [PROBLEM]` | the claims are in doubt; another machine releases one; the service of an address reports |
 //! | `pass UNIT`, `miss UNIT COUNT OUTPUT`, `crashed UNIT` | its health check passes or fails; it crashes during `ExecStartPost=` |
 //! | `peers UNIT COUNT FAILING [AHEAD]`, `peers UNIT unknown` | what the records say about the other instances |
@@ -68,7 +68,7 @@ impl Player {
                     + "\n";
             }
             ["restart-agent"] => world.restart_agent(),
-            ["lease-expired"] => world.observe(Observation::LeaseExpired),
+            ["lease-expired", name] => world.observe(Observation::LeaseExpired(unit(name))),
             ["volume", path, access] => {
                 let access = match access {
                     "granted" => Access::Granted,

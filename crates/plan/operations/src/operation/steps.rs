@@ -24,7 +24,7 @@ const OPEN_STEPS_PER_OUTCOME: usize = 50;
 pub(super) fn advance(observer: &mut Observer<'_>, stored: &Operation) -> Option<Edit> {
     if let Some(reason) = stored
         .cancel_request()
-        .filter(|_| stored.begun_replacement().is_none())
+        .filter(|_| check_cancellable(observer.cluster, stored).is_ok())
     {
         return Some(cancel(
             observer.cluster,
@@ -144,6 +144,23 @@ fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edi
             step.progress = Progress::Done;
         }
         (operation.state, operation.since) = (State::Succeeded, now);
+    }
+}
+
+/// Says why a cancellation would stop nothing.
+pub(super) fn check_cancellable(
+    cluster: &Cluster,
+    operation: &Operation,
+) -> Result<(), &'static str> {
+    let is_on_its_way = |step: &Step| {
+        step.machine.is_some() && cluster.targets.get(&step.unit) == step.machine.as_ref()
+    };
+    if operation.begun_replacement().is_some() {
+        Err("it has begun to replace the data")
+    } else if operation.kind == Kind::Move && operation.steps.iter().all(is_on_its_way) {
+        Err("the unit is on its way; another \"fleetctl move\" sends it back")
+    } else {
+        Ok(())
     }
 }
 

@@ -120,7 +120,9 @@ impl Step<'_> {
         self.rollout.targets.iter().find_map(|(id, target)| {
             let version = self.next_version(target)?;
             let file = &cluster.files.get(&version)?.file;
-            (Requirements::asks_for_stand_in(file) && stops(id)).then(|| (id.unit.clone(), version))
+            let lacks_data = || Requirements::from_unit_file(&id.unit, file).stand_in_lacks_data();
+            (Requirements::asks_for_stand_in(file) && stops(id) && !lacks_data())
+                .then(|| (id.unit.clone(), version))
         })
     }
 }

@@ -1,5 +1,6 @@
 //! Which backup a restore takes when the operator names none.
 
+use model::deployment::{DataTask, Deployment};
 use model::volume::BackupRecord;
 
 use super::Backup;
@@ -13,6 +14,47 @@ pub enum NoChoice {
     OutOfReach,
     /// Several series have backups, and any of them may have the wanted data.
     Ambiguous,
+    /// All backups have data that an undo has rejected.
+    Rejected,
+}
+
+/// Returns the [`latest`] backup whose data none of the `deployments` has rejected.
+///
+/// # Errors
+/// The operator must choose.
+pub fn to_restore<'a>(
+    record: &BackupRecord,
+    all: &'a [Backup],
+    target: &str,
+    deployments: &[Deployment],
+) -> Result<&'a Backup, NoChoice> {
+    let latest = latest(record, all, target)?;
+    let earlier = all
+        .iter()
+        .filter(|backup| backup.is_own(record) && backup.order() < latest.order());
+    let is_accepted = |backup: &&Backup| !deployments.iter().any(|undo| rejects(undo, backup, all));
+    earlier
+        .chain([latest])
+        .filter(is_accepted)
+        .max_by_key(|backup| backup.order())
+        .ok_or(NoChoice::Rejected)
+}
+
+/// An undo rejects the data that it saves before it begins. One with data also rejects all that was saved
+/// since the backup to which it returns.
+fn rejects(undo: &Deployment, backup: &Backup, all: &[Backup]) -> bool {
+    let mut done = undo
+        .steps
+        .iter()
+        .filter(|step| undo.undoes.is_some() && step.has_passed());
+    done.any(|step| match &step.task {
+        DataTask::Restore(restored) => {
+            let is_later =
+                |other: &Backup| other.id == restored.id && other.order() < backup.order();
+            backup.time <= undo.time && all.iter().any(is_later)
+        }
+        task => task.new_backup().is_some_and(|made| made.id == backup.id),
+    })
 }
 
 /// Returns the latest of `all` backups of a unit. `target` is the hash of the backup target.

@@ -92,6 +92,7 @@ pub(crate) async fn cancel(
             RecordKind::Operations,
             RecordKind::Rollouts,
             RecordKind::Sets,
+            RecordKind::Targets,
         ])
         .await?;
     let found = cluster

@@ -201,6 +201,7 @@ async fn check_reach(api: &Api, reach: &Reach, action: &VolumeAction) -> Result<
         | VolumeAction::Verify { unit, .. }
         | VolumeAction::RemoveBackups { unit, .. }
         | VolumeAction::Export { unit, .. }
+        | VolumeAction::AdoptOld { unit, .. }
         | VolumeAction::Adopt { unit, .. } => reach.check(unit),
         VolumeAction::Remove { volume, .. } => {
             let mut named = api.all_volumes().await?;
@@ -222,7 +223,8 @@ fn event(action: &VolumeAction, author: &str) -> Option<Event> {
         VolumeAction::Restore { unit, .. } => (unit, "restore of its volumes"),
         VolumeAction::Adopt {
             unit, empty: false, ..
-        } => (unit, "adoption of its volumes"),
+        }
+        | VolumeAction::AdoptOld { unit, .. } => (unit, "adoption of its volumes"),
         VolumeAction::Adopt {
             unit, empty: true, ..
         } => (unit, "start without data"),

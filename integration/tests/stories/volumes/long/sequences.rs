@@ -60,8 +60,12 @@ fn lose_two_holders(cluster: &Cluster) -> Result<()> {
         &cluster.try_fleetctl("what-if --lose m3")?,
         "would not be writable",
     )?;
+    // no holder can vouch for so small a loss, and a replica that has been off cannot know it
+    cluster.write_unit("db.service", &unit("", "VolumeMaxLossSec=1"))?;
+    cluster.fleetctl("start --replace db.service")?;
+    let latest = "journalctl -u fleet | grep -E 'in sync|keeps up' | tail -n 1";
+    wait_for_text(&["no replica keeps up"], || shell(cluster, "m3", latest))?;
     cluster.machine("m3")?.kill()?;
-    // a replica that has been off cannot know for how long its holder has kept writing
     cluster.machine("m1")?.kill()?;
     let is_old =
         "test -z \"$(find /var/lib/fleet-volumes -name '*.img' -newermt '-6 seconds')\"; echo old";

@@ -46,16 +46,22 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         OutputFormat::Json => serde_json::to_string_pretty(&status)?,
         OutputFormat::Text => describe(&status, options.full),
     });
+    if matches!(options.output, OutputFormat::Text) && has_records(&status) {
+        output::eprint(&crate::volumes::describe_set_aside(client).await);
+    }
     if let Some(warning) = releases::warn_of_later(&status.members) {
         warnings::warn(&WarningKind::EarlierRelease.with_line(warning.trim_end().to_owned()));
     }
     Ok(())
 }
 
+/// Without a leader, the records cannot be read, and the versions are not known.
+fn has_records(status: &ClusterStatus) -> bool {
+    status.members.iter().any(|it| !it.version.is_empty())
+}
+
 fn describe(status: &ClusterStatus, full: bool) -> String {
-    // without a leader, the versions are not known
-    let has_versions = status.members.iter().any(|it| !it.version.is_empty());
-    let version = table::title_if(has_versions, "VERSION");
+    let version = table::title_if(has_records(status), "VERSION");
     let header = ["MACHINE", "ADDRESS", "ROLE", "ONLINE", "LAG", version];
     let rows = status.members.iter().map(|member| {
         [

@@ -4,14 +4,16 @@ use std::io::Write;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, ensure};
-use api_types::v2::{VolumeAction, VolumeReply};
+use anyhow::{Context, anyhow, bail, ensure};
+use api_types::v2::{Operation, VolumeAction, VolumeBackup, VolumeReply};
 use api_types::warning::WarningKind;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
+use model::operation::{Kind, State};
 use os::command;
 use os::program::{NO_LIMIT, Run};
 use terminal::{confirm, output, warnings};
@@ -23,13 +25,16 @@ use crate::{machines, timestamp, volumes};
 /// How many backups of each series are shown before a restore.
 const CANDIDATES: usize = 3;
 
+/// How long the server may be away while a restore continues.
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+
 /// Replace the data of a unit with a backup
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct Options {
     /// Unit with VolumeMode=follow or replicate
     unit: String,
-    /// ID from "fleetctl volume backups" [default: the latest]
+    /// ID from "fleetctl volume backups" [default: the latest that no undo has rejected]
     backup: Option<String>,
     /// Machine that fetches the backup [default: chosen by the cluster]
     #[arg(long)]
@@ -43,13 +48,16 @@ pub(super) struct Options {
     /// Write the backup to a new local directory, and leave the unit alone
     #[arg(long, value_name = "DIR")]
     to: Option<PathBuf>,
+    /// Show which backup the unit would get, and change nothing
+    #[arg(long, conflicts_with = "to")]
+    dry_run: bool,
 }
 
 const HELP: &str = "\
 The unit runs while the backup is fetched, and is restarted on it. The command fails unless the unit
-then keeps running. The data that it replaces is set aside until \"fleetctl volume remove --old\". If
-the unit's machine is offline, another one takes over. A unit that does not exist yet finds the data
-at its first start.
+then keeps running, and its replicas have the data. The data that it replaces is set aside, and
+\"fleetctl volume adopt --previous\" returns to it. If the unit's machine is offline, another one
+takes over. A unit that does not exist yet finds the data at its first start.
 
 Examples:
   fleetctl volume restore db
@@ -80,18 +88,35 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         ));
     }
     let from = options.from.as_deref().map(whole_name);
-    let (backup, which) = match &options.backup {
-        Some(id) => (id.clone(), format!("backup {id}")),
-        None => {
-            let latest = show_candidates(client, from.as_deref().unwrap_or(unit), &machine).await;
-            latest.unwrap_or((String::new(), "the latest backup".to_owned()))
+    let named = options.backup.clone().unwrap_or_default();
+    let owner = from.as_deref().unwrap_or(unit);
+    let (backup, which) = match find_backup(client, owner, &named, &machine).await {
+        Some(found) => {
+            let which = format!(
+                "backup {} ({})",
+                found.short_id(),
+                timestamp::format_with_age(found.time)
+            );
+            (found.id, which)
         }
+        None if options.dry_run => {
+            bail!("no backup fits; name one from \"fleetctl volume backups {owner}\"")
+        }
+        None if named.is_empty() => (named, "the latest backup".to_owned()),
+        None => (named.clone(), format!("backup {named}")),
     };
-    if !options.yes {
-        let source = from
-            .as_ref()
-            .map(|it| format!(" of {it}"))
-            .unwrap_or_default();
+    let source = from
+        .as_ref()
+        .map(|it| format!(" of {it}"))
+        .unwrap_or_default();
+    if options.dry_run {
+        return Ok(format!(
+            "Unit {unit} would be restored from {which}{source}"
+        ));
+    }
+    if options.yes {
+        output::eprint(&format!("Restoring {unit} from {which}{source}"));
+    } else {
         confirm::ask(&format!("Replace the data of {unit} with {which}{source}?"))?;
     }
     let action = VolumeAction::Restore {
@@ -99,7 +124,14 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         backup,
         from: from.unwrap_or_default(),
     };
-    let backup = super::replace::replace_data(client, unit, action, &machine, true).await?;
+    let earlier = restores(client, unit).await;
+    let backup = match super::replace::replace_data(client, unit, action, &machine, true).await {
+        Err(error) if error.is::<volumes::ConnectionLost>() => {
+            follow_record(client, unit, earlier).await.ok_or(error)??;
+            which
+        }
+        result => result?,
+    };
     if let Ok(None) = client.unit(unit).await {
         output::eprint(&format!(
             "Unit {unit} does not exist yet; it will start with this data"
@@ -108,10 +140,58 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
     Ok(format!("Unit {unit} restored from {backup}"))
 }
 
-/// Returns the ID and a description of the backup that the cluster would choose.
-async fn show_candidates(client: &Client, unit: &str, machine: &str) -> Option<(String, String)> {
+/// The restores of a unit among the recent operations.
+async fn restores(client: &Client, unit: &str) -> Option<Vec<Operation>> {
+    let mut all = client.operations().await.ok()?;
+    all.retain(|operation| operation.kind == Kind::Restore && operation.subject == unit);
+    Some(all)
+}
+
+/// Returns the outcome of the one restore since the `earlier` ones; none if the records do not tell.
+async fn follow_record(
+    client: &Client,
+    unit: &str,
+    earlier: Option<Vec<Operation>>,
+) -> Option<anyhow::Result<()>> {
+    let known = earlier?.last().map_or(0, |operation| operation.number);
+    let mut answered_at = Instant::now();
+    while answered_at.elapsed() < RECONNECT_TIMEOUT {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let Some(mut new) = restores(client, unit).await else {
+            continue;
+        };
+        answered_at = Instant::now();
+        new.retain(|operation| operation.number > known);
+        let [Operation { number, state, .. }] = &new[..] else {
+            return None;
+        };
+        match state.known()? {
+            State::Running => {}
+            State::Succeeded => return Some(Ok(())),
+            State::Failed | State::Cancelled => {
+                return Some(Err(anyhow!(
+                    "it has not succeeded; see \"fleetctl operations {number}\""
+                )));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the backup whose ID begins with `id`. Without an ID, it shows the candidates, and returns the one
+/// that the cluster would choose.
+async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Option<VolumeBackup> {
     // the unit's machine may reach backups that this server does not
     let listed = backups::fetch(client, unit, machine).await;
+    if !id.is_empty() {
+        let mut matching = listed
+            .ok()?
+            .into_iter()
+            .filter(|backup| backup.id.starts_with(id));
+        return matching
+            .next()
+            .filter(|first| matching.all(|other| other.id == first.id));
+    }
     let all = listed
         .inspect_err(|it| warnings::warn(&WarningKind::NoBackup.says(format!("{it:#}"))))
         .ok()?;
@@ -128,12 +208,7 @@ async fn show_candidates(client: &Client, unit: &str, machine: &str) -> Option<(
             recent.map(|(_, it)| it.clone()),
         )));
     }
-    let latest = all.iter().find(|it| it.latest)?;
-    let time = timestamp::format_seconds(latest.time);
-    Some((
-        latest.id.clone(),
-        format!("backup {} ({time})", latest.short_id()),
-    ))
+    all.into_iter().find(|it| it.latest)
 }
 
 /// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.

@@ -50,6 +50,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .map(|it| wanted(it, options))
         .transpose()?;
     let verb = if wanted.is_some() { "set" } else { "read" };
+    let before = match wanted {
+        Some(_) => earlier_location(client).await,
+        None => None,
+    };
     let target = client.backup_target(wanted.as_ref()).await;
     let target = target.with_context(|| format!("Unable to {verb} the backup target"))?;
     let place = if target.repository.is_empty() {
@@ -57,6 +61,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     } else {
         &target.repository
     };
+    if let Some(before) = before.filter(|before| *before != target.repository) {
+        output::eprint(&format!(
+            "The earlier backups stay at {before}, and a restore finds them only while that is the target. \
+             \"fleetctl volume backup\" makes new ones."
+        ));
+    }
     if let Some(path) = &options.save_key {
         let file = path.display();
         save(&target.key, path)
@@ -71,6 +81,13 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     ));
     output::print(&target.key);
     Ok(())
+}
+
+/// The present target, if it is outside of the cluster and there are backups.
+async fn earlier_location(client: &Client) -> Option<String> {
+    super::backups::fetch(client, "", "").await.ok()?.first()?;
+    let location = client.backup_target(None).await.ok()?.repository;
+    Some(location).filter(|location| !location.is_empty())
 }
 
 fn save(key: &str, path: &Path) -> anyhow::Result<()> {

@@ -40,6 +40,15 @@ pub(super) fn choose(
             UnitName::parse(unit).map_err(ApiError::bad_request)?;
             selected.unwrap_or_else(|| here.clone())
         }
+        VolumeAction::AdoptOld { unit, .. } => {
+            Subject::find(cluster, unit)?;
+            crate::releases::require(
+                cluster,
+                model::protocol::SET_ASIDE,
+                "a return to data that was set aside",
+            )?;
+            selected.ok_or_else(|| ApiError::bad_request("machineID is missing"))?
+        }
         VolumeAction::Backup { unit } => {
             let holder = Subject::find(cluster, unit)?.holder().cloned();
             holder.ok_or_else(|| ApiError::conflict("it has not run yet, and has no data"))?
@@ -117,11 +126,25 @@ impl<'a> Subject<'a> {
 }
 
 pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidates, ApiError> {
-    let names = Subject::find(cluster, unit)?.volumes.names.iter();
-    let candidates = names.flat_map(|name| {
+    let names = &Subject::find(cluster, unit)?.volumes.names;
+    let preferred = &choose_machine(cluster, names);
+    let candidates = names.iter().flat_map(|name| {
+        let lineage = cluster
+            .volumes
+            .managed(name)
+            .map(|record| record.lineage())
+            .unwrap_or_default();
+        let replaced = lineage
+            .replaced_generation()
+            .map(|generation| (lineage.tip().origin, generation));
         find_states(cluster, name)
             .into_iter()
-            .map(|it| VolumeCandidate {
+            .map(move |it| VolumeCandidate {
+                preferred: preferred.as_ref() == Some(&it.machine),
+                previous: matches!(it.location, Location::Old(_))
+                    && it
+                        .state
+                        .is_some_and(|state| Some((state.origin, state.generation)) == replaced),
                 volume: name.to_string(),
                 machine_id: it.machine.to_string(),
                 path: match it.location {

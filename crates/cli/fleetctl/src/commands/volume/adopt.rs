@@ -1,0 +1,202 @@
+//! `fleetctl volume adopt`: lets a unit continue with a state that a machine has, or without data.
+
+use anyhow::{Context, ensure};
+use api_types::v2::{VolumeAction, VolumeCandidate};
+use clap::Args;
+use client::Client;
+use model::protocol::SET_ASIDE;
+use terminal::{confirm, format, output};
+
+use super::replace::replace_data;
+use crate::unit_argument::find_argument;
+
+/// Continue with the data that a machine has, or with none
+#[derive(Debug, Args)]
+#[command(after_help = HELP)]
+pub(super) struct Options {
+    /// Unit with VolumeMode=follow or replicate
+    unit: String,
+    /// Machine that gets the valid data [default: chosen by the cluster]
+    #[arg(long)]
+    machine: Option<String>,
+    /// Do not ask for confirmation
+    #[arg(short, long)]
+    yes: bool,
+    /// Start with empty volumes
+    #[arg(long, group = "data")]
+    empty: bool,
+    /// Return to the data that the latest restore, adoption or failover has set aside
+    #[arg(long, group = "data")]
+    previous: bool,
+    /// Return to the data that was set aside at this place; once for each volume
+    #[arg(long, value_name = "PLACE", group = "data")]
+    from: Vec<String>,
+    /// Show which data the unit would get, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+}
+
+const HELP: &str = "\
+A unit waits while its latest data is out of reach. This command lists the replicas and directories
+that are left, and starts the unit on the newest. Nothing is deleted: a machine that has other
+writes sets them aside, even if it returns later. With --previous, the command reverses a restore or
+an adoption.
+
+Examples:
+  fleetctl volume adopt db
+  fleetctl volume adopt --previous db
+  fleetctl volume adopt --empty cache";
+
+pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
+    let unit = find_argument(client, &options.unit).await.name;
+    let adopted = adopt(client, &unit, options).await;
+    adopted.with_context(|| format!("Unable to adopt the data of {unit}"))
+}
+
+async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result<()> {
+    if options.returns() {
+        client
+            .capabilities()
+            .await?
+            .require(SET_ASIDE, "a return to data that was set aside")?;
+    }
+    let all = match client.volume_candidates(unit).await {
+        // an earlier release has no such list, and the request itself reports a wrong unit
+        Err(_) if !options.returns() && !options.dry_run => Vec::new(),
+        listed => listed?.candidates,
+    };
+    print_candidates(unit, all.clone());
+    let mut machine = match &options.machine {
+        Some(text) => crate::machines::find_live(client, text).await?.id,
+        None => String::new(),
+    };
+    let chosen = options.choose(&all, &machine)?;
+    let data = match &chosen[..] {
+        _ if options.empty => "without data".to_owned(),
+        [] => "with data that may be older".to_owned(),
+        _ => format!(
+            "with {}",
+            Vec::from_iter(chosen.iter().copied().map(describe)).join(", and ")
+        ),
+    };
+    if options.dry_run {
+        ensure!(
+            options.empty || !chosen.is_empty(),
+            "no such data was found"
+        );
+        output::print(&format!("Unit {unit} would continue {data}"));
+        return Ok(());
+    }
+    if !options.yes {
+        confirm::ask(&format!("Let {unit} continue {data}?"))?;
+    } else if options.empty || !chosen.is_empty() {
+        output::eprint(&format!("Letting {unit} continue {data}"));
+    }
+    let action = match chosen.first().filter(|_| options.returns()) {
+        Some(first) => {
+            machine.clone_from(&first.machine_id);
+            let paths = chosen
+                .iter()
+                .filter_map(|state| state.path.clone())
+                .collect();
+            VolumeAction::AdoptOld {
+                unit: unit.to_owned(),
+                paths,
+            }
+        }
+        None => VolumeAction::Adopt {
+            unit: unit.to_owned(),
+            empty: options.empty,
+            newest: false,
+        },
+    };
+    let restarts = options.empty || !machine.is_empty() || !all.first().is_some_and(is_in_place);
+    let result = replace_data(client, unit, action, &machine, restarts).await?;
+    output::print(&format::with_names(
+        &format!("Unit {unit} continues {result}"),
+        false,
+    ));
+    Ok(())
+}
+
+impl Options {
+    /// Whether the command names data that was set aside.
+    fn returns(&self) -> bool {
+        self.previous || !self.from.is_empty()
+    }
+
+    /// Returns the state of each volume that the options select. All are on one machine.
+    fn choose<'a>(
+        &self,
+        all: &'a [VolumeCandidate],
+        machine: &str,
+    ) -> anyhow::Result<Vec<&'a VolumeCandidate>> {
+        let is_selected = |state: &&VolumeCandidate| {
+            let is_named = state
+                .path
+                .as_ref()
+                .is_some_and(|path| self.from.contains(path))
+                && !is_in_place(state);
+            (machine.is_empty() || state.machine_id == machine)
+                && (!self.returns() || is_named || (self.previous && state.previous))
+        };
+        let mut chosen = Vec::from_iter(all.iter().filter(is_selected));
+        let preferred = chosen
+            .iter()
+            .find(|state| state.preferred && !self.returns());
+        let on = preferred
+            .or(chosen.first())
+            .map(|state| state.machine_id.clone());
+        chosen.retain(|state| Some(&state.machine_id) == on.as_ref());
+        // a machine that is named takes what an operator has put at the volume's path
+        chosen.sort_by_key(|state| (&state.volume, machine.is_empty() || !is_in_place(state)));
+        chosen.dedup_by_key(|state| &state.volume);
+        let volumes = all
+            .chunk_by(|one, other| one.volume == other.volume)
+            .count();
+        ensure!(
+            !self.returns() || chosen.len() == volumes.max(1),
+            "no machine that is online has set that data aside; \"fleetctl volume list\" shows what there is"
+        );
+        Ok(chosen)
+    }
+}
+
+fn is_in_place(state: &VolumeCandidate) -> bool {
+    state.path.as_ref() == Some(&state.volume)
+}
+
+fn describe(state: &VolumeCandidate) -> String {
+    let age = match state.time {
+        Some(time) => crate::timestamp::format_with_age(time),
+        None if is_in_place(state) => "as it is".to_owned(),
+        None => "of unknown age".to_owned(),
+    };
+    let place = state.path.as_deref().unwrap_or("the replica");
+    format!(
+        "{place} on {} ({age})",
+        format::machine_id(&state.machine_id, false)
+    )
+}
+
+fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
+    if all.is_empty() {
+        return;
+    }
+    let rows = all.into_iter().map(|it| {
+        let time = it.time.map(crate::timestamp::format_seconds);
+        [
+            it.volume,
+            format::machine_id(&it.machine_id, false),
+            format::or_dash(&time.unwrap_or_default()),
+            it.path.unwrap_or_else(|| "replica".to_owned()),
+        ]
+    });
+    output::eprint(&format!(
+        "The machines have this data of {unit}, the newest first:"
+    ));
+    output::eprint(&terminal::table::with_header(
+        ["VOLUME", "MACHINE", "DATA OF", "PLACE"],
+        rows,
+    ));
+}

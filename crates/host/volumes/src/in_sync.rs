@@ -1,0 +1,112 @@
+//! Vouches for the replicas that keep up with this machine. [`LagMeter`] decides.
+//!
+//! This is not the keeper's work, because a step of the keeper may take long while units write.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::Result;
+use model::MachineId;
+use model::volume::{VolumeMode, VolumeName, VolumeRecord};
+use tokio::time::{Instant, sleep};
+use tokio_util::task::AbortOnDropHandle;
+use volume_plan::LagMeter;
+
+use crate::{Volumes, unix_time};
+
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+
+impl Volumes {
+    pub(crate) async fn vouch_for_replicas(&self) -> Infallible {
+        let (mut changes, mut tasks) = (self.changes(), BTreeMap::new());
+        loop {
+            let with_limit = |(name, record): (VolumeName, VolumeRecord)| {
+                let max_loss = match self.demand(&name).mode {
+                    Some(VolumeMode::Replicate { max_loss, .. }) => max_loss,
+                    // a unit that is no longer assigned to this machine may still write
+                    _ => record.in_sync?.max_loss,
+                };
+                Some((name, record.generation, max_loss))
+            };
+            let held = Vec::from_iter(self.held_replicated().into_iter().filter_map(with_limit));
+            tasks.retain(|key, _| held.contains(key));
+            for key in held {
+                tasks.entry(key).or_insert_with_key(|(name, _, max_loss)| {
+                    AbortOnDropHandle::new(tokio::spawn(
+                        self.clone().watch_lag(name.clone(), *max_loss),
+                    ))
+                });
+            }
+            changes.next().await;
+        }
+    }
+
+    async fn watch_lag(self, name: VolumeName, max_loss: Duration) {
+        let (mut meter, mut looked_at) = (LagMeter::default(), Instant::now());
+        loop {
+            // the replicas of a new volume are to count as soon as they are complete
+            let is_new = self.record(&name).is_some_and(|record| {
+                !record.replicas.is_empty()
+                    && record
+                        .in_sync
+                        .is_none_or(|in_sync| in_sync.machines.is_empty())
+            });
+            sleep(LagMeter::interval(if is_new {
+                Duration::ZERO
+            } else {
+                max_loss
+            }))
+            .await;
+            while let Err(error) = self
+                .vouch(&name, max_loss, &mut meter, &mut looked_at)
+                .await
+            {
+                tracing::debug!(volume = %name, %error, "cannot record which replicas keep up");
+                sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    async fn vouch(
+        &self,
+        name: &VolumeName,
+        max_loss: Duration,
+        meter: &mut LagMeter,
+        looked_at: &mut Instant,
+    ) -> Result<()> {
+        let (membership, records) = (self.membership()?, self.read_volume(name).await?.volumes);
+        let elapsed = std::mem::replace(looked_at, Instant::now()).elapsed();
+        let in_sync = meter.look(
+            &records,
+            name,
+            (max_loss, self.registry.epoch()),
+            (elapsed, unix_time()),
+        );
+        if let Some(record) = records.managed(name)
+            && record.machine == self.machine
+            && record.in_sync != in_sync
+        {
+            let next = VolumeRecord {
+                in_sync,
+                ..record.clone()
+            };
+            anyhow::ensure!(
+                membership.put_volume(name, &next, None).await?,
+                "its record has changed"
+            );
+            let machines = Vec::from_iter(
+                next.in_sync
+                    .iter()
+                    .flat_map(|in_sync| &in_sync.machines)
+                    .map(MachineId::short),
+            );
+            if machines.is_empty() {
+                tracing::info!(volume = %name, "no replica keeps up");
+            } else {
+                tracing::info!(volume = %name, ?machines, "replicas in sync");
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,221 @@
+//! Waits until replicas have a state of a volume: before the machine leaves, and after a restore.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use futures_util::future::join_all;
+use model::volume::{State, VolumeName, VolumeRecord, VolumeRecords};
+use tokio::time::{Instant, sleep, timeout};
+use volume_plan::Replication;
+
+use crate::Volumes;
+use crate::keeper::events;
+use crate::machine::Lock;
+use crate::progress::Progress;
+use crate::task::{Report, Task};
+
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+
+/// For how long replicas may fail before the wait ends. They try again at least four times meanwhile.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+/// The longest time for which a slow replica holds a shutdown up.
+const LAST_WRITES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+
+/// How long a machine that leaves waits until another one asks for a volume, and then until that one has
+/// taken it. Otherwise the volume fails over, which loses nothing either, but sets a copy aside.
+const MOVE_TIMEOUTS: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(10)];
+
+/// A volume has its new data, and no replica of it.
+#[derive(Debug)]
+pub(crate) struct Unprotected(VolumeName);
+
+impl std::fmt::Display for Unprotected {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "{} has the new data, but none of its replicas does; see \"fleetctl cluster status\"",
+            self.0
+        )
+    }
+}
+
+impl Volumes {
+    /// Gives the last writes of the replicated volumes to other machines. If the units `are_down`, the
+    /// volumes move.
+    #[boxed::future]
+    pub async fn hand_over(&self, are_down: bool) {
+        if are_down {
+            self.link.users.send_replace(Some(Vec::new()));
+        }
+        let names = self.held_replicated().into_keys();
+        join_all(names.map(|name| self.hand_over_volume(name))).await;
+    }
+
+    async fn hand_over_volume(&self, name: VolumeName) {
+        let [asked, taken] = MOVE_TIMEOUTS;
+        let wait = async {
+            let _ = timeout(
+                asked,
+                self.while_held(&name, |record| record.transfer.is_none()),
+            )
+            .await;
+            timeout(LAST_WRITES_TIMEOUT, self.send_last_writes(&name))
+                .await
+                .context("the replicas are too slow")??;
+            let _ = timeout(
+                taken,
+                self.while_held(&name, |record| record.transfer.is_some()),
+            )
+            .await;
+            anyhow::Ok(())
+        };
+        tokio::select! {
+            biased;
+            () = self.while_held(&name, |_| true) => {}
+            result = wait => if let Err(error) = result {
+                tracing::warn!(volume = %name, %error, "leaving before a replica has the last writes");
+                self.record_unsent_writes(&name, &error).await;
+            }
+        }
+    }
+
+    async fn record_unsent_writes(&self, name: &VolumeName, error: &anyhow::Error) {
+        if self
+            .record(name)
+            .is_some_and(|record| !record.replicas.is_empty())
+        {
+            let problem = format!("its machine leaves with the last writes: {error:#}");
+            let event = events::of_failure(self, name, &problem);
+            // without a majority, only the log has it
+            let _ = self.registry.record_event(&self.machine, event).await;
+        }
+    }
+
+    /// Waits for as long as this machine holds a volume whose record meets a condition.
+    async fn while_held(&self, name: &VolumeName, condition: fn(&VolumeRecord) -> bool) {
+        let has_ended = |records: &VolumeRecords| {
+            !records
+                .managed(name)
+                .is_some_and(|record| record.machine == self.machine && condition(record))
+        };
+        let _ = self.records.subscribe().wait_for(has_ended).await;
+    }
+
+    async fn send_last_writes(&self, name: &VolumeName) -> Result<()> {
+        let held = self
+            .ledger
+            .get(name)
+            .custody
+            .state()
+            .context("the machine has no note of it")?;
+        self.fence.end_commands_in(name).await;
+        let task = Task::LastSnapshot(self.ledger.volume(name), held);
+        let mut last = None;
+        for report in task.run().await? {
+            match report {
+                Report::Found(snapshot) => last = Some(snapshot),
+                action => {
+                    tracing::warn!(volume = %name, ?action, "processes still write to a volume")
+                }
+            }
+        }
+        let last = last.context("no snapshot was taken")?;
+        tracing::info!(volume = %name, "waiting until a replica has the last writes");
+        self.await_replicas(name, held.at(last.snapshot), 1, Duration::ZERO)
+            .await
+    }
+
+    /// How many replicas of a volume are online; none if its holder is down.
+    pub(crate) async fn count_replicas(&self, name: &VolumeName) -> Result<usize> {
+        let Some(record) = self
+            .record(name)
+            .filter(|record| record.size.is_some() && !record.lost)
+        else {
+            return Ok(0);
+        };
+        let cluster = self.read_volume(name).await?;
+        let is_up = cluster.machines.contains_key(&record.machine);
+        // one that has a problem or an earlier generation at this moment is about to catch up
+        let replicas = cluster.volumes.replicas.get(name).into_iter().flatten();
+        Ok(replicas
+            .filter(|(_, replica)| is_up && replica.state().is_some())
+            .count())
+    }
+
+    /// Waits until `wanted` replicas have the generation that has just begun. The error is [`Unprotected`].
+    pub(crate) async fn await_protection(
+        &self,
+        name: &VolumeName,
+        wanted: usize,
+        progress: &Progress,
+    ) -> Result<()> {
+        let Some(held) = self.ledger.get(name).custody.state().filter(|_| wanted > 0) else {
+            return Ok(());
+        };
+        progress
+            .say(format!("Waiting for the replicas of {name}"))
+            .await;
+        let result = tokio::select! {
+            result = self.await_replicas(name, held.at(0), wanted, PATIENCE) => result,
+            () = self.while_held(name, |_| true) => return Ok(()),
+        };
+        match self
+            .read_volume(name)
+            .await
+            .map_or(0, |cluster| cluster.volumes.replicas_of(name).count())
+        {
+            0 => return result.context(Unprotected(name.clone())),
+            count if count < wanted => {
+                progress
+                    .say(format!(
+                        "WARNING: only {count} of {wanted} replicas have the new data"
+                    ))
+                    .await
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Fails when the replicas have been failing for a while, or out of reach for longer than `absence`.
+    async fn await_replicas(
+        &self,
+        name: &VolumeName,
+        state: State,
+        wanted: usize,
+        absence: Duration,
+    ) -> Result<()> {
+        let mut progressed_at = Instant::now();
+        loop {
+            // the keeper may be copying the data into its image, which counts as progress
+            let waiting_since = Instant::now();
+            drop(self.lock([Lock::Custody(name.clone())]).await);
+            progressed_at += waiting_since.elapsed();
+            let replication = match self.read_volume(name).await {
+                Ok(cluster) => Replication::judge(&cluster.volumes, name, state, wanted),
+                Err(_)
+                    if self
+                        .membership()
+                        .is_ok_and(|membership| !membership.is_overdue()) =>
+                {
+                    Replication::Failing
+                }
+                Err(_) => Replication::Impossible,
+            };
+            match replication {
+                Replication::Complete => return Ok(()),
+                Replication::InProgress => progressed_at = Instant::now(),
+                Replication::Failing => ensure!(
+                    progressed_at.elapsed() < PATIENCE,
+                    "a replica keeps failing"
+                ),
+                Replication::Impossible => ensure!(
+                    progressed_at.elapsed() < absence,
+                    "no replica is within reach"
+                ),
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+    }
+}

@@ -20,7 +20,8 @@
 //!
 //! [`simulation`] first compares a machine whose fleetd is killed again and again with one whose
 //! fleetd is not ([`twins`]), and deployments whose clients and leaders are killed with undisturbed ones
-//! ([`deployments`]). It lets all kinds of planned stops hit one service ([`planned_stops`]). Then it
+//! ([`deployments`]). It lets all kinds of planned stops hit one service ([`planned_stops`]), and
+//! keeps systemd from stopping a fenced unit ([`fences`]). Then it
 //! creates a cluster of two to five machines and repeats until the time is over:
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
@@ -62,6 +63,7 @@ mod data_loss;
 mod deployments;
 mod disk;
 mod fault;
+mod fences;
 mod freezable;
 mod inject;
 mod invariants;

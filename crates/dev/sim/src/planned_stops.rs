@@ -137,7 +137,7 @@ async fn label_all_but(
 }
 
 /// Launches a unit with a file, whether or not it exists.
-async fn launch(
+pub(crate) async fn launch(
     registry: &Registry,
     name: UnitName,
     file: &UnitFile,

@@ -11,7 +11,7 @@ use testkit::{Rng, determinism};
 use crate::cluster::{Layout, SimCluster};
 use crate::stats::Stats;
 use crate::trace::Trace;
-use crate::{deployments, planned_stops, twins};
+use crate::{deployments, fences, planned_stops, twins};
 
 /// How many histories of a volume each run has.
 const VOLUME_HISTORIES: u64 = 20;
@@ -76,7 +76,10 @@ fn run_on_this_thread(
         let trace = Trace::new(verbose);
         THREAD_TRACE.set(Some(trace.clone()));
         let mut stats = Stats::default();
-        Box::pin(twins::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        Box::pin(fences::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        if trace.violation().is_none() {
+            Box::pin(twins::run(&mut rng.fork(), &trace, &mut stats)).await?;
+        }
         if trace.violation().is_none() {
             Box::pin(deployments::run(&mut rng.fork(), &trace, &mut stats)).await?;
         }

@@ -9,6 +9,7 @@ use integration::Cluster;
 use serde::Deserialize;
 
 use super::history::{Writes, describe};
+use super::sequence::Sequence;
 use super::workload::{Mode, TOO_MANY_MEGABYTES, Unit, writes_in};
 use super::{note, operate};
 
@@ -19,6 +20,32 @@ const PATIENCE: Duration = Duration::from_secs(40);
 const ATTEMPTS: usize = 6;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The figures of a run. Each write counts in the sequence that has made it.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    checked: usize,
+    /// Their only copy was on a disk that the sequence has destroyed.
+    excused: usize,
+    lost: usize,
+    /// The `adopt` and `restore` commands that a unit has needed to run again.
+    interventions: usize,
+}
+
+impl std::fmt::Display for Tally {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Tally {
+            checked,
+            excused,
+            lost,
+            interventions,
+        } = self;
+        write!(
+            f,
+            "{checked} writes checked, {excused} excused, {lost} lost; {interventions} commands of a person were needed"
+        )
+    }
+}
 
 /// An entry of `fleetctl volume list`.
 #[derive(Debug, Default, Deserialize)]
@@ -53,7 +80,7 @@ fn patiently<T>(mut check: impl FnMut() -> Result<T>) -> Result<T> {
 }
 
 /// Follows the advice of `fleetctl why` until the unit is settled.
-pub(super) fn recover(cluster: &Cluster, unit: &Unit) -> Result<()> {
+pub(super) fn recover(cluster: &Cluster, unit: &Unit, tally: &mut Tally) -> Result<()> {
     let (name, machine) = (unit.name, cluster.fleetctl_machine()?);
     for attempt in 0..ATTEMPTS {
         let Err(problem) = patiently(|| ensure_settled(cluster, unit)) else {
@@ -66,6 +93,7 @@ pub(super) fn recover(cluster: &Cluster, unit: &Unit) -> Result<()> {
             operate(machine, &unit.prepare_apply(Mode::SMALLEST_IMAGE)?);
         }
         if let Some(verb) = advice.iter().cycle().nth(attempt) {
+            tally.interventions += 1;
             operate(machine, &unit.prepare_choice(verb)?);
         }
     }
@@ -110,21 +138,32 @@ fn ensure_settled(cluster: &Cluster, unit: &Unit) -> Result<()> {
     Ok(())
 }
 
-/// Returns the violations since the previous call.
-pub(super) fn violations(cluster: &Cluster, unit: &mut Unit) -> Result<Vec<String>> {
-    let (name, log) = (unit.name, unit.log()?);
-    let mut missing = Writes::new();
+/// Returns the violations of the sequence that has just ended.
+pub(super) fn violations(
+    cluster: &Cluster,
+    unit: &mut Unit,
+    sequence: &Sequence,
+    tally: &mut Tally,
+) -> Result<Vec<String>> {
+    let (name, log, acknowledged) = (unit.name, unit.log()?, unit.acknowledged()?);
+    let destroyed = std::mem::take(&mut unit.destroyed);
+    let (mut missing, mut lost) = (Writes::new(), Writes::new());
     // a machine that has just returned may not have set its directory aside yet
     let complete = patiently(|| {
-        missing = missing_writes(cluster, unit)?;
+        missing = missing_writes(cluster, unit, &acknowledged)?;
+        lost = &(&missing - &unit.gone) - &destroyed;
         ensure!(
-            missing.is_empty(),
+            lost.is_empty(),
             "{} are in no directory of \"volume list\"",
-            describe(&missing)
+            describe(&lost)
         );
         Ok(())
     });
-    unit.written_off.extend(missing);
+    let new = &acknowledged - &unit.earlier;
+    tally.checked += new.len();
+    tally.excused += (&(&missing & &new) - &lost).len();
+    tally.lost += lost.len();
+    (unit.earlier, unit.gone) = (acknowledged, missing);
 
     let events = patiently(|| {
         cluster.fleetctl(&format!(
@@ -138,7 +177,14 @@ pub(super) fn violations(cluster: &Cluster, unit: &mut Unit) -> Result<Vec<Strin
     let failovers = losses
         .filter(|it| unit.events.insert(it.split_whitespace().collect()))
         .count();
-    let mut violations = unit.history.check(&log, failovers)?;
+    let mut violations = unit.history.check(
+        &log,
+        if sequence.may_lose_writes() {
+            failovers
+        } else {
+            0
+        },
+    )?;
     violations.extend(complete.err().map(|error| format!("{error:#}")));
     Ok(Vec::from_iter(
         violations.iter().map(|it| format!("{name}: {it}")),
@@ -146,8 +192,8 @@ pub(super) fn violations(cluster: &Cluster, unit: &mut Unit) -> Result<Vec<Strin
 }
 
 /// The acknowledged writes that are neither in the valid directory nor set aside.
-fn missing_writes(cluster: &Cluster, unit: &Unit) -> Result<Writes> {
-    let mut missing = &unit.acknowledged()? - &unit.written_off;
+fn missing_writes(cluster: &Cluster, unit: &Unit, acknowledged: &Writes) -> Result<Writes> {
+    let mut missing = acknowledged.clone();
     let all = directories(cluster, unit)?;
     for machine in cluster.lab.machines() {
         let own = all.iter().filter(|it| it.machine_id == machine.id());

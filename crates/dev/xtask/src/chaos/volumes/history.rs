@@ -5,6 +5,7 @@
 //! | line | meaning |
 //! |---|---|
 //! | `start WRITER MACHINE MODE WRITER:COUNT...` | a process has started, and has found these writes |
+//! | `join WRITER MACHINE` | a command of `fleetctl exec` has started beside the unit |
 //! | `wrote WRITER NUMBER` | a write is acknowledged |
 //! | `choice` | the operator runs `volume adopt` or `volume restore` |
 
@@ -57,6 +58,8 @@ pub(super) struct History {
     lines: usize,
     writers: BTreeMap<u64, Writer>,
     latest: u64,
+    /// The commands on the machine of the latest writer, or on the next one.
+    commands: BTreeSet<u64>,
     acknowledged: Writes,
     /// The acknowledged writes that the latest writer has.
     valid: Writes,
@@ -71,17 +74,41 @@ impl History {
             self.lines += 1;
             match Vec::from_iter(line.split_whitespace()).as_slice() {
                 ["choice"] => choices += 1,
+                ["join", writer, machine] => {
+                    let is_replicated = self
+                        .writers
+                        .get(&self.latest)
+                        .is_some_and(|it| it.is_replicated);
+                    let command = Writer {
+                        machine: (*machine).to_owned(),
+                        is_replicated,
+                        may_overlap: false,
+                    };
+                    self.writers.insert(writer.parse()?, command);
+                    self.commands.insert(writer.parse()?);
+                }
                 ["wrote", writer, number] => {
                     violations.extend(self.write(writer.parse()?, number.parse()?))
                 }
                 ["start", writer, machine, mode, found @ ..] => {
                     let found = &parse_writes(found.iter().copied())? & &self.acknowledged;
-                    let lost = &self.valid - &found;
-                    if let Some(previous) = self.writers.get_mut(&self.latest) {
+                    let mut lost = &self.valid - &found;
+                    let is_present = |id: &u64| *id == self.latest || self.commands.contains(id);
+                    for (_, previous) in self.writers.iter_mut().filter(|(id, _)| is_present(id)) {
                         // only `replicate` stops a unit on a machine that is cut off
                         previous.may_overlap = choices > 0 && !previous.is_replicated;
                     }
-                    match lost.len() {
+                    // a command on the same machine may write while the unit reads
+                    self.commands
+                        .retain(|id| self.writers[id].machine == *machine);
+                    lost.retain(|(id, _)| !self.commands.contains(id));
+                    let by_writer = Vec::from_iter(lost.iter().map(|(id, _)| id));
+                    match by_writer
+                        .chunk_by(|a, b| a == b)
+                        .map(<[_]>::len)
+                        .max()
+                        .unwrap_or(0)
+                    {
                         0 => {}
                         ..=MAX_LOST_WRITES if failovers > 0 => failovers -= 1,
                         _ if choices > 0 => choices -= 1,
@@ -108,7 +135,7 @@ impl History {
     /// Records a write. Returns a violation for the first one that overlaps with a later writer.
     fn write(&mut self, id: u64, number: u64) -> Option<String> {
         self.acknowledged.insert((id, number));
-        if id == self.latest {
+        if id == self.latest || self.commands.contains(&id) {
             self.valid.insert((id, number));
             return None;
         }
@@ -141,6 +168,27 @@ mod tests {
                 1,
             ),
             ("replicate", 2, "start 2 m2 replicate 1:1", 1, 0),
+            (
+                "follow",
+                2,
+                "join 5 m1\nwrote 5 1\nstart 2 m2 follow 1:2",
+                0,
+                1,
+            ),
+            (
+                "follow",
+                2,
+                "join 5 m1\nstart 2 m2 follow 1:2\nwrote 5 1",
+                0,
+                1,
+            ),
+            (
+                "follow",
+                2,
+                "join 5 m1\nstart 2 m1 follow 1:2\nwrote 5 1",
+                0,
+                0,
+            ),
             ("replicate", 99, "start 2 m2 replicate 1:1", 1, 1),
         ] {
             let writes = String::from_iter((1..=writes).map(|it| format!("wrote 1 {it}\n")));

@@ -31,6 +31,7 @@ pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -
         cluster,
         active: VecDeque::new(),
     };
+    units[sequence.unit].set_stop_time(sequence.stop_seconds)?;
     thread::scope(|scope| {
         for &(action, pause) in &sequence.steps {
             let unit = &units[sequence.unit];
@@ -49,6 +50,7 @@ pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -
                     unit.machine(cluster, offset)?.name()
                 )),
                 Action::Apply(mode) => Some(format!("{} # {mode:?}", unit.prepare_apply(mode)?)),
+                Action::Exec => Some(unit.exec_arguments()),
                 Action::Undo => Some(format!("undo --set {name}")),
                 Action::Backup => Some(format!("volume backup {name}")),
                 Action::Restore => Some(unit.prepare_choice("restore")?),
@@ -60,7 +62,8 @@ pub(super) fn play(cluster: &Cluster, units: &mut [Unit], sequence: &Sequence) -
             thread::sleep(pause);
         }
         (0..faults.active.len()).try_for_each(|_| faults.repair_oldest())
-    })
+    })?;
+    units[sequence.unit].set_stop_time(0)
 }
 
 struct Faults<'a> {
@@ -84,7 +87,17 @@ impl<'a> Faults<'a> {
         };
         note(&format!("{}: {fault:?}", machine.name()));
         self.active.push_back((fault, machine));
+        if matches!(fault, Fault::PowerCut | Fault::Shutdown) {
+            units
+                .iter_mut()
+                .try_for_each(|unit| unit.note_disk(machine))?;
+        }
         match fault {
+            // a machine whose replicas are out of reach may take minutes
+            Fault::Shutdown if self.active.len() > 1 => {
+                machine.poweroff().or_else(|_| machine.cut_power())
+            }
+            Fault::Shutdown => machine.poweroff(),
             Fault::PowerCut => machine.cut_power(),
             Fault::LinkCut => machine.cut(),
             Fault::LostDisk => {
@@ -97,7 +110,7 @@ impl<'a> Faults<'a> {
                 machine.write_file(DELETIONS, lines)?;
                 units
                     .iter_mut()
-                    .try_for_each(|it| it.account_for_lost_disk(self.cluster))
+                    .try_for_each(|it| it.account_for_lost_disk(self.cluster, machine))
             }
             Fault::FullDisk => machine.fill_own_disk(),
             Fault::WrongClock(seconds) => shift_clock(machine, &format!("{seconds:+}")),
@@ -114,7 +127,7 @@ impl<'a> Faults<'a> {
             machine.read(["sh", "-ec", "rm -f $0; sync -f /var/lib", DELETIONS])?;
         }
         match fault {
-            Fault::PowerCut | Fault::LostDisk => Ok(()),
+            Fault::PowerCut | Fault::Shutdown | Fault::LostDisk => Ok(()),
             Fault::LinkCut => machine.heal(),
             Fault::FullDisk => machine.clear_own_disk(),
             Fault::WrongClock(_) => shift_clock(machine, ""),

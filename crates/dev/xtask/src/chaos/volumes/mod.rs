@@ -23,6 +23,7 @@ use integration::{Backing, Cluster, Fleet, Lab, Machine};
 
 use super::interrupt::Interrupt;
 use crate::{build, deps};
+use check::Tally;
 use sequence::Sequence;
 use workload::Unit;
 
@@ -47,12 +48,12 @@ pub(super) fn run(
     deps::ensure(&[deps::WRONG_CLOCKS])?;
     let (mut cluster, mut units) = boot(fleet, backing)?;
     let (interrupt, start) = (Interrupt::install()?, Instant::now());
-    let (mut sequences, mut summary) = (0, Vec::new());
+    let (mut sequences, mut summary, mut tally) = (0, Vec::new(), Tally::default());
     loop {
         let seed = first_seed.wrapping_add(sequences);
         note(&format!("---- seed {seed} ----"));
         let mut violations = Vec::new();
-        let played = play_and_check(&cluster, &mut units, seed, &mut violations);
+        let played = play_and_check(&cluster, &mut units, seed, &mut violations, &mut tally);
         // Ctrl-C also interrupts the commands of the check
         if interrupt.received() {
             break;
@@ -75,7 +76,7 @@ pub(super) fn run(
         }
     }
     println!(
-        "\nchaos with volumes, seed {first_seed}, {backing}: {sequences} sequences in {:.1} minutes",
+        "\nchaos with volumes, seed {first_seed}, {backing}: {sequences} sequences in {:.1} minutes\n  {tally}",
         start.elapsed().as_secs_f32() / 60.0
     );
     ensure!(summary.is_empty(), "violations:\n{}", summary.join("\n"));
@@ -108,18 +109,20 @@ fn play_and_check(
     units: &mut [Unit],
     seed: u64,
     violations: &mut Vec<String>,
+    tally: &mut Tally,
 ) -> Result<()> {
-    inject::play(cluster, units, &Sequence::new(seed))?;
+    let sequence = Sequence::new(seed);
+    inject::play(cluster, units, &sequence)?;
     for unit in units {
-        check::recover(cluster, unit)?;
-        violations.extend(check::violations(cluster, unit)?);
-        note(&format!(
-            "{}: {} writes checked, {} of them written off",
-            unit.name,
-            unit.acknowledged()?.len(),
-            unit.written_off.len()
-        ));
+        check::recover(cluster, unit, tally)?;
+        violations.extend(check::violations(cluster, unit, &sequence, tally)?);
+        // a restore in the next sequence then gives up only the writes of that one
+        operate(
+            cluster.fleetctl_machine()?,
+            &format!("volume backup {}", unit.name),
+        );
     }
+    note(&tally.to_string());
     Ok(())
 }
 

@@ -11,6 +11,8 @@ use super::workload::{Mode, TOO_MANY_MEGABYTES, UNITS};
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
     PowerCut,
+    /// `systemctl poweroff`, which must lose nothing.
+    Shutdown,
     LinkCut,
     /// A power cut, after which the images and directories of all volumes are missing.
     LostDisk,
@@ -31,11 +33,15 @@ pub(super) enum Action {
     Backup,
     Restore,
     Adopt,
+    /// Writes for a while in `fleetctl exec`.
+    Exec,
 }
 
 /// Actions that aim at one unit, each with the pause that follows it.
 pub(super) struct Sequence {
     pub(super) unit: usize,
+    /// For how many seconds the unit goes on writing after SIGTERM.
+    pub(super) stop_seconds: u32,
     pub(super) steps: Vec<(Action, Duration)>,
 }
 
@@ -43,15 +49,20 @@ impl Sequence {
     pub(super) fn new(seed: u64) -> Sequence {
         let mut rng = Rng::new(seed);
         let unit = rng.below(UNITS.len());
+        let (stop_seconds, is_clean) = (rng.pick(&[0, 0, 25]), rng.one_in(4));
         let mut faults = 0;
         let steps = (0..rng.range(6..=9)).map(|_| {
             // little happens while two of three machines are down
-            let action = if rng.percent([0, 10, 70, 100][faults]) {
+            let action = if rng.percent([0, 10, 70, 100][faults]) || (is_clean && faults > 0) {
                 faults -= 1;
                 Action::Repair
             } else if faults == 2 || rng.percent(50) {
                 faults += 1;
-                fault(&mut rng)
+                if is_clean {
+                    Action::Inject(Fault::Shutdown, 0)
+                } else {
+                    fault(&mut rng)
+                }
             } else {
                 command(&mut rng)
             };
@@ -65,17 +76,34 @@ impl Sequence {
         });
         Sequence {
             unit,
+            stop_seconds,
             steps: steps.collect(),
         }
+    }
+
+    /// Whether a failover may lose writes. It may not if machines only shut down, one at a time.
+    pub(super) fn may_lose_writes(&self) -> bool {
+        let mut is_one_off = false;
+        self.steps.iter().any(|(action, _)| match action {
+            Action::Inject(fault, _) => {
+                std::mem::replace(&mut is_one_off, true) || *fault != Fault::Shutdown
+            }
+            Action::Repair => {
+                is_one_off = false;
+                false
+            }
+            _ => false,
+        })
     }
 }
 
 fn fault(rng: &mut Rng) -> Action {
-    let fault = match rng.below(9) {
+    let fault = match rng.below(11) {
         0..=2 => Fault::PowerCut,
         3..=4 => Fault::LinkCut,
         5..=6 => Fault::LostDisk,
         7 => Fault::FullDisk,
+        8..=9 => Fault::Shutdown,
         // after eight days, the directories that moves have left behind are due for deletion
         _ => Fault::WrongClock(rng.pick(&[-600, 600, 8 * 86_400])),
     };
@@ -90,7 +118,7 @@ fn fault(rng: &mut Rng) -> Action {
 }
 
 fn command(rng: &mut Rng) -> Action {
-    match rng.below(11) {
+    match rng.below(14) {
         0..=1 => Action::Move(1 + rng.below(MACHINES - 1)),
         2 => Action::Apply(Mode::Follow),
         3..=4 => Action::Apply(Mode::Replicate(rng.pick(&[
@@ -103,6 +131,7 @@ fn command(rng: &mut Rng) -> Action {
         5 => Action::Undo,
         6 => Action::Backup,
         7 => Action::Restore,
+        8..=11 => Action::Exec,
         _ => Action::Adopt,
     }
 }

@@ -1,6 +1,6 @@
 //! The units that write to volumes, and what they have written.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io::Write;
 use std::path::PathBuf;
@@ -39,8 +39,14 @@ pub(super) struct Unit {
     pub(super) history: History,
     /// The events that `history` has been checked against.
     pub(super) events: BTreeSet<String>,
-    /// Writes that were destroyed with a disk, or whose loss is reported already.
-    pub(super) written_off: Writes,
+    /// The writes of earlier sequences.
+    pub(super) earlier: Writes,
+    /// Those of them that were on no disk at the end of the previous sequence.
+    pub(super) gone: Writes,
+    /// The writes whose last copy this sequence has destroyed with a disk.
+    pub(super) destroyed: Writes,
+    /// What each machine had when it was last seen running.
+    disks: BTreeMap<String, Writes>,
 }
 
 /// Starts the units, and backs them up.
@@ -55,9 +61,13 @@ pub(super) fn start(cluster: &Cluster) -> Result<Vec<Unit>> {
             shared: shared.clone(),
             history: History::default(),
             events: BTreeSet::new(),
-            written_off: Writes::new(),
+            earlier: Writes::new(),
+            gone: Writes::new(),
+            destroyed: Writes::new(),
+            disks: BTreeMap::new(),
         };
         fs::create_dir(shared.join(name))?;
+        unit.set_stop_time(0)?;
         cluster.fleetctl(&unit.prepare_apply(mode)?)?;
         cluster.fleetctl(&format!("volume backup {name}"))?;
         Ok(unit)
@@ -100,6 +110,20 @@ impl Unit {
         Ok(format!("volume {verb} --yes {}", self.name))
     }
 
+    /// The arguments of fleetctl that write beside the unit.
+    pub(super) fn exec_arguments(&self) -> String {
+        let name = self.name;
+        format!("exec {name} {WRITER} write /var/lib/{name} /mnt/shared/{name}.log exec </dev/null")
+    }
+
+    /// Sets for how long the unit goes on writing after SIGTERM.
+    pub(super) fn set_stop_time(&self, seconds: u32) -> Result<()> {
+        Ok(fs::write(
+            self.log_file().with_extension("log.stop"),
+            seconds.to_string(),
+        )?)
+    }
+
     fn log_file(&self) -> PathBuf {
         self.shared.join(format!("{}.log", self.name))
     }
@@ -132,21 +156,33 @@ impl Unit {
         Ok(&machines[(index.context("the unit has never started")? + offset) % machines.len()])
     }
 
-    /// Writes off all that no running machine has in a complete state of the volume. The disks of
-    /// machines that are off are not read, so this may excuse too much, but never too little.
-    pub(super) fn account_for_lost_disk(&mut self, cluster: &Cluster) -> Result<()> {
+    /// Notes what a running machine has in complete states of the volume.
+    pub(super) fn note_disk(&mut self, machine: &Machine) -> Result<()> {
         let name = self.name;
         let states = format!(
             "/var/lib/{name} /var/lib/.fleet/{name}/*-[0-9]* \
              $(ls /var/lib/fleet-volumes/{name}-*/snapshots/*.ok | sed 's/.ok$//')"
         );
+        self.disks
+            .insert(machine.name().to_owned(), writes_in(machine, &states)?);
+        Ok(())
+    }
+
+    /// Excuses the writes that no other machine has, whether that runs or not.
+    pub(super) fn account_for_lost_disk(
+        &mut self,
+        cluster: &Cluster,
+        lost: &Machine,
+    ) -> Result<()> {
         let mut destroyed = self.acknowledged()?;
+        self.disks.remove(lost.name());
         for machine in cluster.lab.machines().iter().filter(|it| it.is_running()) {
-            destroyed = &destroyed - &writes_in(machine, &states)?;
+            self.note_disk(machine)?;
             // the next power cut must not take what was counted; a pattern may match nothing
             machine.run(["sh", "-c", "sync -f /var/lib/fleet-volumes/*/ /var/lib"])?;
         }
-        self.written_off.extend(destroyed);
+        destroyed.retain(|write| self.disks.values().all(|disk| !disk.contains(write)));
+        self.destroyed.extend(destroyed);
         Ok(())
     }
 }

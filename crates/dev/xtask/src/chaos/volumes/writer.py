@@ -1,10 +1,12 @@
 """writer.py write DIRECTORY LOG MODE: appends numbers to a new file, and logs each after its fsync.
+With the mode "exec", it ends after 100 writes. LOG.stop says for how many seconds it outlasts SIGTERM.
 writer.py read DIRECTORY...: prints FILE:COUNT for the intact numbers of each file."""
 
 import contextlib
 import glob
 import itertools
 import os
+import signal
 import sys
 import time
 
@@ -21,15 +23,24 @@ def read(directory):
             yield f"{os.path.basename(path)}:{count}"
 
 
+def stop_slowly(log):
+    with open(f"{log}.stop") as file:
+        seconds = int(file.read() or 0)
+    signal.signal(signal.SIGALRM, lambda *_: sys.exit())
+    signal.setitimer(signal.ITIMER_REAL, seconds + 0.001)
+
+
 def write(directory, log, mode):
+    signal.signal(signal.SIGTERM, lambda *_, log=log: stop_slowly(log))
     log = os.open(log, os.O_WRONLY | os.O_APPEND | os.O_CREAT)
     # all machines of the lab share this clock
     writer = time.monotonic_ns() // 1000
     found = " ".join(read(directory))
     with open(f"{directory}/{writer}", "xb") as file:
         os.fsync(os.open(directory, os.O_RDONLY))
-        os.write(log, f"start {writer} {os.uname().nodename} {mode} {found}\n".encode())
-        for number in itertools.count(1):
+        who = f"{writer} {os.uname().nodename}"
+        os.write(log, (f"join {who}\n" if mode == "exec" else f"start {who} {mode} {found}\n").encode())
+        for number in range(1, 101) if mode == "exec" else itertools.count(1):
             file.write(record(number))
             file.flush()
             os.fsync(file.fileno())

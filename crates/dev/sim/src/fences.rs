@@ -1,0 +1,208 @@
+//! A fenced unit meets each thing that has kept systemd from stopping it in time. It must never run
+//! twice, and the guard must leave it alone while the lease is being renewed.
+
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, ensure};
+use fleetd::daemon::Shutdown;
+use model::MachineId;
+use records::Registry;
+use systemd::Systemd as _;
+use testkit::Rng;
+use tokio::time::{Instant, sleep};
+use unitfile::{UnitFile, UnitName};
+
+use crate::cluster::{Layout, SimCluster};
+use crate::fault::{Fault, FaultKind};
+use crate::invariants::overlapping_invocations;
+use crate::machine::{KEY_PREFIX, REQUEST_TIMEOUT};
+use crate::planned_stops::launch;
+use crate::stats::Stats;
+use crate::trace::Trace;
+use crate::units::Catalog;
+
+const TTL: Duration = Duration::from_secs(6);
+const STEP: Duration = Duration::from_millis(250);
+
+/// Longer than a failover, and shorter than [`WORKER_STOP`].
+const OBSERVATION: Duration = Duration::from_secs(40);
+const WORKER_STOP: Duration = Duration::from_secs(100);
+
+const DATABASE: &str = "fenced1.service";
+const DATABASE_FILE: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 0.9\nTimeoutStopSec=1\n[X-Fleet]\nFence=yes\n";
+
+/// What happens on the machine of the database.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Obstacle {
+    /// The stop job waits for a worker.
+    SlowStop,
+    /// Start jobs keep replacing the stop job.
+    StartJobs,
+    /// systemd runs no job.
+    SlowReload,
+    /// systemd stops all units, the database after the worker.
+    Shutdown,
+}
+
+/// Tries each obstacle, mostly together with the loss of the lease.
+pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Result<()> {
+    for obstacle in [
+        Obstacle::SlowStop,
+        Obstacle::StartJobs,
+        Obstacle::SlowReload,
+        Obstacle::Shutdown,
+    ] {
+        if trace.violation().is_none() {
+            Box::pin(try_obstacle(obstacle, rng, trace, stats)).await?;
+        }
+    }
+    Ok(())
+}
+
+async fn try_obstacle(
+    obstacle: Obstacle,
+    rng: &mut Rng,
+    trace: &Trace,
+    stats: &mut Stats,
+) -> Result<()> {
+    use FaultKind::{Disconnect, FreezeFleetd, KillFleetd};
+    let loss = Some(rng.pick(&[Disconnect, FreezeFleetd, KillFleetd])).filter(|_| rng.percent(70));
+    trace.log(format_args!("a fenced unit meets {obstacle:?}"));
+    stats.count_fault(&format!("Fenced{obstacle:?}"));
+    let layout = Layout {
+        machines: 3,
+        ttl: TTL,
+        catalog: Catalog::choose(rng, 0),
+    };
+    let mut cluster = Box::pin(SimCluster::new(rng.fork(), trace.clone(), layout)).await?;
+    let holder = start_units(&mut cluster, obstacle).await?;
+    let played = match (obstacle, loss) {
+        (Obstacle::Shutdown, None) => Box::pin(shut_down_cleanly(&mut cluster, &holder)).await,
+        _ => Box::pin(obstruct(&mut cluster, &holder, obstacle, loss)).await,
+    };
+    if let Err(error) = played {
+        trace.record_violation(format_args!("{obstacle:?} with {loss:?}: {error:#}"));
+    }
+    for machine in cluster.machines.values_mut() {
+        machine.stop_fleetd(Shutdown::KeepUnits).await;
+        machine.systemd().lose_power();
+    }
+    cluster.store.kill().await;
+    Ok(())
+}
+
+/// Returns the machine of the database.
+async fn start_units(cluster: &mut SimCluster, obstacle: Obstacle) -> Result<MachineId> {
+    let registry = Registry::from_channel(
+        cluster.store.reliable_channel(),
+        KEY_PREFIX,
+        REQUEST_TIMEOUT,
+    )
+    .await?;
+    cluster.wait_until_converged().await;
+    launch(
+        &registry,
+        DATABASE.parse()?,
+        &UnitFile::parse(DATABASE_FILE.as_bytes())?,
+        None,
+    )
+    .await?;
+    if matches!(obstacle, Obstacle::SlowStop | Obstacle::Shutdown) {
+        let worker = format!(
+            "[Unit]\nRequires={DATABASE}\nAfter={DATABASE}\n\
+             [Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep {}\n\
+             [X-Fleet]\nMachineOf={DATABASE}\n",
+            WORKER_STOP.as_secs()
+        );
+        launch(
+            &registry,
+            "app1.service".parse()?,
+            &UnitFile::parse(worker.as_bytes())?,
+            None,
+        )
+        .await?;
+    }
+    sleep(cluster.rng.millis(10_000..=15_000)).await;
+    machine_of_database(cluster)
+}
+
+fn machine_of_database(cluster: &SimCluster) -> Result<MachineId> {
+    let found = cluster
+        .machines
+        .iter()
+        .find(|(_, machine)| machine.running().contains_key(DATABASE));
+    Ok(found.context("the fenced unit runs nowhere")?.0.clone())
+}
+
+async fn obstruct(
+    cluster: &mut SimCluster,
+    holder: &MachineId,
+    obstacle: Obstacle,
+    loss: Option<FaultKind>,
+) -> Result<()> {
+    let (systemd, end) = (
+        cluster.machines[holder].systemd().clone(),
+        Instant::now() + OBSERVATION,
+    );
+    let (before, database) = (systemd.running(), UnitName::parse(DATABASE)?);
+    if let Some(kind) = loss {
+        cluster
+            .inject(
+                Fault {
+                    kind,
+                    machine: holder.clone(),
+                },
+                end,
+            )
+            .await?;
+    }
+    match obstacle {
+        Obstacle::SlowStop | Obstacle::StartJobs => {}
+        Obstacle::SlowReload => {
+            systemd.set_reloading(true);
+            cluster.machines[holder].hang_after(0);
+        }
+        Obstacle::Shutdown => systemd.begin_shutdown(),
+    }
+    while Instant::now() < end {
+        sleep(STEP).await;
+        if obstacle == Obstacle::StartJobs {
+            // it is refused once the unit has been removed
+            let _ = systemd.start(&database).await;
+        }
+        ensure_one_writer(cluster)?;
+    }
+    match loss {
+        Some(_) => ensure!(
+            machine_of_database(cluster)? != *holder,
+            "the unit has not moved"
+        ),
+        None => ensure!(systemd.running() == before, "a healthy unit was stopped"),
+    }
+    Ok(())
+}
+
+/// logind lets the shutdown begin at any time while fleetd hands the units over.
+async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
+    let (delay, start) = (cluster.rng.millis(0..=120_000), Instant::now());
+    let machine = cluster.machines.get_mut(holder).context("no machine")?;
+    let systemd = machine.systemd().clone();
+    let shutdown = async {
+        sleep(delay).await;
+        systemd.begin_shutdown();
+    };
+    tokio::join!(machine.stop_fleetd(Shutdown::MachineShutdown), shutdown);
+    sleep(OBSERVATION).await;
+    ensure_one_writer(cluster)?;
+    let mut runs = cluster.machines[holder].history().iter();
+    ensure!(
+        runs.any(|run| run.unit.as_str() == DATABASE && run.ended_at > start + WORKER_STOP),
+        "the unit was killed before its turn to stop"
+    );
+    machine_of_database(cluster).map(drop)
+}
+
+fn ensure_one_writer(cluster: &mut SimCluster) -> Result<()> {
+    let violation = overlapping_invocations(&mut cluster.machines, &cluster.observer);
+    violation.map_or(Ok(()), |violation| Err(anyhow::anyhow!(violation)))
+}

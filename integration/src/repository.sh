@@ -37,13 +37,20 @@ add() {
         done
 }
 
+index() {
+    cd "$repository"
+    dpkg-scanpackages --multiversion . >Packages.new
+    mv Packages.new Packages
+}
+# also after a failure, because an earlier package may have replaced its file
+trap index EXIT
+
 apt update --error-on=any
 # one at a time: the packages may conflict, or be versions of the same one
 for package; do
     [[ $package != *.deb ]] || package=$(realpath --canonicalize-existing -- "$package")
     add "$package"
-    [[ $package != *.deb ]] || install -D --mode=644 --target-directory="$repository/own" "$package"
+    [[ $package = *.deb ]] || continue
+    name=$(dpkg-deb --show --showformat='${Package}_${Version}_${Architecture}' "$package")
+    install -D --mode=644 "$package" "$repository/own/${name//:/.}.deb"
 done
-cd "$repository"
-dpkg-scanpackages --multiversion . >Packages.new
-mv Packages.new Packages

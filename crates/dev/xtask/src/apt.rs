@@ -12,7 +12,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// What apt and dpkg say if another process holds a lock.
 const LOCK_ERRORS: [&str; 2] = ["Could not get lock", "locked by another process"];
 
-/// Installs those of the packages that are missing.
+/// Installs those of the packages that are missing. It removes none that conflicts with them.
 ///
 /// # Errors
 /// This is not Debian, the process is not root, or `apt-get` fails.
@@ -27,17 +27,24 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
         missing.join(" ")
     );
     println!("Installing Debian packages: {}", missing.join(", "));
-    let install = ["--quiet", "install", "--yes", "--no-install-recommends"];
-    for arguments in [
-        vec!["--quiet=2", "update"],
-        [&install, &missing[..]].concat(),
-    ] {
-        run_when_unlocked(apt_get().args(&arguments), LOCK_TIMEOUT, |lock| {
+    let run = |arguments: &[&str]| {
+        run_when_unlocked(apt_get().args(arguments), LOCK_TIMEOUT, |lock| {
             println!("Waiting for another package manager: {lock}");
         })
-        .with_context(|| format!("apt-get {} failed", arguments.join(" ")))?;
+        .with_context(|| format!("apt-get {} failed", arguments.join(" ")))
+    };
+    // the source that is broken may have none of the packages
+    if let Err(error) = run(&["--quiet=2", "update"]) {
+        eprintln!("warning: {error:#}");
     }
-    Ok(())
+    let install = [
+        "--quiet",
+        "install",
+        "--yes",
+        "--no-install-recommends",
+        "--no-remove",
+    ];
+    run(&[&install, &missing[..]].concat())
 }
 
 fn find_missing<'a>(packages: &[&'a str]) -> Result<Vec<&'a str>> {

@@ -1,7 +1,7 @@
 //! Runs the tests of the crates.
 
 use std::cmp::Reverse;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Result, ensure};
@@ -50,10 +50,20 @@ pub(super) fn run(mut programs: Vec<TestProgram>, inputs: Inputs) -> Result<()> 
     examples.args(["--doc", "--quiet"]);
     run_concurrently(commands.chain([("doc comments".to_owned(), examples)]))?;
     if inputs == Inputs::New {
-        let mut histories = cargo_test();
-        histories.args(["--test=plans", "--test=planner", "histories"]);
-        histories.env("PROPTEST_CASES", NEW_HISTORIES);
-        run_in_workspace(histories.envs(variables))?;
+        for program in ["--test=plans", "--test=planner"] {
+            let listed = cargo_test()
+                .args([program, "histories", "--", "--list"])
+                .output()?;
+            ensure!(
+                String::from_utf8_lossy(&listed.stdout).contains(": test"),
+                "{program} has no histories"
+            );
+            let mut histories = cargo_test();
+            histories
+                .args([program, "histories"])
+                .env("PROPTEST_CASES", NEW_HISTORIES);
+            run_in_workspace(histories.envs(variables.clone()))?;
+        }
     }
     Ok(())
 }
@@ -84,9 +94,16 @@ fn run_concurrently(commands: impl Iterator<Item = (String, Command)> + Send) ->
 /// Prints the output of a command in one piece, when it has ended.
 fn run_and_print(name: &str, mut command: Command) -> Result<()> {
     println!("-- {name}: started");
-    let output = command.output()?;
-    let [stdout, stderr] = [&output.stdout, &output.stderr].map(|it| String::from_utf8_lossy(it));
-    print!("-- {name}\n{stderr}{stdout}");
-    ensure!(output.status.success(), "{}", output.status);
+    // a pipe would stay open for as long as any process that a test has left behind
+    let log = tempfile::NamedTempFile::new()?;
+    command
+        .stdout(log.as_file().try_clone()?)
+        .stderr(log.as_file().try_clone()?);
+    let status = command.stdin(Stdio::null()).status()?;
+    print!(
+        "-- {name}\n{}",
+        String::from_utf8_lossy(&std::fs::read(&log)?)
+    );
+    ensure!(status.success(), "{status}");
     Ok(())
 }

@@ -62,14 +62,19 @@ pub(super) fn run(named: &[Part], resume: bool) -> Result<()> {
     fs::write(directory.join("lock"), "")?;
     let lock = File::open(directory.join("lock"))?;
     lock.try_lock()
-        .context("another \"cargo xtask test --all\" is running; wait until it has ended")?;
+        .with_context(|| format!("another \"cargo xtask test --all\" or a part of it is running; \"fuser -v {}/lock\" names it", directory.display()))?;
 
     let mut progress = Progress::open(directory.join("results.json"));
     if !resume {
         progress.forget(&parts);
     }
+    let source = hash_source()?;
     for &part in &parts {
-        let source = hash_source()?;
+        if hash_source()? != source {
+            // this program was built from the earlier code, and would run its checks
+            println!("== the source code has changed: no further part begins");
+            break;
+        }
         progress.run(part, &source, || {
             run_in_own_process(part, &directory, &lock)?;
             ensure!(

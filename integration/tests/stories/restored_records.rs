@@ -8,8 +8,8 @@ use crate::support::{
     self, SLEEP, ensure_undisturbed, run_story, running_units, start_test_unit, stderr_of,
 };
 
-/// The machines may need longer than their leases to find the restored records. systemd stops the fenced
-/// units then, and they start again as soon as the leader has made a new schedule.
+/// The machines may need longer than their leases to find the restored records. The guard stops the
+/// fenced units then, and they start again as soon as the leader has made a new schedule.
 #[test]
 fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
     run_story("restored-units-s", 3, Backing::EmbeddedStore, |cluster| {

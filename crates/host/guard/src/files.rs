@@ -6,6 +6,7 @@
 //! | `UNIT.d/fleet-fence.env` | the machine has claimed the unit; systemd runs no command of it without this *token* |
 //! | `.fleet-fence/NAME.volume` | the machine has opened the volume in this directory |
 //! | `.fleet-fence/RESOURCE.revoked` | the lease has ended at this time, and the guard has not finished |
+//! | `.fleet-fence/RESOURCE.reserved` | until this time, no other machine can have taken a revoked resource |
 //!
 //! The files in `.fleet-fence` are symbolic links, which can be written even when `/run` is full. Times
 //! are microseconds of [`uptime`](systemd::Systemd::uptime).
@@ -135,8 +136,22 @@ impl GuardFiles {
         fs::create_dir_all(self.directory())?;
         match symlink(time.as_micros().to_string(), self.revocation(resource)) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            result => result,
+            Err(error) => Err(error),
+            Ok(()) => {
+                let end = time + self.stop_time(resource);
+                os::file::replace_link(&self.reservation(resource), end.as_micros().to_string())
+            }
         }
+    }
+
+    /// Whether other machines still wait for a revoked resource to stop, even if it has.
+    pub fn is_reserved(&self, resource: &Resource, now: Duration) -> bool {
+        read_time(&self.reservation(resource)).is_some_and(|end| now < end)
+    }
+
+    /// The file that must go before the machine releases a resource.
+    pub fn reservation(&self, resource: &Resource) -> PathBuf {
+        self.directory().join(format!("{resource}.reserved"))
     }
 
     /// Whether the guard has yet to finish with a resource. It must not be granted meanwhile.

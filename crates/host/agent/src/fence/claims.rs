@@ -39,7 +39,7 @@ impl Fence {
                 let _ = self.guard.revoke(&resource, self.systemd.uptime());
             }
             new_token = Some(written?);
-            if !has_token {
+            if !has_token && !self.guard.is_reserved(&resource, self.systemd.uptime()) {
                 self.claims.check_rollback(claim)?;
             }
         }

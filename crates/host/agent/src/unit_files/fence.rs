@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use guard::{DROP_IN_NAME, GuardFiles, SERVICE, TOKEN_NAME, UNIT_FILE};
+use guard::{DROP_IN_NAME, GuardFiles, Resource, SERVICE, TOKEN_NAME, UNIT_FILE};
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use quadlet::Quadlet;
 use unitfile::{UnitFile, UnitName};
@@ -83,14 +83,19 @@ impl UnitFiles {
     }
 
     /// Whether the unit has a fencing token: this machine has claimed it since it booted, and has
-    /// neither released it nor lost its lease for so long that another machine may have claimed it.
+    /// neither released it nor lost it to the guard.
     pub(crate) fn has_token(&self, name: &UnitName) -> bool {
         self.drop_in_path(name, TOKEN).exists()
     }
 
     /// Removes the fencing token, so that the unit cannot be started, not even with systemctl.
     pub(crate) fn remove_token(&self, name: &UnitName) -> Result<(), FileError> {
-        remove_file(&self.drop_in_path(name, TOKEN))
+        remove_file(&self.drop_in_path(name, TOKEN))?;
+        remove_file(
+            &self
+                .guard_files()
+                .reservation(&Resource::Unit(name.clone())),
+        )
     }
 
     pub(crate) fn guard_files(&self) -> GuardFiles {

@@ -241,6 +241,20 @@ async fn fenced_unit_waits_after_a_rollback_of_etcd() {
     assert_eq!(after[&unit("ours.service")], before[&unit("ours.service")]);
 }
 
+/// No other machine can have claimed the unit within its stop time.
+#[tokio::test(start_paused = true)]
+async fn a_rollback_does_not_delay_a_unit_that_the_guard_has_just_stopped() {
+    let mut machine = stopped_while_the_agent_was_dead().await;
+    let revision_file = machine.directories.receipts.join(".fleet-revision");
+    std::fs::write(revision_file, (machine.revision().await + 100).to_string()).unwrap();
+    let start = tokio::time::Instant::now();
+    machine.restart_agent().await;
+    machine.begin_epoch().await;
+    machine.launch(&[("db.service", &fenced())]).await;
+    machine.wait_until_up("db.service").await;
+    assert!(start.elapsed() < Duration::from_secs(10));
+}
+
 #[tokio::test(start_paused = true)]
 async fn malformed_claim_is_replaced_by_the_machine_that_runs_the_unit() {
     let mut machine = TestMachine::start().await;

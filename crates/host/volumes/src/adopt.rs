@@ -94,7 +94,8 @@ impl Volumes {
 
     fn lacks(&self, volume: &Volume) -> String {
         format!(
-            "machine {} does not have that state of {}; \"fleetctl volume list\" shows where data is set aside",
+            "machine {} does not have that state of {}; \"fleetctl volume list\" shows where \
+             data is set aside",
             self.machine.short(),
             volume.name
         )

@@ -66,8 +66,11 @@ fn describe_restores(request: &Request, cluster: &Cluster) -> Option<Vec<Warning
     );
     let notes = request.restores.iter().map(|backup| {
         Warning::note(format!(
-            "Unit {} returns to {} from before deployment {}, which is {age} old; later writes are set aside",
-            backup.unit, backup.describe(), deployment.number
+            "Unit {} returns to {} from before deployment {}, which is {age} old; later writes \
+             are set aside",
+            backup.unit,
+            backup.describe(),
+            deployment.number
         ))
     });
     Some(notes.collect())
@@ -149,7 +152,8 @@ fn shorter_lifetime(requirements: &Requirements, cluster: &Cluster) -> Option<Wa
     };
     let name = volumes.names.iter().find(is_affected)?;
     Some(WarningKind::DataAtRisk.says(format!(
-        "VolumeKeepReplacedSec= also deletes what is set aside of {name} already; \"fleetctl volume list\" shows that"
+        "VolumeKeepReplacedSec= also deletes what is set aside of {name} already; \"fleetctl \
+         volume list\" shows that"
     )))
 }
 
@@ -161,9 +165,11 @@ fn overruled_options(
 ) -> Option<Warning> {
     let says_local = file.values(SECTION, VOLUME_MODE).last().map(str::trim) == Some("local");
     let text = if requirements.stand_in_lacks_data() {
-        "UpdateOrder=start-first starts no stand-in, which would lack the data of this sticky unit; remove it, or set Sticky=no"
+        "UpdateOrder=start-first starts no stand-in, which would lack the data of this sticky \
+         unit; remove it, or set Sticky=no"
     } else if says_local && requirements.managed_volumes().is_some() {
-        "VolumeBackup= makes its data follow it in spite of VolumeMode=local; set VolumeMode=follow, and MachineID= if it must stay"
+        "VolumeBackup= makes its data follow it in spite of VolumeMode=local; set \
+         VolumeMode=follow, and MachineID= if it must stay"
     } else {
         return None;
     };

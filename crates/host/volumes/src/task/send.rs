@@ -5,6 +5,7 @@
 //! replica gets fewer snapshots; the unit never waits for it.
 
 use std::io::{self, Read, Write};
+use std::os::unix::fs::MetadataExt;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow, ensure};
@@ -104,6 +105,7 @@ pub(super) fn follow(
     let mut output = connect::accept()?;
     let theirs = read_line(&mut io::stdin().lock())?;
     let mut sender = Sender {
+        live: identify_live(&pool)?,
         volume,
         pool,
         held,
@@ -140,6 +142,11 @@ pub(super) fn take_last_snapshot(volume: &Volume, held: State) -> Result<()> {
     report(&Report::Found(pool.replica()?))
 }
 
+/// Each subvolume has a device number of its own.
+fn identify_live(pool: &Pool) -> Result<u64> {
+    Ok(pool.path(LIVE).metadata()?.dev())
+}
+
 fn owners(volume: &Volume, pool: &Pool) -> Result<Owners> {
     if volume.layout.is_for_container {
         Ok(Owners::default())
@@ -151,6 +158,8 @@ fn owners(volume: &Volume, pool: &Pool) -> Result<Owners> {
 struct Sender<'a> {
     volume: &'a Volume,
     pool: Pool,
+    /// The subvolume that has the generation `held`.
+    live: u64,
     held: State,
     pass: Pass,
     to: &'a MachineId,
@@ -164,6 +173,11 @@ struct Sender<'a> {
 impl Sender<'_> {
     fn round(&mut self, output: &mut impl Write) -> Result<()> {
         let lock = lock(&self.volume.name)?;
+        // this round would label the next generation's data with its own, and prune that one's snapshots
+        ensure!(
+            identify_live(&self.pool)? == self.live,
+            "its data has been replaced"
+        );
         let (snapshot, has_all_writes) = self.latest()?;
         let parent = common_parent(&self.pool, &self.theirs, snapshot)?;
         let has_diverged = self.has_diverged()?;

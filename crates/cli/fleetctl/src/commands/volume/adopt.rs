@@ -156,7 +156,8 @@ impl Options {
             .count();
         ensure!(
             !self.returns() || chosen.len() == volumes.max(1),
-            "no machine that is online has set that data aside; \"fleetctl volume list\" shows what there is"
+            "no machine that is online has set that data aside; \"fleetctl volume list\" shows \
+             what there is"
         );
         Ok(chosen)
     }

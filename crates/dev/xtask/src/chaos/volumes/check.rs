@@ -42,7 +42,8 @@ impl std::fmt::Display for Tally {
         } = self;
         write!(
             f,
-            "{checked} writes checked, {excused} excused, {lost} lost; {interventions} commands of a person were needed"
+            "{checked} writes checked, {excused} excused, {lost} lost; {interventions} commands \
+             of a person were needed"
         )
     }
 }

@@ -75,6 +75,11 @@ impl Volumes {
         meter: &mut LagMeter,
         looked_at: &mut Instant,
     ) -> Result<()> {
+        // a holder that returns without its disk must not take its word back
+        anyhow::ensure!(
+            self.fence.guards_volume(name),
+            "it is closed, so no replica falls behind"
+        );
         let (membership, records) = (self.membership()?, self.read_volume(name).await?.volumes);
         let elapsed = std::mem::replace(looked_at, Instant::now()).elapsed();
         let in_sync = meter.look(

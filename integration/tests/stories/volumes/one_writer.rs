@@ -19,6 +19,12 @@ fn lose_nothing_after(cluster: &Cluster, scripts: &[&str]) -> Result<()> {
     start_ledger(cluster, "orders", REPLICATE)?;
     cluster.start("worker.service", SLOW_WORKER)?;
     for (script, number) in scripts.iter().zip(2..) {
+        let off = cluster
+            .lab
+            .machines()
+            .iter()
+            .find(|machine| !machine.is_running());
+        off.map_or(Ok(()), Machine::boot)?;
         cluster.wait_for_votes()?;
         cluster.wait_for_replicas("orders")?;
         let holder = cluster.machine(&cluster.wait_active("worker.service")?)?;
@@ -33,7 +39,6 @@ fn lose_nothing_after(cluster: &Cluster, scripts: &[&str]) -> Result<()> {
             "{script}: two writers"
         );
         holder.kill()?;
-        holder.boot()?;
     }
     Ok(())
 }

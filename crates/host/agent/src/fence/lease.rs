@@ -16,7 +16,7 @@ use unitfile::UnitName;
 use super::{Fence, FenceState};
 use crate::failure::systemd_failure;
 
-/// How often fleetd checks that nobody has stopped the guard.
+/// How often fleetd checks that the guard is running.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Fence {

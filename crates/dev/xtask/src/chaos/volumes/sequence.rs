@@ -40,7 +40,7 @@ pub(super) enum Action {
 /// Actions that aim at one unit, each with the pause that follows it.
 pub(super) struct Sequence {
     pub(super) unit: usize,
-    /// For how many seconds the unit goes on writing after SIGTERM.
+    /// For how many seconds the unit keeps writing after SIGTERM.
     pub(super) stop_seconds: u32,
     pub(super) steps: Vec<(Action, Duration)>,
 }

@@ -116,7 +116,7 @@ impl Unit {
         format!("exec {name} {WRITER} write /var/lib/{name} /mnt/shared/{name}.log exec </dev/null")
     }
 
-    /// Sets for how long the unit goes on writing after SIGTERM.
+    /// Sets for how long the unit keeps writing after SIGTERM.
     pub(super) fn set_stop_time(&self, seconds: u32) -> Result<()> {
         Ok(fs::write(
             self.log_file().with_extension("log.stop"),

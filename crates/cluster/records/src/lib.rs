@@ -17,6 +17,7 @@
 //! | read and record the runs of jobs | [`Registry::run_logs`], [`Registry::update_run_logs`] |
 //! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
 //! | follow and write the records of volumes | [`Registry::watch_volumes`], [`Membership::put_volume`] |
+//! | note and publish what this machine has checked | [`Registry::own_conditions`], [`Membership::publish_conditions`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -29,6 +30,7 @@
 mod claims;
 mod commit;
 mod compare;
+mod conditions;
 mod copies;
 mod deployments;
 mod duplicates;
@@ -64,6 +66,7 @@ use std::time::Duration;
 
 pub use claims::ClaimOutcome;
 pub use commit::CommitSummary;
+pub use conditions::{CheckWatch, OwnConditions};
 pub use copies::CopyWatch;
 pub use deployments::{DEPLOYMENT_KINDS, DueStep, StepWatch};
 pub use error::{CommitError, JoinError, MemberError};
@@ -111,6 +114,7 @@ pub struct Registry {
     required_epoch: Arc<RequiredEpoch>,
     /// Numbers the event records that this process writes.
     event_number: Arc<AtomicU32>,
+    own_conditions: OwnConditions,
 }
 
 impl Registry {
@@ -144,6 +148,7 @@ impl Registry {
             keyspace: Arc::new(Keyspace::new(prefix)),
             required_epoch: Arc::new(RequiredEpoch::new(rollbacks)),
             event_number: Arc::default(),
+            own_conditions: OwnConditions::default(),
         }
     }
 

@@ -22,6 +22,10 @@ pub enum RecordKind {
     Claims,
     /// The backups of the volumes of units.
     Backups,
+    /// What the leader has asked the machines to check.
+    Checks,
+    /// What the machines have checked.
+    Conditions,
     /// Machines that get no new units.
     Cordons,
     /// The contents of deployments.
@@ -279,6 +283,8 @@ impl Registry {
         match kind {
             RecordKind::LostMachines => keyspace.range::<records::Lost>(),
             RecordKind::Claims => keyspace.range::<records::Claim>(),
+            RecordKind::Checks => keyspace.range::<model::condition::Checks>(),
+            RecordKind::Conditions => keyspace.range::<model::condition::Condition>(),
             RecordKind::Cordons => keyspace.range::<records::Cordon>(),
             RecordKind::DeploymentParts => keyspace.range::<model::deployment::Content>(),
             RecordKind::Destroyed => keyspace.range::<records::Destroyed>(),

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use unitfile::{Hash, UnitName};
 
+use crate::condition::{Checker, Checks, Conditions, Subject};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
@@ -83,6 +84,12 @@ pub struct Cluster {
     pub volumes: VolumeRecords,
     /// The state of each unit, as each machine reports it.
     pub unit_states: BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>,
+    /// What the leader has asked the machines to check.
+    pub checks: BTreeMap<Checker, Checks>,
+    /// What each machine has checked. Read it with [`Cluster::condition`].
+    pub conditions: BTreeMap<MachineId, Conditions>,
+    /// For each need of a unit, how many units have it.
+    pub needs: BTreeMap<Subject, usize>,
     /// The machine that leads the cluster.
     pub leader: Option<MachineId>,
     /// The units whose files refer to a template that systemd instantiates, by the template.
@@ -183,6 +190,10 @@ impl Cluster {
             RecordChange::Displaced(id, record) => set(&mut self.displaced, id, record),
             RecordChange::Claim(unit, claim) => set(&mut self.claims, unit, claim),
             RecordChange::Volume(change) => self.volumes.apply(*change),
+            RecordChange::Checks(checker, checks) => set(&mut self.checks, checker, checks),
+            RecordChange::Condition(id, subject, condition) => {
+                set_nested(&mut self.conditions, id, subject, condition)
+            }
             RecordChange::Leader(machine) => self.leader = machine,
         }
     }
@@ -299,6 +310,14 @@ impl Cluster {
 
     fn set_unit(&mut self, name: &UnitName, unit: Option<Unit>) {
         if let Some(old) = self.units.get(name).and_then(|it| it.requirements.as_ref()) {
+            for need in old.needs.iter().filter(|_| !name.is_template()) {
+                let others = self.needs.get(&need.subject).map(|units| units - 1);
+                set(
+                    &mut self.needs,
+                    need.subject.clone(),
+                    others.filter(|units| *units > 0),
+                );
+            }
             for used in &old.templates {
                 remove_member(&mut self.template_users, &used.template, name);
             }
@@ -310,6 +329,9 @@ impl Cluster {
             }
         }
         if let Some(new) = unit.as_ref().and_then(|it| it.requirements.as_ref()) {
+            for need in new.needs.iter().filter(|_| !name.is_template()) {
+                *self.needs.entry(need.subject.clone()).or_default() += 1;
+            }
             for used in &new.templates {
                 let users = self.template_users.entry(used.template.clone());
                 users.or_default().insert(name.clone());

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`cluster`] | a snapshot of all records, kept up to date with [`RecordChange`]s |
 //! | [`activity`] | what a unit is doing on a machine, and why it is not running |
+//! | [`condition`] | what machines have checked, and what a unit needs on its machine |
 //! | [`health`] | what the health check of a unit has found |
 //! | [`unit`], [`machine`] | units and machines, as their records describe them |
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
@@ -41,6 +42,7 @@ mod change_set;
 mod claim_expiry;
 mod clock;
 pub mod cluster;
+pub mod condition;
 pub mod content;
 pub mod credentials;
 pub mod deployment;

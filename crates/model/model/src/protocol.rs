@@ -10,7 +10,7 @@
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
-//! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=` |
+//! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -141,6 +141,10 @@ pub const VAULT: u32 = 5;
 /// The protocol that has added the return to data that was set aside. In such a step of a deployment, an
 /// earlier release would restore a backup.
 pub const SET_ASIDE: u32 = 6;
+
+/// The protocol that has added [conditions](crate::condition). Earlier releases would log their records as
+/// malformed.
+pub const CONDITIONS: u32 = 6;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

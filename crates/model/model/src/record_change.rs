@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::change_set::ChangedItem;
+use crate::condition::{Checker, Checks, Condition, Subject};
 use crate::deployment::{Content, PartId, SetRecord};
 use crate::encoding::{epoch, is_default};
 use crate::fence::Claim;
@@ -73,6 +74,10 @@ pub enum RecordChange {
     Claim(UnitName, Option<Claim>),
     /// A record about volumes.
     Volume(Box<VolumeChange>),
+    /// `checks/<machine>`
+    Checks(Checker, Option<Checks>),
+    /// `condition/<machine>/<subject>`
+    Condition(MachineId, Subject, Option<Condition>),
     /// `leader`
     Leader(Option<MachineId>),
 }
@@ -126,12 +131,17 @@ impl RecordChange {
             RecordChange::UnitState(unit, machine, _) => {
                 ChangedItem::UnitState(unit.clone(), machine.clone())
             }
+            RecordChange::Condition(machine, subject, _) if subject.is_need() => {
+                ChangedItem::Machine(machine.clone())
+            }
             // `Cluster` adds what a rollout or a deployment affects
             RecordChange::Leader(_)
             | RecordChange::Operation(..)
             | RecordChange::Reboot(_)
             | RecordChange::Displaced(..)
             | RecordChange::Claim(..)
+            | RecordChange::Checks(..)
+            | RecordChange::Condition(..)
             | RecordChange::Volume(_)
             | RecordChange::Rollout(..)
             | RecordChange::RolloutProgress(..)

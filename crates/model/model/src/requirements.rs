@@ -130,6 +130,8 @@ pub struct Requirements {
     pub stops_with: Vec<unitfile::UnitName>,
     /// The units that its stop stops, because of `PropagatesStopTo=`.
     pub stops: Vec<unitfile::UnitName>,
+    /// The programs, files, users and groups that the unit expects on its machine.
+    pub needs: Vec<crate::condition::Need>,
 }
 
 impl Requirements {

@@ -4,6 +4,7 @@
 //! While etcd is unreachable, the API answers 503 and the units keep running.
 
 mod agent;
+mod conditions;
 mod contents;
 mod engine;
 mod liveness;
@@ -235,6 +236,9 @@ impl Daemon {
         daemon.start_membership(&config, membership, network);
         daemon.start_agent();
         daemon.start_volumes();
+        if keeps_volumes {
+            daemon.start_conditions();
+        }
         daemon.start_engine(&config, handle);
         Ok(daemon)
     }

@@ -37,6 +37,8 @@
 //! | `replica/<machine>/<volume>` | snapshot of a replicated volume on the machine | that machine |
 //! | `inventory/<machine>` | volumes on the machine's disks | that machine; API, once it is gone |
 //! | `backup/<unit>` | latest and next backup of the unit's volumes | their machine |
+//! | `checks/<machine>`, `checks/@all` | what a machine, or every machine, is to check | leader |
+//! | `condition/<machine>/<subject>` | result of a check | that machine |
 //! | `sequence/<machine>` | none: its revision orders writes of unit states | that machine |
 //! | `event/<time>-<machine>-<number>` | events, written with their causes | all of these |
 //!

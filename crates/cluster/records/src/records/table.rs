@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use model::condition::{Checker, Checks, Condition, Subject};
 use model::content::{CopyRecord, Digest};
 use model::deployment::{Content, SetRecord};
 use model::fence::Claim;
@@ -60,6 +61,14 @@ table! {
     /// Written by the leader in each transaction that changes the schedule. The transaction compares
     /// the record's revision, so that a delayed repetition of an earlier transaction fails.
     "commit" + () => Commit;
+
+    /// Written and deleted by the leader.
+    "checks/" + Checker => Checks,
+        change: RecordChange::Checks;
+
+    /// Written by the machine, on its lease.
+    "condition/" + (MachineId, Subject) => Condition,
+        change: |(machine, subject), condition| RecordChange::Condition(machine, subject, condition);
 
     /// Written by the machine, on its lease: the copies of a lost machine do not count.
     "copy/" + (Digest, MachineId) => CopyRecord;

@@ -1,6 +1,7 @@
 //! The text form of names and ids in keys.
 
 use model::MachineId;
+use model::condition::{Checker, Subject};
 use model::content::Digest;
 use model::volume::VolumeName;
 use unitfile::{Hash, UnitName};
@@ -30,7 +31,26 @@ macro_rules! text_by_display {
     )+};
 }
 
-text_by_display!(UnitName, MachineId, Hash, Digest, VolumeName, String, u32);
+text_by_display!(
+    UnitName, MachineId, Hash, Digest, VolumeName, Subject, String, u32
+);
+
+/// No machine ID has an `@`.
+impl Text for Checker {
+    fn parse(text: &str) -> Result<Self, DecodeError> {
+        Ok(match text {
+            "@all" => Checker::All,
+            id => Checker::Machine(id.parse()?),
+        })
+    }
+
+    fn format(&self) -> String {
+        match self {
+            Checker::All => "@all".to_owned(),
+            Checker::Machine(id) => id.to_string(),
+        }
+    }
+}
 
 /// The id of a record that exists once.
 impl Text for () {

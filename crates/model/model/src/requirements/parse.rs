@@ -43,10 +43,12 @@ impl Requirements {
     ///
     /// [`validate()`](super::validate()) reports invalid values when a unit is submitted.
     pub fn from_unit_file(unit: &UnitName, file: &UnitFile) -> Self {
-        Self::from_section(&Section {
+        let mut requirements = Self::from_section(&Section {
             file,
             unit: Some(unit),
-        })
+        });
+        requirements.needs = crate::condition::needs(unit, file, &requirements);
+        requirements
     }
 
     /// Reads only `UpdateOrder=`.
@@ -105,6 +107,7 @@ impl Requirements {
             templates: templates(section),
             stops_with: stops_with(section),
             stops: named_units(section, "PropagatesStopTo"),
+            needs: Vec::new(),
         }
     }
 }

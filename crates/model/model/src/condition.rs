@@ -1,0 +1,164 @@
+//! Conditions: what machines have checked. The other records say what should be.
+//!
+//! The leader lists the [`Checks`] that depend on units, so that no other machine has to follow all
+//! units. A machine publishes each result on its lease, and writes it again only when it changes. The
+//! conditions of a machine that is gone are therefore unknown.
+
+mod needs;
+mod subject;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use crate::encoding::is_default;
+use crate::{Cluster, MachineId, Requirements};
+
+pub use needs::{Need, needs};
+pub use subject::Subject;
+
+/// The longest reason, in characters. It may quote the output of a program.
+const MAX_REASON: usize = 500;
+
+/// The record `condition/<machine>/<subject>`: the result of a check.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Condition {
+    /// Whether the subject is as it should be.
+    pub status: ConditionStatus,
+    /// What the machine has found, in one line; empty if the status is true.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reason: String,
+    /// Since when the condition has its status, in seconds since the Unix epoch.
+    pub since: u64,
+}
+
+/// Whether a condition holds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "lowercase")]
+pub enum ConditionStatus {
+    /// The check has passed.
+    True,
+    /// The check has failed.
+    False,
+    /// The machine could not find out.
+    #[default]
+    #[serde(other)]
+    Unknown,
+}
+
+impl Condition {
+    /// The result of a check that has passed.
+    pub fn passed() -> Self {
+        Condition::new(ConditionStatus::True, "")
+    }
+
+    /// The result of a check that has failed.
+    pub fn failed(reason: impl AsRef<str>) -> Self {
+        Condition::new(ConditionStatus::False, reason.as_ref())
+    }
+
+    /// The result of a check that could not be made.
+    pub fn unknown(reason: impl AsRef<str>) -> Self {
+        Condition::new(ConditionStatus::Unknown, reason.as_ref())
+    }
+
+    fn new(status: ConditionStatus, reason: &str) -> Self {
+        let reason = format!("{:.MAX_REASON$}", reason.trim()).replace(char::is_control, " ");
+        Condition {
+            status,
+            reason,
+            since: 0,
+        }
+    }
+
+    /// Whether the check has passed.
+    pub fn is_true(&self) -> bool {
+        self.status == ConditionStatus::True
+    }
+
+    /// Whether the check has failed.
+    pub fn is_false(&self) -> bool {
+        self.status == ConditionStatus::False
+    }
+}
+
+/// The conditions of one machine.
+pub type Conditions = BTreeMap<Subject, Condition>;
+
+/// The record `checks/<machine>`: what a machine is to check. `checks/@all` is for every machine.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(default)]
+pub struct Checks {
+    /// The subjects.
+    pub subjects: BTreeSet<Subject>,
+}
+
+/// The machines for which a list of [`Checks`] is meant.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Checker {
+    /// Every machine.
+    All,
+    /// One machine.
+    Machine(MachineId),
+}
+
+/// Whether a machine has what a unit needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Ability<'a> {
+    /// The machine has found everything.
+    Able,
+    /// The machine has not found this, or has not looked. The unit may run nevertheless.
+    Unknown(&'a Subject),
+    /// The unit would fail, because the machine lacks this.
+    Lacks(&'a Subject),
+}
+
+impl Cluster {
+    /// What a registered machine has published about a subject.
+    pub fn condition(&self, machine: &MachineId, subject: &Subject) -> Option<&Condition> {
+        self.machines.get(machine)?;
+        self.conditions.get(machine)?.get(subject)
+    }
+
+    /// Whether the machines publish conditions. They begin when all of them run a release that can.
+    pub fn has_checks(&self) -> bool {
+        self.checks.contains_key(&Checker::All)
+    }
+
+    /// Whether a machine could run a unit.
+    pub fn ability<'a>(&self, machine: &MachineId, unit: &'a Requirements) -> Ability<'a> {
+        let mut ability = Ability::Able;
+        for need in &unit.needs {
+            match self
+                .condition(machine, &need.subject)
+                .map(|found| found.status)
+            {
+                Some(ConditionStatus::True) => {}
+                Some(ConditionStatus::False) if need.is_certain => {
+                    return Ability::Lacks(&need.subject);
+                }
+                _ => ability = Ability::Unknown(&need.subject),
+            }
+        }
+        ability
+    }
+
+    /// What a machine lacks, so that a unit would fail there.
+    pub fn lack<'a>(&self, machine: &MachineId, unit: &'a Requirements) -> Option<&'a Subject> {
+        match self.ability(machine, unit) {
+            Ability::Lacks(subject) => Some(subject),
+            _ => None,
+        }
+    }
+
+    /// Whether a machine is about to publish its first result for a subject that all machines check.
+    pub fn is_checking(&self, machine: &MachineId, subject: &Subject) -> bool {
+        let listed = self.checks.get(&Checker::All);
+        listed.is_some_and(|checks| checks.subjects.contains(subject))
+            && self.condition(machine, subject).is_none()
+    }
+}

@@ -1,0 +1,110 @@
+//! What a command line of a unit executes, as far as its words tell.
+
+use super::is_within_any;
+use crate::condition::Subject;
+use crate::files::words;
+
+const SHELLS: [&str; 3] = ["sh", "bash", "dash"];
+
+/// These programs run the script in their first argument. A version may follow the name.
+const INTERPRETERS: [&str; 5] = ["python", "perl", "ruby", "node", "php"];
+
+/// These programs often precede a service, and put no program on the machine.
+const INSTALL_NOTHING: [&str; 7] = ["chown", "echo", "mkdir", "rm", "sleep", "test", "true"];
+
+/// A path in an argument counts if it is where software is installed.
+const SOFTWARE: [&str; 6] = ["/usr", "/bin", "/sbin", "/opt", "/srv", "/home"];
+
+/// The value of an option such as `ExecStart=`.
+pub(super) struct Command {
+    program: String,
+    arguments: Vec<String>,
+    /// The prefix `-`.
+    pub(super) may_fail: bool,
+    /// The prefixes `+` and `!`.
+    pub(super) is_privileged: bool,
+}
+
+impl Command {
+    pub(super) fn parse(line: &str) -> Option<Command> {
+        let mut words = words(line).into_iter();
+        let first = words.next()?;
+        let program = first.trim_start_matches(['-', '+', '!', '@', ':']);
+        let prefixes = first.strip_suffix(program)?;
+        Some(Command {
+            program: program.to_owned(),
+            // with `@`, the second word is the name of the process
+            arguments: words.skip(usize::from(prefixes.contains('@'))).collect(),
+            may_fail: prefixes.contains('-'),
+            is_privileged: prefixes.contains(['+', '!']),
+        })
+    }
+
+    /// The program, and what it runs first if it is a shell, an interpreter or `env`.
+    pub(super) fn executed(&self) -> impl Iterator<Item = Subject> {
+        [Subject::Program(self.program.clone())]
+            .into_iter()
+            .chain(self.wrapped())
+    }
+
+    fn wrapped(&self) -> Option<Subject> {
+        let (name, first) = (self.name(), self.arguments.first()?);
+        let is_shell = SHELLS.contains(&name);
+        if is_shell && first.starts_with('-') && first.ends_with('c') {
+            first_command(self.arguments.get(1)?, first.contains('e'))
+        } else if is_shell
+            || INTERPRETERS
+                .contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
+        {
+            // node adds a missing extension
+            (name != "node" || first.ends_with("js")).then(|| Subject::File(first.clone()))
+        } else if name == "env" {
+            absolute_program(self.arguments.iter().find(|word| !word.contains('='))?)
+        } else {
+            None
+        }
+    }
+
+    /// The paths of software in the arguments. The command may not need them.
+    pub(super) fn mentioned_paths(&self) -> impl Iterator<Item = &str> {
+        let is_separator = |c: char| c.is_whitespace() || ";&|=()'\"".contains(c);
+        // the paths of a container are not those of its machine
+        let arguments = self.arguments.iter().filter(|_| !self.runs_container());
+        arguments
+            .flat_map(move |argument| argument.split(is_separator))
+            .filter(|word| is_within_any(word, &SOFTWARE))
+    }
+
+    /// Whether later commands may run a program that this one has put on the machine.
+    pub(super) fn may_install(&self) -> bool {
+        !INSTALL_NOTHING.contains(&self.name()) && !self.only_manages_containers()
+    }
+
+    fn runs_container(&self) -> bool {
+        ["docker", "podman"].contains(&self.name())
+    }
+
+    fn only_manages_containers(&self) -> bool {
+        let verb = self.arguments.first().map_or("", String::as_str);
+        self.runs_container() && ["pull", "kill", "stop", "rm"].contains(&verb)
+    }
+
+    fn name(&self) -> &str {
+        self.program.rsplit('/').next().unwrap_or_default()
+    }
+}
+
+/// The program with which a script begins, if the script fails without it.
+fn first_command(script: &str, stops_at_errors: bool) -> Option<Subject> {
+    if script.contains(['|', '&']) || (script.contains(';') && !stops_at_errors) {
+        return None;
+    }
+    let words = words(script.split(';').next()?);
+    absolute_program(words.iter().find(|word| *word != "exec")?)
+}
+
+/// A name would be searched in the unit's own `PATH`.
+fn absolute_program(word: &str) -> Option<Subject> {
+    word.starts_with('/')
+        .then(|| Subject::Program(word.to_owned()))
+}

@@ -1,0 +1,99 @@
+//! What a condition is about.
+
+use std::convert::Infallible;
+use std::fmt;
+use std::net::SocketAddr;
+use std::str::FromStr;
+
+use unitfile::UnitName;
+
+/// What a condition is about. Its text is a kind and a name, such as `user:postgres`.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    /// The store works for the machine: its watches are current, and its writes succeed.
+    Store,
+    /// The machine can execute this program, given by its path or by a name in systemd's search path.
+    Program(String),
+    /// The machine has this file or directory.
+    File(String),
+    /// The machine has this user.
+    User(String),
+    /// The machine has this group.
+    Group(String),
+    /// This endpoint of a unit accepts TCP connections from the machine.
+    Endpoint(SocketAddr),
+    /// No firewall blocks the path from the machine to this port, to which a unit could move.
+    Path(SocketAddr),
+    /// The latest backup of this unit is where a restore would look for it.
+    Backup(UnitName),
+    /// This part of Flotilla works on the machine, such as one of its services.
+    Helper(String),
+    /// A subject that only a later release knows.
+    Other(String),
+}
+
+unitfile::serde_as_text!(Subject);
+
+impl Subject {
+    /// Names the subject in a sentence, such as `the user postgres`.
+    pub fn describe(&self) -> String {
+        match self {
+            Subject::Store => "the store".to_owned(),
+            Subject::Program(name) => format!("the program {name}"),
+            Subject::User(name) => format!("the user {name}"),
+            Subject::Group(name) => format!("the group {name}"),
+            Subject::Endpoint(address) | Subject::Path(address) => address.to_string(),
+            Subject::Backup(unit) => format!("the backup of {unit}"),
+            Subject::File(name) | Subject::Helper(name) | Subject::Other(name) => name.clone(),
+        }
+    }
+
+    /// Whether units may need the subject on their machine.
+    pub fn is_need(&self) -> bool {
+        matches!(
+            self,
+            Subject::Program(_) | Subject::File(_) | Subject::User(_) | Subject::Group(_)
+        )
+    }
+
+    fn parse(text: &str) -> Option<Subject> {
+        Some(match text.split_once(':').unwrap_or((text, "")) {
+            ("store", "") => Subject::Store,
+            (_, "") => return None,
+            ("program", name) => Subject::Program(name.to_owned()),
+            ("file", name) => Subject::File(name.to_owned()),
+            ("user", name) => Subject::User(name.to_owned()),
+            ("group", name) => Subject::Group(name.to_owned()),
+            ("endpoint", address) => Subject::Endpoint(address.parse().ok()?),
+            ("path", address) => Subject::Path(address.parse().ok()?),
+            ("backup", unit) => Subject::Backup(unit.parse().ok()?),
+            ("helper", name) => Subject::Helper(name.to_owned()),
+            _ => return None,
+        })
+    }
+}
+
+impl FromStr for Subject {
+    type Err = Infallible;
+
+    fn from_str(text: &str) -> Result<Self, Infallible> {
+        Ok(Subject::parse(text).unwrap_or_else(|| Subject::Other(text.to_owned())))
+    }
+}
+
+impl fmt::Display for Subject {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Subject::Store => f.write_str("store"),
+            Subject::Program(name) => write!(f, "program:{name}"),
+            Subject::File(name) => write!(f, "file:{name}"),
+            Subject::User(name) => write!(f, "user:{name}"),
+            Subject::Group(name) => write!(f, "group:{name}"),
+            Subject::Endpoint(address) => write!(f, "endpoint:{address}"),
+            Subject::Path(address) => write!(f, "path:{address}"),
+            Subject::Backup(unit) => write!(f, "backup:{unit}"),
+            Subject::Helper(name) => write!(f, "helper:{name}"),
+            Subject::Other(text) => f.write_str(text),
+        }
+    }
+}

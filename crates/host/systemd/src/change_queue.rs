@@ -43,6 +43,11 @@ impl ChangeQueue {
         self.wake.notify_one();
     }
 
+    /// Takes a unit out. The caller adds it again when its status is worth reading.
+    pub fn postpone(&self, name: &UnitName) {
+        self.pending.lock().names.remove(name);
+    }
+
     /// Marks all units as changed.
     pub fn push_all(&self) {
         self.pending.lock().all = true;

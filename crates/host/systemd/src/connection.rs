@@ -1,7 +1,8 @@
 //! The connection to systemd over its bus. A background task receives signals and reconnects.
 //!
-//! Signals only add units to the [`ChangeQueue`]; the agent then asks for their status. Match rules
-//! keep all other signals away, because a single start emits a dozen.
+//! A signal adds its unit to the [`ChangeQueue`]. The agent then asks for the status of all changed units
+//! in one call, because signals lack the load state and the kind of job. Whether a service has failed
+//! or was restarted is taken from its signals: see [`References`].
 //!
 //! systemctl's private socket would save one hop. But systemd refuses `RefUnit` there, and a client that
 //! stops reading, such as a frozen fleetd, holds back the signals for all others.
@@ -18,6 +19,7 @@ use unitfile::UnitName;
 use zbus::{Connection, Message, MessageStream};
 
 use crate::job::{JobResult, PendingJobs};
+use crate::references::References;
 use crate::{ChangeQueue, SystemdError, object_path};
 
 /// systemd's name on the bus.
@@ -30,14 +32,21 @@ pub(crate) const MANAGER: &str = "org.freedesktop.systemd1.Manager";
 const BUS: &str = "org.freedesktop.DBus";
 const BUS_PATH: &str = "/org/freedesktop/DBus";
 
-/// Match rules: ended jobs, changed units, and the two signals after which others may be missing.
-const SIGNALS: [&str; 4] = [
-    "type='signal',sender='org.freedesktop.systemd1',member='JobRemoved'",
-    "type='signal',sender='org.freedesktop.systemd1',member='PropertiesChanged',\
-     path_namespace='/org/freedesktop/systemd1/unit',arg0='org.freedesktop.systemd1.Unit'",
-    "type='signal',sender='org.freedesktop.systemd1',member='Reloading'",
-    "type='signal',sender='org.freedesktop.DBus',member='NameOwnerChanged',\
-     arg0='org.freedesktop.systemd1'",
+/// The types of units that signal properties of their own at each change. Targets and slices have none,
+/// and change only through jobs.
+///
+/// The interface `Unit` would cover all types. But systemd signals it also for each target on which a
+/// newly loaded unit depends, which would double the signals of a start.
+const UNIT_TYPES: [&str; 9] = [
+    "Service",
+    "Socket",
+    "Timer",
+    "Path",
+    "Mount",
+    "Automount",
+    "Swap",
+    "Scope",
+    "Device",
 ];
 
 /// Timeout of a call. systemd answers nothing during a daemon-reload, which takes tens of seconds
@@ -72,7 +81,15 @@ pub(crate) struct BusConnection {
     /// Until when calls wait for systemd to return. They do not wait for a bus that has ended.
     expected_by: Mutex<Instant>,
     jobs: Mutex<PendingJobs>,
+    pub(crate) references: Mutex<References>,
     pub(crate) changes: Arc<ChangeQueue>,
+}
+
+/// All messages of a connection. Any local user can send it a signal, whatever the match rules are.
+struct Signals {
+    messages: MessageStream,
+    /// The unique name of systemd on the bus, which no other sender can have.
+    systemd: String,
 }
 
 /// Connects to systemd and spawns the background task.
@@ -85,6 +102,7 @@ pub(crate) async fn open(
         connection: watch::Sender::new(Some(connection)),
         expected_by: Mutex::new(Instant::now()),
         jobs: Mutex::default(),
+        references: Mutex::default(),
         changes: Arc::default(),
     });
     let task = tokio::spawn(handle_signals(Arc::clone(&shared), signals));
@@ -93,14 +111,19 @@ pub(crate) async fn open(
 
 /// Handles signals, and reconnects whenever the connection is lost, or systemd has left the bus or
 /// returned to it. Many versions of systemd then send no signals until a client subscribes again.
-async fn handle_signals(shared: Arc<BusConnection>, mut signals: MessageStream) {
+async fn handle_signals(shared: Arc<BusConnection>, mut signals: Signals) {
     loop {
-        while let Some(Ok(signal)) = signals.next().await {
-            if is_owner_change(&signal) {
+        while let Some(Ok(signal)) = signals.messages.next().await {
+            let header = signal.header();
+            let (Some(sender), Some(member)) = (header.sender(), header.member()) else {
+                continue;
+            };
+            if sender.as_str() == signals.systemd {
+                shared.handle(member, &signal);
+            } else if sender.as_str() == BUS && member == "NameOwnerChanged" {
                 *shared.expected_by.lock() = Instant::now() + RETURN_TIMEOUT;
                 break;
             }
-            shared.handle(&signal);
         }
         tracing::warn!("connection to systemd lost");
         shared.connection.send_replace(None);
@@ -110,7 +133,7 @@ async fn handle_signals(shared: Arc<BusConnection>, mut signals: MessageStream) 
     }
 }
 
-async fn connect(bus: Bus) -> Result<(Connection, MessageStream), zbus::Error> {
+async fn connect(bus: Bus) -> Result<(Connection, Signals), zbus::Error> {
     let builder = match bus {
         Bus::System => zbus::connection::Builder::system(),
         Bus::User => zbus::connection::Builder::session(),
@@ -120,24 +143,34 @@ async fn connect(bus: Bus) -> Result<(Connection, MessageStream), zbus::Error> {
         .max_queued(NonZeroUsize::new(SIGNAL_QUEUE).unwrap_or(NonZeroUsize::MIN))
         .build()
         .await?;
-    let signals = MessageStream::from(&connection);
-    for rule in SIGNALS {
+    let messages = MessageStream::from(&connection);
+    for rule in match_rules() {
         connection
             .call_method(Some(BUS), BUS_PATH, Some(BUS), "AddMatch", &rule)
             .await?;
     }
-    connection
+    let reply = connection
         .call_method(Some(SYSTEMD), MANAGER_PATH, Some(MANAGER), "Subscribe", &())
         .await?;
-    Ok((connection, signals))
+    let systemd = reply
+        .header()
+        .sender()
+        .map(ToString::to_string)
+        .unwrap_or_default();
+    Ok((connection, Signals { messages, systemd }))
 }
 
-/// Whether systemd has left the bus or returned to it.
-fn is_owner_change(signal: &Message) -> bool {
-    let header = signal.header();
-    header
-        .member()
-        .is_some_and(|member| member == "NameOwnerChanged")
+/// Selects changed units, jobs, and the two signals after which others may be missing.
+fn match_rules() -> Vec<String> {
+    let signal = |sender, member| format!("type='signal',sender='{sender}',member='{member}'");
+    let changed = signal(SYSTEMD, "PropertiesChanged");
+    let mut rules = Vec::from(UNIT_TYPES.map(|kind| format!("{changed},arg0='{SYSTEMD}.{kind}'")));
+    rules.extend(["JobNew", "JobRemoved", "Reloading"].map(|member| signal(SYSTEMD, member)));
+    rules.push(format!(
+        "{},arg0='{SYSTEMD}'",
+        signal(BUS, "NameOwnerChanged")
+    ));
+    rules
 }
 
 impl BusConnection {
@@ -194,7 +227,7 @@ impl BusConnection {
         self.jobs.lock()
     }
 
-    async fn reconnect(&self) -> MessageStream {
+    async fn reconnect(&self) -> Signals {
         loop {
             tokio::time::sleep(RECONNECT_DELAY).await;
             match connect(self.bus).await {
@@ -215,22 +248,32 @@ impl BusConnection {
         }
     }
 
-    fn handle(&self, signal: &Message) {
-        let header = signal.header();
-        let Some(member) = header.member() else {
-            return;
-        };
-        match member.as_str() {
-            "PropertiesChanged" => self.unit_changed(header.path().map(|path| path.as_str())),
+    fn handle(&self, member: &str, signal: &Message) {
+        match member {
+            "PropertiesChanged" => self.unit_changed(signal),
+            "JobNew" => self.job_added(signal),
             "JobRemoved" => self.job_removed(signal),
             "Reloading" => self.changes.push_all(),
             _ => {}
         }
     }
 
-    fn unit_changed(&self, path: Option<&str>) {
-        let name = path.and_then(object_path::unit_of_path);
+    fn unit_changed(&self, signal: &Message) {
+        let name = signal
+            .header()
+            .path()
+            .and_then(|path| object_path::unit_of_path(path));
         if let Some(Ok(name)) = name.map(|name| UnitName::parse(&name)) {
+            self.references.lock().keep_signal(&name, signal);
+            self.changes.push(name);
+        }
+    }
+
+    fn job_added(&self, signal: &Message) {
+        let body = signal.body();
+        if let Ok((_, _, unit)) = body.deserialize::<(u32, zbus::ObjectPath<'_>, &str)>()
+            && let Ok(name) = UnitName::parse(unit)
+        {
             self.changes.push(name);
         }
     }
@@ -250,6 +293,7 @@ impl BusConnection {
 
     fn signals_lost(&self) {
         self.jobs().lose_all();
+        *self.references.lock() = References::default();
         self.changes.push_all();
     }
 }

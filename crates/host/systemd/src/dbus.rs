@@ -51,7 +51,6 @@ pub struct DbusSystemd {
     job_calls: Semaphore,
     calls: Semaphore,
     pub(crate) journal_readers: Semaphore,
-    pub(crate) references: References,
     /// The version of systemd, and the connection over which it was read. systemd leaves the bus when
     /// it is upgraded.
     pub(crate) version: Mutex<Option<(String, u32)>>,
@@ -69,22 +68,11 @@ impl Systemd for DbusSystemd {
     }
 
     async fn start(&self, name: &UnitName) -> Result<Job, SystemdError> {
-        self.check_triggered_unit(name).await?;
-        // without a wait for each reply: systemd receives the calls in this order
-        let unit = name.as_str();
-        let start = || async {
-            let (_, (), started) = tokio::join!(
-                // resets the start limit, too; unknown units need no reset
-                self.call_once::<()>(MANAGER_PATH, MANAGER, "ResetFailedUnit", &unit),
-                self.add_reference(name),
-                self.queue_job("StartUnit", name),
-            );
-            started
-        };
-        match self.connection.repeat_after_loss(start).await {
-            Ok(job) => Ok(job),
-            Err(error) => Err(self.explain_refusal(name, error).await),
-        }
+        self.queue_start(name, true).await
+    }
+
+    async fn start_unknown(&self, name: &UnitName) -> Result<Job, SystemdError> {
+        self.queue_start(name, false).await
     }
 
     async fn start_outcome(&self, name: &UnitName, job: Job) -> JobResult {
@@ -93,7 +81,11 @@ impl Systemd for DbusSystemd {
 
     async fn restarts(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, u32>, SystemdError> {
         let calls = names.iter().cloned().map(|name| async move {
-            let restarts = self.read_restarts(&name).await?;
+            let signalled = self.references().signalled_run(&name);
+            let restarts = match signalled {
+                Some(service) => service.restarts,
+                None => self.read_restarts(&name).await?,
+            };
             Ok((restarts > 0).then_some((name, restarts)))
         });
         collect_concurrently(calls).await
@@ -238,25 +230,22 @@ impl Systemd for DbusSystemd {
     }
 
     async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError> {
-        let calls = names.iter().cloned().map(|name| async move {
-            let object_path = self.object_path(&name).await?;
-            Ok(object_path.map(|_| name))
-        });
-        collect_concurrently(calls).await
+        Ok(self
+            .list_matching(&as_strs(names))
+            .await?
+            .into_keys()
+            .collect())
+    }
+
+    async fn knows_name(&self, name: &UnitName) -> Result<bool, SystemdError> {
+        Ok(self.object_path(name).await?.is_some())
     }
 
     async fn instances(
         &self,
         template: &UnitName,
     ) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
-        let all_states: [&str; 0] = [];
-        let arguments = (&all_states[..], vec![instance_pattern(template)]);
-        let rows: Vec<UnitRow> = self.call_manager("ListUnitsByPatterns", &arguments).await?;
-        let named = rows.into_iter().filter_map(|row| {
-            let name = UnitName::parse(&row.name).ok()?;
-            Some((name, row.into_status()))
-        });
-        Ok(named.collect())
+        self.list_matching(&[&instance_pattern(template)]).await
     }
 
     async fn enable(&self, names: &[UnitName]) -> Result<Vec<PathBuf>, SystemdError> {
@@ -299,7 +288,6 @@ impl DbusSystemd {
             job_calls: Semaphore::new(MAX_JOB_CALLS),
             calls: Semaphore::new(MAX_CALLS),
             journal_readers: Semaphore::new(MAX_JOURNAL_READERS),
-            references: References::default(),
             version: Mutex::default(),
         })
     }
@@ -308,10 +296,59 @@ impl DbusSystemd {
         self.connection.bus
     }
 
+    pub(crate) fn references(&self) -> parking_lot::MutexGuard<'_, References> {
+        self.connection.references.lock()
+    }
+
     /// Returns the unique name of the connection; none if there is no connection.
     pub(crate) fn connection_name(&self) -> Option<String> {
         let connection = self.connection.get("GetNameOwner").ok()?;
         Some(connection.unique_name()?.to_string())
+    }
+
+    /// Returns the units in memory whose primary name matches a pattern. A name matches only itself.
+    async fn list_matching(
+        &self,
+        patterns: &[&str],
+    ) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
+        // without a pattern, systemd would list all units
+        if patterns.is_empty() {
+            return Ok(BTreeMap::new());
+        }
+        let all_states: &[&str] = &[];
+        let rows: Vec<UnitRow> = self
+            .call_manager("ListUnitsByPatterns", &(all_states, patterns))
+            .await?;
+        let named = rows.into_iter().filter_map(|row| {
+            let name = UnitName::parse(&row.name).ok()?;
+            Some((name, row.into_status()))
+        });
+        Ok(named.collect())
+    }
+
+    async fn queue_start(&self, name: &UnitName, resets_limit: bool) -> Result<Job, SystemdError> {
+        self.check_triggered_unit(name).await?;
+        let start = || async {
+            let reset = async {
+                if resets_limit {
+                    // fails for a unit that is not in memory, which has no starts to forget
+                    _ = self
+                        .call_once::<()>(MANAGER_PATH, MANAGER, "ResetFailedUnit", &name.as_str())
+                        .await;
+                }
+            };
+            // without a wait for each reply: systemd receives the calls in this order
+            let ((), (), started) = tokio::join!(
+                reset,
+                self.add_reference(name),
+                self.queue_job("StartUnit", name)
+            );
+            started
+        };
+        match self.connection.repeat_after_loss(start).await {
+            Ok(job) => Ok(job),
+            Err(error) => Err(self.explain_refusal(name, error).await),
+        }
     }
 
     async fn queue_job(&self, method: &'static str, name: &UnitName) -> Result<Job, SystemdError> {

@@ -75,11 +75,7 @@ impl DbusSystemd {
     /// Keeps a unit in memory until its ending is read, or it is stopped. A failure only means that
     /// the ending may remain unknown.
     pub(crate) async fn add_reference(&self, name: &UnitName) {
-        let Some(connection) = self.connection_name() else {
-            return;
-        };
-        let held = || self.references.lock(connection.clone());
-        if !held().units.insert(name.clone()) {
+        if !self.references().insert(name) {
             return;
         }
         if let Err(error) = self
@@ -87,22 +83,14 @@ impl DbusSystemd {
             .await
         {
             // systemd refuses it for a unit without a valid file, which the next start may have
-            held().units.remove(name);
+            self.references().remove(name);
             tracing::debug!(unit = %name, %error, "cannot refer to unit");
         }
     }
 
-    fn has_reference(&self, name: &UnitName) -> bool {
-        let connection = self.connection_name();
-        connection.is_some_and(|it| self.references.lock(it).units.contains(name))
-    }
-
     /// Lets systemd forget a unit when it is inactive.
     pub(crate) async fn remove_reference(&self, name: &UnitName) {
-        let Some(connection) = self.connection_name() else {
-            return;
-        };
-        if !self.references.lock(connection).units.remove(name) {
+        if !self.references().remove(name) {
             return;
         }
         if let Err(error) = self
@@ -131,7 +119,8 @@ impl DbusSystemd {
         };
         // a failed dependency has cancelled the start; without a reference, systemd may only have
         // forgotten the run
-        let never_started = unit.condition_timestamp_monotonic == 0 && self.has_reference(name);
+        let never_started =
+            unit.condition_timestamp_monotonic == 0 && self.references().contains(name);
         let has_conditions =
             !unit.conditions.is_empty() || service.iter().any(|it| !it.exec_condition.is_empty());
         let may_be_skipped =

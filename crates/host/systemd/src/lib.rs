@@ -24,7 +24,8 @@
 //!
 //! **Changes.** Every change of a unit's status puts the unit into the [`ChangeQueue`]. The queue
 //! holds names, not states, so that a burst of signals costs one look-up. After a lost connection
-//! or a daemon-reload it reports all units as changed.
+//! or a daemon-reload it reports all units as changed. [`Systemd::restarts`] may lag behind the
+//! status; the unit then enters the queue again.
 //!
 //! **Unit files.** systemd keeps a unit in memory while it is active, has failed, or is referenced
 //! by such a unit. These units keep the text that they were loaded with until [`Systemd::reload`];
@@ -89,6 +90,12 @@ pub trait Systemd: Debug + Send + Sync + 'static {
 
     /// Queues a start job. systemd's limit for starts (`StartLimitBurst=`) does not apply.
     async fn start(&self, name: &UnitName) -> Result<Job, SystemdError>;
+
+    /// Like [`start`](Self::start), for a unit that is not [in memory](Self::in_memory). systemd has
+    /// counted no starts of it, which saves a call.
+    async fn start_unknown(&self, name: &UnitName) -> Result<Job, SystemdError> {
+        self.start(name).await
+    }
 
     /// Waits until the start of a unit has succeeded or failed; `job` is its start job.
     ///
@@ -203,8 +210,17 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     /// (`NeedDaemonReload`). Loads no unit.
     async fn need_reload(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError>;
 
-    /// Returns the units in `names` that systemd has in memory. Loads no unit.
+    /// Returns the units in `names` that systemd has in memory, with one call. Loads no unit, and
+    /// finds none by an alias.
     async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError>;
+
+    /// Whether a unit in memory has this name, even as an alias. Loads no unit.
+    async fn knows_name(&self, name: &UnitName) -> Result<bool, SystemdError> {
+        Ok(self
+            .in_memory(std::slice::from_ref(name))
+            .await?
+            .contains(name))
+    }
 
     /// Returns the instances of a template that systemd has in memory. Loads no unit.
     async fn instances(
@@ -242,8 +258,8 @@ pub fn uptime() -> Duration {
         .map_or(Duration::ZERO, Duration::from)
 }
 
-/// The pattern of all instances of a template, as systemd and journalctl understand it.
+/// The pattern of all instances of a template. In the patterns of systemd and journalctl, a backslash
+/// stands for itself.
 fn instance_pattern(template: &UnitName) -> String {
-    let prefix = template.prefix().replace('\\', r"\\");
-    format!("{prefix}@*.{}", template.suffix())
+    format!("{}@*.{}", template.prefix(), template.suffix())
 }

@@ -8,8 +8,16 @@ const TICK: Duration = Duration::from_millis(10);
 /// Whether a process has run for less than `time`, and waits for a processor, for the disk, or for
 /// systemd to notice its end.
 pub(crate) fn is_starved(pid: u32, time: Duration) -> bool {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    matches!(state_and_time(&stat), Some(("R" | "D" | "Z", used)) if used < time)
+    matches!(state_and_time(&read_stat(pid)), Some(("R" | "D" | "Z", used)) if used < time)
+}
+
+/// Whether a process exists and has not ended.
+pub(crate) fn is_alive(pid: u32) -> bool {
+    !matches!(state_and_time(&read_stat(pid)), None | Some(("Z" | "X", _)))
+}
+
+fn read_stat(pid: u32) -> String {
+    std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default()
 }
 
 fn state_and_time(stat: &str) -> Option<(&str, Duration)> {
@@ -39,6 +47,7 @@ mod tests {
         assert!(!is_starved(child.id(), Duration::ZERO));
         child.wait()?;
         assert!(!is_starved(child.id(), Duration::MAX));
+        assert!(!is_alive(child.id()) && is_alive(std::process::id()));
         Ok(())
     }
 }

@@ -12,6 +12,7 @@ use zbus::OwnedObjectPath;
 
 use crate::dbus::{DbusSystemd, SERVICE, UNIT};
 use crate::journal::{self, Subject};
+use crate::references::ServiceRun;
 use crate::{Job, JobResult, Systemd, SystemdError, object_path, process};
 
 /// The end of the error name with which systemd rejects a unit file.
@@ -95,39 +96,52 @@ impl DbusSystemd {
 
     /// Returns why a service failed right after its start job; none if it runs or has succeeded.
     async fn early_failure(&self, name: &UnitName) -> Option<String> {
-        if name.suffix() != "service" {
-            return None;
-        }
-        let unit = object_path::path_of_unit(name.as_str());
         let job_ended_at = Instant::now();
-        let service_type: String = self.property(&unit, SERVICE, "Type").await.ok()?;
-        if !TYPES_WITHOUT_READINESS.contains(&service_type.as_str()) {
+        if name.suffix() != "service" || !self.lacks_readiness(name).await {
             return None;
         }
         sleep_until(job_ended_at + CHECK_PAUSE).await;
-        // when systemd is busy, the time for the first check has passed, and one is enough
-        if job_ended_at.elapsed() < EARLY
-            && let Some(result) = self.failure(&unit).await
-        {
-            return Some(result);
+        let first = self.known_run(name).await?;
+        if let Some(reason) = failure(&first) {
+            return Some(reason);
         }
-        let pid: u32 = self.property(&unit, SERVICE, "MainPID").await.ok()?;
         sleep_until(job_ended_at + EARLY).await;
-        while process::is_starved(pid, EARLY) && job_ended_at.elapsed() < EARLY_IF_STARVED {
+        while process::is_starved(first.main_pid, EARLY)
+            && job_ended_at.elapsed() < EARLY_IF_STARVED
+        {
             sleep(CHECK_PAUSE).await;
         }
-        if let Some(result) = self.failure(&unit).await {
-            return Some(result);
+        // a busy systemd holds back its signals, so they count only while the kernel agrees
+        if process::is_alive(first.main_pid) {
+            failure(&self.known_run(name).await?)
+        } else {
+            failure(&self.ask_for_run(name).await?)
         }
-        let restarts = self.read_restarts(name).await.ok()?;
-        (restarts > 0).then(|| "restarted at once".to_owned())
     }
 
-    /// Returns the result of a service that has failed, such as `exit-code`.
-    async fn failure(&self, unit: &str) -> Option<String> {
-        let result: String = self.property(unit, SERVICE, "Result").await.ok()?;
-        // a service that `ExecCondition=` has skipped has not failed
-        (!matches!(result.as_str(), "success" | "exec-condition")).then_some(result)
+    /// Whether the start job of a service ends before the program reports that it is ready.
+    async fn lacks_readiness(&self, name: &UnitName) -> bool {
+        let path = object_path::path_of_unit(name.as_str());
+        let service_type = self.property::<String>(&path, SERVICE, "Type").await;
+        service_type.is_ok_and(|found| TYPES_WITHOUT_READINESS.contains(&found.as_str()))
+    }
+
+    async fn known_run(&self, name: &UnitName) -> Option<ServiceRun> {
+        let signalled = self.references().signalled_run(name);
+        match signalled {
+            None => self.ask_for_run(name).await,
+            signalled => signalled,
+        }
+    }
+
+    /// Reads the restarts last: a restart in between replaces the process and resets the result.
+    async fn ask_for_run(&self, name: &UnitName) -> Option<ServiceRun> {
+        let path = object_path::path_of_unit(name.as_str());
+        Some(ServiceRun {
+            main_pid: self.property(&path, SERVICE, "MainPID").await.ok()?,
+            result: self.property(&path, SERVICE, "Result").await.ok()?,
+            restarts: self.read_restarts(name).await.ok()?,
+        })
     }
 
     /// Returns how often systemd has restarted a service since a client started it.
@@ -145,4 +159,13 @@ impl DbusSystemd {
         let _permit = self.journal_readers.acquire().await.ok();
         journal::explain(self.bus(), name, subject).await
     }
+}
+
+/// Returns how a service has failed since its start, such as `exit-code`.
+fn failure(service: &ServiceRun) -> Option<String> {
+    // a service that `ExecCondition=` has skipped has not failed
+    if !matches!(service.result.as_str(), "success" | "exec-condition") {
+        return Some(service.result.clone());
+    }
+    (service.restarts > 0).then(|| "restarted at once".to_owned())
 }

@@ -131,6 +131,43 @@ async fn many_concurrent_calls_do_not_exceed_the_limit_of_the_bus() {
     }
 }
 
+#[tokio::test]
+#[ignore = "needs root, and systemd as PID 1"]
+async fn a_signal_of_another_sender_ends_no_job() {
+    let systemd = DbusSystemd::connect(Bus::System).await.unwrap();
+    let slow = Unit::new(
+        "sender",
+        "[Service]\nType=oneshot\nExecStart=/bin/sleep 1000\n",
+    );
+    let job = systemd.start(&slow.name).await.unwrap();
+    let script = r#"job=$(systemctl show -P Job "$0")
+        busctl list --unique --no-legend | awk "\$2 == $PPID { print \$1 }" | grep . >/run/receivers
+        for receiver in $(cat /run/receivers); do
+            busctl emit --destination=$receiver / org.freedesktop.systemd1.Manager JobRemoved \
+                uoss $job /org/freedesktop/systemd1/job/$job "$0" done
+        done"#;
+    let sent = Command::new("sh")
+        .args(["-ec", script, slow.name.as_str()])
+        .status()
+        .await;
+    assert!(sent.unwrap().success());
+    systemctl(&["stop", slow.name.as_str()]).await;
+    assert_eq!(end(job).await, JobResult::Canceled);
+}
+
+#[tokio::test]
+#[ignore = "needs root, and systemd as PID 1"]
+async fn a_name_with_a_backslash_is_found_in_memory() {
+    let systemd = DbusSystemd::connect(Bus::System).await.unwrap();
+    let unit = Unit::new(r"a\x2db@1", "[Service]\nExecStart=/bin/sleep 1000\n");
+    let names = std::slice::from_ref(&unit.name);
+    assert!(systemd.in_memory(names).await.unwrap().is_empty());
+    end(systemd.start_unknown(&unit.name).await.unwrap()).await;
+    assert!(systemd.in_memory(names).await.unwrap().iter().eq(names));
+    let template = unit.name.template().unwrap();
+    assert!(systemd.instances(&template).await.unwrap().keys().eq(names));
+}
+
 /// Checks that a unit can be started and stopped.
 async fn check_start_and_stop(systemd: &DbusSystemd, name: &str) {
     let unit = Unit::new(name, "[Service]\nExecStart=/bin/sleep 1000\n");

@@ -9,7 +9,7 @@ use etcd_access::{Error, random_u64, txn_records};
 use etcd_client::{KeyValue, Txn, TxnOp};
 use futures_util::future::try_join_all;
 use model::event::{Event, MAX_UNSUMMARIZED, summarize};
-use model::{Change, RecordChange};
+use model::{Change, MachineId, RecordChange};
 use unitfile::Hash;
 
 use crate::records::{self, Commit, Epoch, Record};
@@ -37,7 +37,7 @@ impl Leadership {
     /// Two kinds of change are out of order. Headers of schedules are deleted first: a machine that
     /// is back and does not know yet that its lease had expired would stop its global units if it
     /// saw removals under a valid header. Unit files are deleted last, each only if it was not
-    /// written in the meantime.
+    /// written in the meantime. Many assignments in a row keep their order only for each machine.
     ///
     /// # Errors
     /// [`CommitError::Deposed`] if another machine leads. Changes of earlier transactions have been
@@ -64,7 +64,7 @@ impl Leadership {
             let written = self.append(&mut batch, self.writes_of(change), Vec::new());
             revision = written.await?.unwrap_or(revision);
         }
-        for (index, change) in changes.iter().enumerate() {
+        for (index, change) in in_order_of_writing(changes) {
             let writes = if deletes_header(change) {
                 Vec::new()
             } else {
@@ -265,6 +265,26 @@ impl Leadership {
             key: self.registry.keyspace.key::<R>(id),
             value: value.as_ref().map(records::encode),
         }
+    }
+}
+
+/// Returns the changes with their indices, and groups many assignments in a row by their machines. A machine
+/// then gets its units in one or two transactions, and starts them as a batch.
+fn in_order_of_writing(changes: &[Change]) -> Vec<(usize, &Change)> {
+    let mut ordered = Vec::from_iter(changes.iter().enumerate());
+    let rows = ordered
+        .chunk_by_mut(|(_, first), (_, next)| assigned_to(first).and(assigned_to(next)).is_some());
+    // an assignment has two operations, and fewer share a transaction anyway
+    for row in rows.filter(|row| 2 * row.len() > MAX_TXN_OPS) {
+        row.sort_by_key(|&(_, change)| assigned_to(change));
+    }
+    ordered
+}
+
+fn assigned_to(change: &Change) -> Option<&MachineId> {
+    match change {
+        Change::Assign { machine, .. } => Some(machine),
+        _ => None,
     }
 }
 

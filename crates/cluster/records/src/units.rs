@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use etcd_access::{Error, txn_records};
 use etcd_client::{KeyValue, Txn};
 use model::{Event, MachineId, UnitRecord};
-use unitfile::{Hash, UnitFile, UnitName};
+use unitfile::{UnitFile, UnitName};
 
 use crate::records::{self, Destroyed, File, MoveRequest, Unit};
 use crate::{EventBatch, MAX_TXN_OPS, MemberError, Membership, Registry, compare};
@@ -70,10 +70,12 @@ impl Membership {
     #[boxed::future]
     pub async fn restore_files(&self, files: &[UnitFile]) -> Result<(), MemberError> {
         let registry = &self.registry;
-        let hashes: Vec<Hash> = files.iter().map(UnitFile::hash).collect();
-        let existing = registry.files(&hashes).await?;
-        for file in files {
-            let hash = file.hash();
+        // the instances of a template share their file
+        let files = BTreeMap::from_iter(files.iter().map(|file| (file.hash(), file)));
+        let existing = registry
+            .files(&Vec::from_iter(files.keys().copied()))
+            .await?;
+        for (hash, file) in files {
             if existing.contains_key(&hash) {
                 continue;
             }

@@ -131,7 +131,7 @@ impl Driver {
             News::Result(result) => Some(result),
             News::Changed(changed) => {
                 self.read_changed_units(changed).await;
-                None
+                self.tasks.arrived_result()
             }
             News::Time => None,
         };

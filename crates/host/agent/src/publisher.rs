@@ -23,10 +23,10 @@ use crate::runs::RunWriter;
 
 /// After each write, changes are collected for this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
-/// While many units are starting, changes are collected for this long for each of them, up to the
+/// While starts wait for systemd, the progress of starts is collected for this long for each of them, up to the
 /// maximum. Each write costs all copies of the store a flush, and the leader a plan.
-const BATCH_INTERVAL_PER_START: Duration = Duration::from_millis(4);
-const MAX_BATCH_INTERVAL: Duration = Duration::from_millis(250);
+const BATCH_INTERVAL_PER_START: Duration = Duration::from_millis(50);
+const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(2);
 
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -57,6 +57,10 @@ struct Content {
     removals: BTreeMap<UnitName, i64>,
     unconfirmed_removals: BTreeMap<UnitName, i64>,
     events: EventQueue,
+    /// The starts that wait for systemd.
+    waiting_starts: u32,
+    /// Whether a change is unpublished that is more than the progress of a start.
+    is_urgent: bool,
 }
 
 /// A new state of a unit; none if the unit was removed.
@@ -104,12 +108,25 @@ impl Publisher {
             return;
         }
         content.events.record(name, state.as_ref(), cause);
+        let was_starting = content.states.get(name).is_none_or(|known| known.starting);
+        let goes_well = state
+            .as_ref()
+            .is_some_and(|new| new.starting || new.is_ready());
+        content.is_urgent |= !(was_starting && goes_well);
         match state {
             Some(state) => content.states.insert(name.clone(), state),
             None => content.states.remove(name),
         };
         content.changed.insert(name.clone());
         self.changed.notify_one();
+    }
+
+    /// Notes how many starts wait for systemd. Their states will follow soon.
+    pub(crate) fn expect_starts(&self, count: u32) {
+        let previous = std::mem::replace(&mut self.content.lock().waiting_starts, count);
+        if count < previous {
+            self.changed.notify_one();
+        }
     }
 
     /// Publishes an event that is not a new state of a unit.
@@ -238,9 +255,10 @@ impl Publisher {
     /// Pauses after a write. The pause shrinks as starts end, so that the last state is not delayed.
     async fn collect_changes(&self) {
         let written = Instant::now();
+        tokio::time::sleep(BATCH_INTERVAL).await;
         loop {
-            tokio::time::sleep(BATCH_INTERVAL).await;
-            if written.elapsed() >= self.content.lock().batch_interval() {
+            let end = written + self.content.lock().batch_interval();
+            if end <= Instant::now() || timeout_at(end, self.changed.notified()).await.is_err() {
                 return;
             }
         }
@@ -289,9 +307,10 @@ async fn next_membership(memberships: &mut watch::Receiver<Membership>) {
 
 impl Content {
     fn batch_interval(&self) -> Duration {
-        let starting = self.states.values().filter(|state| state.starting);
-        let pauses = starting.map(|_| BATCH_INTERVAL_PER_START);
-        pauses.sum::<Duration>().min(MAX_BATCH_INTERVAL)
+        if self.is_urgent {
+            return Duration::ZERO;
+        }
+        MAX_BATCH_INTERVAL.min(BATCH_INTERVAL_PER_START * self.waiting_starts)
     }
 
     /// Marks the units as changed that only this machine or only the records have.
@@ -311,6 +330,7 @@ impl Content {
     /// Takes the changes to publish. The states are put back if the write fails; the rest stays
     /// until it has succeeded.
     fn take_batch(&mut self, membership: &Membership) -> PublishBatch {
+        self.is_urgent = false;
         let changed = std::mem::take(&mut self.changed);
         let state_change = |name: UnitName| {
             let state = self.states.get(&name).cloned();

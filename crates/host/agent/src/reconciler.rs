@@ -25,6 +25,9 @@ use crate::unit_files::ProvisionalUnits;
 /// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
 /// does not keep a processor busy.
 const PAUSE_FACTOR: u32 = 3;
+/// It pauses this much longer for each further start that waits for systemd, so that their news share a plan.
+const PAUSE_PER_START: Duration = Duration::from_millis(1);
+const MAX_COUNTED_STARTS: u32 = 100;
 /// Pauses below the resolution of the timer are skipped.
 const MIN_PAUSE: Duration = Duration::from_millis(1);
 
@@ -99,7 +102,10 @@ impl Reconciler {
             self.handle_event().await;
             let started = Instant::now();
             self.reconcile();
-            let pause = started.elapsed() * PAUSE_FACTOR;
+            let starts = u32::try_from(self.driver.machine.waiting_starts()).unwrap_or(u32::MAX);
+            self.agent.publisher.expect_starts(starts);
+            let further_starts = starts.saturating_sub(1).min(MAX_COUNTED_STARTS);
+            let pause = started.elapsed() * PAUSE_FACTOR + PAUSE_PER_START * further_starts;
             if pause >= MIN_PAUSE {
                 sleep(pause).await;
             }

@@ -1,5 +1,6 @@
 //! Starts, reloads and stops units, and keeps their launch marks.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::SystemTime;
@@ -118,27 +119,47 @@ impl StartStop {
     /// Starts units concurrently. Sockets, timers and paths are first: systemd refuses a socket whose
     /// service runs, and forgets the run of a job that no timer refers to.
     pub(crate) async fn start_units(&self, versions: Vec<Arc<Version>>) {
+        let names = Vec::from_iter(
+            versions
+                .iter()
+                .map(|version| version.spec.names.systemd.clone()),
+        );
+        let in_memory = self.agent.systemd.in_memory(&names).await;
+        let in_memory = &in_memory.unwrap_or_else(|_| BTreeSet::from_iter(names));
         let is_trigger = |it: &Arc<Version>| it.spec.kind.activated_unit().is_some();
         let (triggers, others): (Vec<_>, Vec<_>) = versions.into_iter().partition(is_trigger);
-        let queued = join_all(triggers.iter().map(|it| self.queue_start(it))).await;
+        let queued = join_all(triggers.iter().map(|it| self.queue_start(it, in_memory))).await;
         let triggers = triggers.iter().zip(queued);
         tokio::join!(
             run_all(triggers.map(|(version, queued)| self.report_outcome(version, queued))),
-            run_all(others.iter().map(|version| self.start_unit(version)))
+            run_all(
+                others
+                    .iter()
+                    .map(|version| self.start_unit(version, in_memory))
+            )
         );
     }
 
-    async fn start_unit(&self, version: &Version) {
-        let queued = self.queue_start(version).await;
+    async fn start_unit(&self, version: &Version, in_memory: &BTreeSet<UnitName>) {
+        let queued = self.queue_start(version, in_memory).await;
         self.report_outcome(version, queued).await;
     }
 
     /// Asks systemd to start a unit, and reports whether it has accepted that.
-    async fn queue_start(&self, version: &Version) -> Option<Queued> {
+    async fn queue_start(
+        &self,
+        version: &Version,
+        in_memory: &BTreeSet<UnitName>,
+    ) -> Option<Queued> {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
-        let (queued, result) = match self.agent.systemd.start(&names.systemd).await {
+        let start = if in_memory.contains(&names.systemd) {
+            self.agent.systemd.start(&names.systemd)
+        } else {
+            self.agent.systemd.start_unknown(&names.systemd)
+        };
+        let (queued, result) = match start.await {
             Ok(queued) => {
                 let marked = self.agent.files.mark_launched(&names.record);
                 (Some(queued), marked.map_err(Failure::from))

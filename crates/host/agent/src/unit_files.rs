@@ -196,7 +196,7 @@ impl UnitFiles {
     }
 
     /// Writes a unit's file. Fails if there is one that fleetd has not written. Returns whether
-    /// systemd must reload its files, because it may not notice the change.
+    /// a drop-in or an alias has changed, which systemd may not notice.
     ///
     /// The file of a fenced unit never exists without the drop-in that prevents its start.
     pub(crate) fn write(&self, version: &Version) -> Result<bool, FileError> {
@@ -209,7 +209,7 @@ impl UnitFiles {
         let Version { hash, file, spec } = version;
         let (name, hash) = (&spec.names.record, *hash);
         let path = self.path(name);
-        let mut must_reload = self.release_alias(name)?;
+        let mut is_changed = self.release_alias(name)?;
         let is_new = !self.is_managed(name);
         if is_new {
             if path.symlink_metadata().is_ok() {
@@ -219,11 +219,11 @@ impl UnitFiles {
             self.history.begin(name);
         }
         let is_fenced = spec.requirements.fence;
-        must_reload |= is_fenced && self.write_fence(name, file)?;
-        must_reload |= self.write_addresses(name, &spec.requirements)?;
-        must_reload |= self.write_volumes(name, &spec.requirements)?;
-        must_reload |= self.install_tree(version)?;
-        must_reload |= self.write_ports(spec)?;
+        is_changed |= is_fenced && self.write_fence(name, file)?;
+        is_changed |= self.write_addresses(name, &spec.requirements)?;
+        is_changed |= self.write_volumes(name, &spec.requirements)?;
+        is_changed |= self.install_tree(version)?;
+        is_changed |= self.write_ports(spec)?;
         replace_file(&path, text)?;
         if !is_fenced {
             self.remove_fence(name)?;
@@ -231,7 +231,7 @@ impl UnitFiles {
         if !is_new {
             self.write_receipt(name, hash)?;
         }
-        Ok(must_reload)
+        Ok(is_changed)
     }
 
     /// Removes a unit's file and everything that belongs to it. Does nothing if fleetd has not

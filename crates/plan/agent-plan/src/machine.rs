@@ -21,6 +21,7 @@ use crate::plan::Plan;
 use crate::state::State;
 use crate::time::Time;
 use crate::unit::Unit;
+use crate::unit::attempt::Operation;
 use crate::unit::launch::Crash;
 use crate::version::{FileState, Version};
 
@@ -122,6 +123,13 @@ impl Machine {
             && timer
                 .timer_job()
                 .is_some_and(|job| !self.is(job, is_about_to_run))
+    }
+
+    /// Returns how many starts were requested, for which systemd has not queued a job yet.
+    pub fn waiting_starts(&self) -> usize {
+        let is_waiting =
+            |unit: &&Unit| matches!(unit.attempt.operation, Some(Operation::Start { .. }));
+        self.state.units.values().filter(is_waiting).count()
     }
 
     /// Returns the health checks to run.
@@ -281,10 +289,13 @@ impl Machine {
     }
 
     /// Whether the [`Reading`](crate::Reading) of a unit that has changed needs the time at which its
-    /// state began: systemd may have restarted a unit that is active as before.
+    /// state began: systemd may have restarted a unit that is active as before. During a start, that
+    /// counts as a failure instead.
     pub fn needs_state_time(&self, name: &UnitName, status: &Status) -> bool {
         let active = ActiveState::Active;
-        status.active_state() == active && self.is(name, |unit| unit.seen.state() == Some(active))
+        let was_active =
+            |unit: &Unit| unit.seen.state() == Some(active) && unit.phase != Phase::Starting;
+        status.active_state() == active && self.is(name, was_active)
     }
 
     /// Whether to report how often systemd has restarted a unit whose status was just read.

@@ -26,6 +26,13 @@ const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
 /// Shorter intervals are below the resolution of the timer.
 const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
+/// A request for many units arrives in many transactions. While each brings at least this many, the leader
+/// waits for the next: otherwise every machine would get its units two or three at a time.
+const BURST_UNITS: usize = 32;
+/// How long it waits for the next transaction, for each machine, and for all transactions.
+const BURST_GAP_PER_MACHINE: Duration = Duration::from_millis(3);
+const MAX_BURST: Duration = Duration::from_millis(500);
+
 /// How long units with a new need wait for the machines to check it. A machine that answers later may get
 /// such a unit, which then fails and moves on.
 const CHECK_PATIENCE: Duration = Duration::from_millis(500);
@@ -95,6 +102,7 @@ impl Leader<'_> {
         reconcile_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             self.collect_changes().await;
+            self.collect_burst().await;
             self.check_new_needs().await?;
             if self.mirror.cluster().leader.as_ref() != Some(&self.membership.machine.id) {
                 return Err(EndReason::Deposed);
@@ -145,6 +153,27 @@ impl Leader<'_> {
             tokio::select! {
                 changes = self.mirror.changed() => self.changes.merge(changes),
                 () = self.clock.sleep_until(self.next_plan) => {}
+            }
+        }
+    }
+
+    /// Follows the records while many units arrive, unless a machine is lost.
+    async fn collect_burst(&mut self) {
+        let machines = u32::try_from(self.mirror.cluster().machines.len()).unwrap_or(u32::MAX);
+        let end = self.clock.now() + MAX_BURST;
+        let next_gap = |now| end.min(now + BURST_GAP_PER_MACHINE * machines);
+        let mut deadline = next_gap(self.clock.now());
+        let is_burst = brings_many_units(self.mirror.cluster(), &self.changes);
+        while is_burst && !has_lost_machine(self.mirror.cluster(), &self.changes) {
+            tokio::select! {
+                biased;
+                () = self.clock.sleep_until(Some(deadline)) => return,
+                changes = self.mirror.changed() => {
+                    if brings_many_units(self.mirror.cluster(), &changes) {
+                        deadline = next_gap(self.clock.now());
+                    }
+                    self.changes.merge(changes);
+                }
             }
         }
     }
@@ -325,6 +354,17 @@ impl Leader<'_> {
             _ = reconcile_timer.tick() => {}
         }
     }
+}
+
+/// Whether many of the changed units have no machine yet.
+fn brings_many_units(cluster: &Cluster, changes: &ChangeSet) -> bool {
+    let ChangeSet::Items(items) = changes else {
+        return false;
+    };
+    let unplaced = items.iter().filter(|item| {
+        matches!(item, ChangedItem::Unit(unit) if cluster.units.contains_key(unit) && !cluster.targets.contains_key(unit))
+    });
+    unplaced.count() >= BURST_UNITS
 }
 
 /// Whether one of the changed machines was lost without having announced it.

@@ -91,7 +91,11 @@ impl Driver {
             Action::Restart => drop(batch.restarts.insert(name)),
             Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
-            Action::Start => work.starts.extend(version),
+            Action::Start => {
+                // systemd would load the unit to report its status, forget it, and load it again
+                self.agent.systemd.changes().postpone(&name);
+                work.starts.extend(version);
+            }
             Action::ReloadUnit => {
                 if let Some(version) = version {
                     self.run(|agent| async move { reload_unit(agent.systemd(), &version).await });

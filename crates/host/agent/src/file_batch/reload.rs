@@ -3,17 +3,19 @@
 //! Tried with systemd 252: systemd finds a new file at the first start of its unit, and a changed
 //! file at the next start if the unit is no longer in memory. A unit in memory reports
 //! `NeedDaemonReload`. systemd does not notice a new link in the `.wants` directory of a unit in
-//! memory, and reports nothing.
+//! memory, nor its first drop-in, and reports nothing.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
+use model::UnitSpec;
 use systemd::{Systemd, SystemdError};
 use unitfile::UnitName;
 
 use crate::counters::Counters;
 use crate::templates::resolve_templates;
+use crate::unit_files::UnitFiles;
 
 /// Reloads systemd if `must_reload` is true or the changes need it. Returns whether it did.
 pub(super) async fn reload_if_needed(
@@ -32,6 +34,30 @@ pub(super) async fn reload_if_needed(
     systemd.reload().await.map(|()| true)
 }
 
+/// Whether units whose drop-ins have changed need a reload. One that is not in memory reads them at its start.
+pub(super) async fn may_miss_drop_ins(
+    systemd: &dyn Systemd,
+    files: &UnitFiles,
+    units: &[&UnitSpec],
+) -> bool {
+    if !units.is_empty() && files.announce_drop_ins().is_err() {
+        return true;
+    }
+    for UnitSpec {
+        names,
+        requirements,
+        ..
+    } in units
+    {
+        let concerns_other_units =
+            names.record.is_template() || requirements.fence || !requirements.addresses.is_empty();
+        if concerns_other_units || systemd.knows_name(&names.systemd).await.unwrap_or(true) {
+            return true;
+        }
+    }
+    false
+}
+
 async fn needs_reload(
     systemd: &dyn Systemd,
     changed: &[UnitName],
@@ -40,7 +66,7 @@ async fn needs_reload(
     if changed.is_empty() {
         return Ok(false);
     }
-    // usually none: one call for each unit is then enough
+    // usually none: this call is then the only one
     let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
     Ok(!systemd.need_reload(&in_memory).await?.is_empty()
         || runs_without_file(systemd, &in_memory).await?
@@ -70,8 +96,15 @@ async fn has_unnoticed_links(
         .iter()
         .filter_map(|link| unit_of_link(link))
         .collect();
-    let in_memory = systemd.in_memory(&Vec::from_iter(linked)).await?;
-    let in_memory = Vec::from_iter(in_memory);
+    let mut in_memory = Vec::new();
+    for name in linked {
+        if systemd.knows_name(&name).await? {
+            in_memory.push(name);
+        }
+    }
+    if in_memory.is_empty() {
+        return Ok(false);
+    }
     let status = systemd.status(&in_memory).await?;
     // an active target has started its units already, and fleetd starts the new one
     let is_active_target = |name: &UnitName| {

@@ -1,12 +1,13 @@
 //! Writes unit files and their credentials to disk.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use agent_plan::{Failure, FileChange, Outcome, Version};
 use unitfile::UnitName;
 
 use super::FileBatch;
+use super::reload::may_miss_drop_ins;
 use super::results::Results;
 use crate::Agent;
 use crate::blocking::run_blocking;
@@ -57,7 +58,15 @@ impl Agent {
             let failure = Failure::transient(format!("cannot write unit files: {error}"));
             vec![Err(failure); names.len()]
         });
-        let must_reload = written.contains(&Ok(true));
+        let with_new_drop_ins = names
+            .iter()
+            .zip(&written)
+            .filter(|(_, written)| **written == Ok(true));
+        let with_new_drop_ins = BTreeSet::from_iter(with_new_drop_ins.map(|(name, _)| name));
+        let specs = versions.iter().map(|version| &version.spec);
+        let specs =
+            Vec::from_iter(specs.filter(|spec| with_new_drop_ins.contains(&spec.names.record)));
+        let must_reload = may_miss_drop_ins(self.systemd(), &self.files, &specs).await;
         for (name, written) in names.iter().zip(written) {
             let install_problem = None;
             match written {
@@ -116,7 +125,7 @@ impl Agent {
     }
 }
 
-/// Returns whether systemd must reload its files.
+/// Returns whether the drop-ins of the unit have changed.
 fn write_file(
     files: &UnitFiles,
     version: &Version,
@@ -130,13 +139,13 @@ fn write_file(
     if !keeps_running {
         files.remove_launch_mark(name)?;
     }
-    let mut must_reload = files.write_environment_files(&version.spec, credentials)?;
-    must_reload |= files.write_credentials(name, credentials)?;
-    must_reload |= files.write_login(version, generated.and_then(|it| it.login.as_deref()))?;
-    must_reload |= match generated {
+    let mut is_changed = files.write_environment_files(&version.spec, credentials)?;
+    is_changed |= files.write_credentials(name, credentials)?;
+    is_changed |= files.write_login(version, generated.and_then(|it| it.login.as_deref()))?;
+    is_changed |= match generated {
         Some(generated) => files.write_as(version, &generated.service)?,
         None => files.write(version)?,
     };
-    must_reload |= files.share_tmp_with_check(version)?;
-    Ok(files.write_names(version, credentials)? || must_reload)
+    is_changed |= files.share_tmp_with_check(version)?;
+    Ok(files.write_names(version, credentials)? || is_changed)
 }

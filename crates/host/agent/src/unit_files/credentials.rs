@@ -58,7 +58,7 @@ pub(crate) enum Credential {
 }
 
 impl UnitFiles {
-    /// Replaces the credentials of a unit. Returns whether systemd must reload its files.
+    /// Replaces the credentials of a unit. Returns whether its drop-in has changed.
     pub(crate) fn write_credentials(
         &self,
         name: &UnitName,
@@ -91,7 +91,7 @@ impl UnitFiles {
     }
 
     /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
-    /// written. Returns whether systemd must reload its files.
+    /// written. Returns whether its drop-in has changed.
     pub(crate) fn write_login(
         &self,
         version: &Version,

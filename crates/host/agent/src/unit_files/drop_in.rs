@@ -1,6 +1,7 @@
 //! The files that fleetd adds to the drop-in directories of units.
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{fs, io};
 
 use unitfile::UnitName;
@@ -35,6 +36,12 @@ impl UnitFiles {
         let path = self.drop_in_path(unit, drop_in);
         create_directory(path.parent().unwrap_or(&path), 0o755)?;
         write_if_changed(&path, text)
+    }
+
+    /// Makes systemd look for new drop-in directories when it next loads a unit. It does so if the time of
+    /// a directory with units differs, but the kernel gives changes within one tick the same time.
+    pub(crate) fn announce_drop_ins(&self) -> io::Result<()> {
+        fs::File::open(&self.directories.runtime_units)?.set_modified(SystemTime::now())
     }
 
     /// Also removes the directory if it becomes empty. Returns whether the file existed.

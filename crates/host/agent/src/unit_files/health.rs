@@ -17,7 +17,7 @@ const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-health.conf");
 
 impl UnitFiles {
     /// Lets the command of a check share the `/tmp` of a unit with `DynamicUser=`. Since systemd 257, no
-    /// other service can join the one that this option implies. Returns whether systemd must reload.
+    /// other service can join the one that this option implies. Returns whether its drop-in has changed.
     pub(crate) fn share_tmp_with_check(&self, version: &Version) -> Result<bool, FileError> {
         let Version { file, spec, .. } = version;
         let check = spec.requirements.health_check.as_ref();

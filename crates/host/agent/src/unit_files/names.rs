@@ -35,7 +35,7 @@ const WITHOUT_RESOLVED: &str = "TemporaryFileSystem=/run/systemd/resolve:ro\n";
 const SEARCH_VALIDITY: Duration = Duration::from_secs(2);
 
 impl UnitFiles {
-    /// Frees a name that is an alias of a name service. Returns whether systemd must reload its files.
+    /// Frees a name that is an alias of a name service. Returns whether it was one.
     pub(super) fn release_alias(&self, name: &UnitName) -> Result<bool, FileError> {
         let path = self.directories.runtime_units.join(name.as_str());
         let is_alias = dns::is_alias(&path);
@@ -45,7 +45,7 @@ impl UnitFiles {
         Ok(is_alias)
     }
 
-    /// Gives a unit the names if it uses them. Returns whether systemd must reload its files.
+    /// Gives a unit the names if it uses them. Returns whether its drop-in has changed.
     pub(crate) fn write_names(
         &self,
         version: &Version,

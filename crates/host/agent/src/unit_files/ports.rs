@@ -62,7 +62,7 @@ impl UnitFiles {
         self.ports.lock().extend(units.into_iter().filter_map(read));
     }
 
-    /// Chooses the ports that a unit lacks. Returns whether systemd must reload its files.
+    /// Chooses the ports that a unit lacks. Returns whether its drop-in has changed.
     pub(super) fn write_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
         let (unit, wanted) = (&spec.names.record, &spec.requirements.auto_ports);
         if wanted.is_empty() || unit.is_template() {

@@ -10,7 +10,7 @@ use super::{FileError, UnitFiles, escape_specifiers};
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-files.conf");
 
 impl UnitFiles {
-    /// Switches a unit to the files of a version. Returns whether systemd must reload its files.
+    /// Switches a unit to the files of a version. Returns whether its drop-in has changed.
     pub(super) fn install_tree(&self, version: &Version) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
         let Some(manifest) = version.spec.requirements.files else {
@@ -35,7 +35,7 @@ impl UnitFiles {
         self.write_drop_in(name, DROP_IN, &drop_in)
     }
 
-    /// Takes a unit's files away. Returns whether systemd must reload its files.
+    /// Takes a unit's files away. Returns whether its drop-in has changed.
     pub(super) fn remove_tree(&self, name: &UnitName) -> Result<bool, FileError> {
         self.trees.unlink(name)?;
         self.remove_drop_in(name, DROP_IN)

@@ -21,7 +21,7 @@ const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-volume.conf");
 const THAW_TIME: Duration = Duration::from_secs(10);
 
 impl UnitFiles {
-    /// Binds a unit to its managed volumes. Returns whether systemd must reload its files.
+    /// Binds a unit to its managed volumes. Returns whether its drop-in has changed.
     pub(super) fn write_volumes(
         &self,
         name: &UnitName,

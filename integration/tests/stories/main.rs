@@ -20,6 +20,7 @@ mod configuration;
 mod conformance;
 mod container_engine;
 mod contents;
+mod costs;
 mod credentials;
 mod deployments;
 mod duplicate_machine_id;

@@ -40,6 +40,7 @@ pub struct Etcd {
     /// Notified when etcd answers again after an outage.
     recovered: Notify,
     metrics: Metrics,
+    pub(crate) watched_records: AtomicU64,
     rollback_detector: RollbackDetector,
     known_log: KnownLog,
     is_external: bool,
@@ -103,6 +104,7 @@ impl Etcd {
             indeterminate_requests: AtomicU64::new(0),
             recovered: Notify::new(),
             metrics: Metrics::default(),
+            watched_records: AtomicU64::new(0),
             rollback_detector: RollbackDetector::default(),
             known_log: KnownLog::default(),
             is_external: false,
@@ -124,6 +126,11 @@ impl Etcd {
     /// Returns statistics of all calls, by operation. Watches and lease renewals are not included.
     pub fn operations(&self) -> BTreeMap<&'static str, OperationStats> {
         self.metrics.snapshot()
+    }
+
+    /// Returns how many records all watches have delivered, including their snapshots.
+    pub fn watched_records(&self) -> u64 {
+        self.watched_records.load(Ordering::Relaxed)
     }
 
     /// Whether the servers are processes of their own, which may be restored from a backup.

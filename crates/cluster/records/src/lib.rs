@@ -238,6 +238,11 @@ impl Registry {
         self.etcd.operations()
     }
 
+    /// Returns how many records all watches have delivered, including their snapshots.
+    pub fn watched_records(&self) -> u64 {
+        self.etcd.watched_records()
+    }
+
     /// Writes a record. With `revision`, it returns false if the record was last written at another one.
     async fn put_if_written_at<R: Record>(
         &self,

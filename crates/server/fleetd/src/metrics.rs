@@ -257,6 +257,11 @@ fn write_registry(page: &Page, registry: &Registry) {
         &["operation"],
         rows(|operation| operation.time.as_secs_f64()),
     );
+    page.counter(
+        "fleet_registry_watch_events_total",
+        "Records that this machine has received through watches",
+        registry.watched_records() as f64,
+    );
     if let Some(elapsed) = registry.last_contact() {
         page.gauge(
             "fleet_registry_last_contact_seconds",

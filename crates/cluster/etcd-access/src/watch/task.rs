@@ -262,6 +262,10 @@ impl WatchTask {
 
     /// Delivers an update. Returns false if the receiver was dropped.
     async fn send(&self, changes: Vec<KeyChange>, is_complete: bool) -> bool {
+        let count = changes.len() as u64;
+        self.etcd
+            .watched_records
+            .fetch_add(count, Ordering::Relaxed);
         let update = RangeUpdate {
             revision: self.next_revision - 1,
             is_complete,

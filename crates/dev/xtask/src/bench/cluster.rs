@@ -1,19 +1,31 @@
 //! `bench cluster`: whether a machine of a large cluster costs as little as one of a small cluster.
 
-use std::fs;
-use std::thread::sleep;
-use std::time::Duration;
+mod rest;
 
-use anyhow::{Context, Result};
+use std::process::Stdio;
+
+use anyhow::Result;
 use clap::Args;
-use integration::{Cluster, Machine};
+use integration::{Cluster, Counter, Counts, ManyUnits, Submission, wait_for};
 
-use super::cpu::{own_memory, resident_memory};
-use super::idle::{fleetd_cpu_time, fleetd_pid, start_units};
-use super::{ratio, start};
+use super::script::Script;
+use super::{ENABLE_FRONT, RECOVERY_TIMEOUT, ratio, start};
+use rest::Usage;
 
-/// The time after the start of the units in which fleetd may still return memory and close connections.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
+/// Accepts the alarms.
+const WEBHOOK: &str = r#"
+from http.server import *
+class Handler(BaseHTTPRequestHandler):
+    def do_POST(self):
+        self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response_only(200)
+        self.end_headers()
+HTTPServer(("10.99.0.1", 8000), Handler).serve_forever()
+"#;
+
+/// Gives the fronts something to serve.
+const SITE: &str = "[Service]\nExecStart=/usr/bin/python3 -m http.server ${PORT_HTTP} --directory /srv\n\
+                    [X-Fleet]\nPort=http:auto\nDomain=http://example.com\nStopDelaySec=0\n";
 
 /// Options of `cargo xtask bench cluster`.
 #[derive(Args)]
@@ -30,117 +42,102 @@ pub(crate) struct Options {
     /// How often to start the units
     #[arg(long, default_value_t = 3)]
     rounds: usize,
+    /// Leave out the network, the front and the alarms
+    #[arg(long)]
+    plain: bool,
 }
 
-/// What a machine uses at rest.
-#[derive(Clone, Copy, Default)]
-struct Usage {
-    percent: f64,
-    kib_per_second: f64,
-    mib: f64,
-    own_mib: f64,
-}
-
-/// Prints one column for each number of machines.
+/// Prints a table for each number of machines.
 pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) -> Result<()> {
-    let mut rows = [
-        "",
-        "start, as a multiple of systemctl",
-        "at rest, % of a core: the leader; the others",
-        "at rest, KiB/s: the leader; the others",
-        "memory, MiB: the leader; the others",
-        "  without the program's code",
-    ]
-    .map(|title| format!("{title:46}"));
     for &machines in &options.machines {
-        let cells = measure(&boot(machines)?, options)?;
-        for (row, cell) in rows.iter_mut().zip(cells) {
-            *row += &format!("{cell:>26}");
-        }
+        let cluster = boot(machines)?;
+        let _webhook = (!options.plain)
+            .then(|| enable_features(&cluster))
+            .transpose()?;
+        let units = machines * options.units;
+        measure_rest(&cluster, units, options.seconds)?;
+        let times = start::compare(&cluster, units, options.rounds)?;
+        println!("\n{:40}{:>10}{:>10}", "starting", "start", "apply");
+        let ratios = [times.start, times.apply].map(|time| ratio(time, times.systemctl));
+        print_row("time, as a multiple of systemctl", ratios);
+        count_work(&cluster, units)?;
     }
-    println!("\n{}", rows.join("\n"));
     Ok(())
 }
 
-fn measure(cluster: &Cluster, options: &Options) -> Result<[String; 6]> {
-    let machines = cluster.lab.machines().len();
-    let units = machines * options.units;
-    let names = start_units(cluster, units)?;
-    sleep(SETTLE_TIME);
-    let (leader, others) = leader_and_others(&at_rest(cluster, options.seconds)?);
-    let destroy =
-        format!("fleetctl unload {names} >/dev/null && fleetctl destroy {names} >/dev/null");
-    start::run_script(cluster.machine("m1")?, &destroy)?;
-    let (fleet, systemctl) = start::compare(cluster, units, options.rounds)?;
-    Ok([
-        format!("{machines} machines, {units} units"),
-        format!("{:.2}", ratio(fleet, systemctl)),
-        format!("{:.2}; {:.2}", leader.percent, others.percent),
-        format!("{:.1}; {:.1}", leader.kib_per_second, others.kib_per_second),
-        format!("{:.0}; {:.0}", leader.mib, others.mib),
-        format!("{:.0}; {:.0}", leader.own_mib, others.own_mib),
-    ])
+/// Makes the cluster of the README, with alarms. Returns the program that receives those.
+fn enable_features(cluster: &Cluster) -> Result<Script> {
+    let webhook = Script::start(&cluster.lab, WEBHOOK, &[], Stdio::null())?;
+    cluster.ensure_certificates()?;
+    // 1.4.0 has only an open network
+    let can_close = cluster
+        .fleetctl("cluster network enable --help")?
+        .contains("--closed");
+    let closed = if can_close { "--closed" } else { "" };
+    cluster.fleetctl(&format!("cluster network enable --yes {closed}"))?;
+    cluster.fleetctl(ENABLE_FRONT)?;
+    wait_for("the webhook", RECOVERY_TIMEOUT, || {
+        let enabled =
+            cluster.fleetctl("cluster alarms enable --format ntfy http://10.99.0.1:8000/");
+        enabled.map_err(|error| format!("{error:#}"))
+    })?;
+    cluster.write_unit("site@.service", SITE)?;
+    cluster.fleetctl("start site@1 site@2 site@3")?;
+    Ok(webhook)
 }
 
-fn at_rest(cluster: &Cluster, seconds: u64) -> Result<Vec<Usage>> {
-    let machines = cluster.lab.machines();
-    let read = |machine: &Machine| Ok((fleetd_cpu_time(machine)?, traffic(machine)?));
-    let before: Vec<_> = machines.iter().map(read).collect::<Result<_>>()?;
-    println!("Resting for {seconds} s");
-    sleep(Duration::from_secs(seconds));
-    let usage = |(machine, (time_before, bytes_before)): (&Machine, (Duration, u64))| {
-        let (time, bytes) = read(machine)?;
-        let pid = fleetd_pid(machine)?;
-        let usage = Usage {
-            percent: 100.0 * time.saturating_sub(time_before).as_secs_f64() / seconds as f64,
-            kib_per_second: bytes.saturating_sub(bytes_before) as f64 / 1024.0 / seconds as f64,
-            mib: resident_memory(pid).unwrap_or_default() as f64 / 1024.0,
-            own_mib: own_memory(pid).unwrap_or_default() as f64 / 1024.0,
-        };
-        let Usage {
-            percent,
-            kib_per_second,
-            mib,
-            ..
-        } = usage;
-        println!(
-            "  {:4} {percent:5.2} % {kib_per_second:6.1} KiB/s {mib:4.0} MiB",
-            machine.name()
-        );
-        Ok(usage)
+fn measure_rest(cluster: &Cluster, count: usize, seconds: u64) -> Result<()> {
+    let units = ManyUnits::write(cluster, Submission::Start, "idle", count)?;
+    units.start()?;
+    let usages = rest::measure(cluster, seconds)?;
+    println!(
+        "\n{:40}{:>10}{:>10}",
+        format!("at rest with {count} units"),
+        "leader",
+        "others"
+    );
+    let row = |title, figure: fn(&Usage) -> f64| {
+        print_row(
+            title,
+            highest_and_others(usages.iter().map(figure).collect()),
+        )
     };
-    machines.iter().zip(before).map(usage).collect()
+    row("fleetd, % of a core", |usage| usage.percent);
+    row("its services, Caddy and WireGuard, %", |usage| {
+        usage.services_percent
+    });
+    row("traffic, KiB/s", |usage| usage.kib_per_second);
+    row("memory of fleetd, MiB", |usage| usage.mib);
+    row("the same without its code", |usage| usage.own_mib);
+    units.remove()
 }
 
-/// The highest of each figure, and the average of the rest. The store and the schedule may have
-/// different leaders.
-fn leader_and_others(usages: &[Usage]) -> (Usage, Usage) {
-    let split = |figure: fn(&Usage) -> f64| {
-        let highest = usages.iter().map(figure).fold(0.0, f64::max);
-        let rest = usages.iter().map(figure).sum::<f64>() - highest;
-        (highest, rest / usages.len().saturating_sub(1).max(1) as f64)
-    };
-    let (mut leader, mut others) = (Usage::default(), Usage::default());
-    (leader.percent, others.percent) = split(|it| it.percent);
-    (leader.kib_per_second, others.kib_per_second) = split(|it| it.kib_per_second);
-    (leader.mib, others.mib) = split(|it| it.mib);
-    (leader.own_mib, others.own_mib) = split(|it| it.own_mib);
-    (leader, others)
+/// The highest figure, and the average of the others. The store and the schedule may have different leaders.
+fn highest_and_others(mut figures: Vec<f64>) -> [f64; 2] {
+    figures.sort_by(f64::total_cmp);
+    let highest = figures.pop().unwrap_or_default();
+    [
+        highest,
+        figures.iter().sum::<f64>() / figures.len().max(1) as f64,
+    ]
 }
 
-/// The bytes that a machine has received and sent, without those over loopback.
-fn traffic(machine: &Machine) -> Result<u64> {
-    let path = format!("/proc/{}/net/dev", fleetd_pid(machine)?);
-    let table = fs::read_to_string(&path).with_context(|| format!("reading {path}"))?;
-    let interfaces = table.lines().filter_map(|line| line.split_once(':'));
-    let bytes = interfaces
-        .filter(|(name, _)| name.trim() != "lo")
-        .flat_map(|(_, counters)| {
-            // eight counters for each direction, the bytes first
-            counters
-                .split_whitespace()
-                .step_by(8)
-                .flat_map(str::parse::<u64>)
-        });
-    Ok(bytes.sum())
+fn count_work(cluster: &Cluster, count: usize) -> Result<()> {
+    let counter = Counter::install(cluster)?;
+    let started = ManyUnits::write(cluster, Submission::Start, "started", count)?;
+    let of_start = counter.per_unit(count, || started.start())?;
+    started.remove()?;
+    let applied = ManyUnits::write(cluster, Submission::Apply, "applied", count)?;
+    let of_apply = counter.per_unit(count, || applied.start())?;
+    let row = |title, figure: fn(Counts) -> f64| print_row(title, [of_start, of_apply].map(figure));
+    row("calls on the bus for each unit", |counts| counts.bus_calls);
+    row("transactions", |counts| counts.transactions);
+    row("watch events", |counts| counts.watch_events);
+    row("flushes", |counts| counts.flushes);
+    row("allocations", |counts| counts.allocations);
+    Ok(())
+}
+
+fn print_row(title: &str, [left, right]: [f64; 2]) {
+    println!("  {title:38}{left:10.2}{right:10.2}");
 }

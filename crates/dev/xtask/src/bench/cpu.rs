@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::time::Duration;
 
-use integration::Cluster;
+use integration::{Cluster, Machine};
 
 /// The process names that are listed separately.
 const PROGRAMS: [&str; 5] = [
@@ -15,6 +15,15 @@ const PROGRAMS: [&str; 5] = [
     "etcd",
 ];
 
+/// The processes that fleetd runs as services for the network and the front.
+pub(crate) const SERVICES: [&str; 5] = [
+    "fleet-network",
+    "fleet-front",
+    "fleet-names",
+    "caddy",
+    "wireguard-go",
+];
+
 /// The processor time that each program has used so far, summed over all machines.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct CpuTimes(BTreeMap<&'static str, Duration>);
@@ -23,13 +32,8 @@ impl CpuTimes {
     /// Reads the processor times of a cluster.
     pub(crate) fn read(cluster: &Cluster) -> CpuTimes {
         let total = |program: &'static str| -> Duration {
-            cluster
-                .lab
-                .machines()
-                .iter()
-                .flat_map(|machine| machine.processes(program))
-                .filter_map(|process| cpu_time(process.pid))
-                .sum()
+            let machines = cluster.lab.machines().iter();
+            machines.map(|machine| program_time(machine, program)).sum()
         };
         CpuTimes(
             PROGRAMS
@@ -51,6 +55,15 @@ impl CpuTimes {
         }
         descriptions.join(", ")
     }
+}
+
+/// The processor time of the running processes of a program.
+pub(crate) fn program_time(machine: &Machine, program: &str) -> Duration {
+    let processes = machine.processes(program);
+    processes
+        .iter()
+        .filter_map(|process| cpu_time(process.pid))
+        .sum()
 }
 
 /// User and system time of a process: fields 14 and 15 of `/proc/PID/stat`, in ticks of 10 ms.

@@ -1,7 +1,7 @@
 //! `bench detect`: how soon a dead machine is noticed, and whether a live one is mistaken for dead.
 
 use std::fs;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -163,29 +163,11 @@ fn registrations(cluster: &Cluster) -> usize {
 
 /// Restarts each fleetd with `slow_disk.c`.
 fn preload_slow_disk(cluster: &Cluster, milliseconds: u16) -> Result<()> {
-    let library = cluster
-        .fleetctl_machine()?
-        .shared_storage()
-        .join("slow_disk.so");
-    let mut gcc = Command::new("gcc");
-    gcc.args([
-        "-shared",
-        "-fPIC",
-        "crates/dev/xtask/src/bench/detect/slow_disk.c",
-        "-o",
-    ])
-    .arg(library);
-    run_in_workspace(gcc.arg(format!("-DMILLISECONDS={milliseconds}")))?;
-    for machine in cluster.lab.machines() {
-        let drop_in = "[Service]\nEnvironment=LD_PRELOAD=/mnt/shared/slow_disk.so\n";
-        machine.write_file(
-            "/etc/systemd/system/fleet.service.d/slow-disk.conf",
-            drop_in,
-        )?;
-        machine.read(["systemctl", "daemon-reload"])?;
-        machine.read(["systemctl", "restart", "fleet.service"])?;
-    }
-    cluster.wait_for_members(3)
+    let code = include_str!("detect/slow_disk.c");
+    cluster.preload(
+        "slow_disk",
+        &format!("#define MILLISECONDS {milliseconds}\n{code}"),
+    )
 }
 
 /// Runs a busy service for each processor.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use integration::{CHROMIUM_OPTIONS, Cluster, Machine};
+use integration::{CHROMIUM_OPTIONS, Cluster, Machine, ManyUnits, Submission};
 
 use super::cpu::{cpu_time, resident_memory};
 use crate::deps;
@@ -27,7 +27,7 @@ pub(crate) struct Options {
 
 /// Starts the units, waits until the cluster is idle, and measures.
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
-    start_units(cluster, options.units)?;
+    ManyUnits::write(cluster, Submission::Start, "idle", options.units)?.start()?;
     measure(cluster, options, "")?;
     if options.browsers == 0 {
         return Ok(());
@@ -56,18 +56,6 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         options,
         &format!(", the web page open in {} browsers", options.browsers),
     )
-}
-
-/// Starts units that do nothing. Returns their names as a pattern of the shell.
-pub(super) fn start_units(cluster: &Cluster, count: usize) -> Result<String> {
-    println!("Starting {count} units");
-    cluster.write_unit(
-        "idle@.service",
-        "[Service]\nExecStart=/bin/sleep infinity\n",
-    )?;
-    let names: Vec<String> = (1..=count).map(|n| format!("idle@{n}")).collect();
-    cluster.fleetctl(&format!("start {}", names.join(" ")))?;
-    Ok(format!("idle@{{1..{count}}}"))
 }
 
 fn measure(cluster: &Cluster, options: &Options, condition: &str) -> Result<()> {

@@ -117,6 +117,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         }
         Benchmark::Cluster(own_options) => {
             deps::ensure_lab()?;
+            deps::ensure(&[deps::MAIN_STORIES])?;
             let boot = |machines| boot_in(Lab::unique("bench")?, machines, options);
             cluster::run(boot, own_options)
         }

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
-use integration::{Cluster, Machine};
+use integration::{Cluster, Machine, ManyUnits, Submission};
 
 use super::cpu::CpuTimes;
 use super::{median, phases, ratio};
@@ -72,64 +72,68 @@ fn start_one_unit(cluster: &Cluster, repetitions: usize) -> Result<()> {
 }
 
 fn start_many_units(cluster: &Cluster, options: &Options) -> Result<()> {
-    let (fleet_median, systemctl_median) = compare(cluster, options.units, options.rounds)?;
-    println!(
-        "  fleetctl start, median                        {:7.0} ms",
-        millis(fleet_median)
-    );
-    println!(
-        "  systemctl start on each machine, median       {:7.0} ms",
-        millis(systemctl_median)
-    );
-    println!(
-        "  ratio                                         {:7.2}     (at most 1.2)",
-        ratio(fleet_median, systemctl_median)
-    );
+    let Times {
+        start,
+        apply,
+        systemctl,
+    } = compare(cluster, options.units, options.rounds)?;
+    for (command, time) in [
+        ("fleetctl start", start),
+        ("fleetctl apply", apply),
+        ("systemctl start", systemctl),
+    ] {
+        println!(
+            "  {command:16} median {:7.0} ms, ratio {:.2}",
+            millis(time),
+            ratio(time, systemctl)
+        );
+    }
     Ok(())
 }
 
-/// The median times to start many units with fleetctl, and with systemctl.
-pub(super) fn compare(
-    cluster: &Cluster,
-    units: usize,
-    rounds: usize,
-) -> Result<(Duration, Duration)> {
-    let (mut fleet_times, mut systemctl_times) = (Vec::new(), Vec::new());
+/// The median times in which each command starts many units.
+pub(super) struct Times {
+    pub(super) start: Duration,
+    pub(super) apply: Duration,
+    pub(super) systemctl: Duration,
+}
+
+pub(super) fn compare(cluster: &Cluster, units: usize, rounds: usize) -> Result<Times> {
+    let (mut start, mut apply, mut systemctl) = (Vec::new(), Vec::new(), Vec::new());
     let machines = cluster.lab.machines().len();
     println!("\n{units} units on {machines} machines, {rounds} rounds");
     for round in 0..rounds {
-        fleet_times.push(start_with_fleet(cluster, round, units)?);
-        systemctl_times.push(start_with_systemctl(cluster, round, units, "")?);
+        start.push(start_with_fleet(cluster, Submission::Start, round, units)?);
+        apply.push(start_with_fleet(cluster, Submission::Apply, round, units)?);
+        systemctl.push(start_with_systemctl(cluster, round, units, "")?);
     }
     // the cost of the system bus, which systemctl bypasses as root
     start_with_systemctl(cluster, rounds, units, "SYSTEMCTL_FORCE_BUS=1 ")?;
-
-    Ok((median(fleet_times), median(systemctl_times)))
+    Ok(Times {
+        start: median(start),
+        apply: median(apply),
+        systemctl: median(systemctl),
+    })
 }
 
-/// Starts all units with one `fleetctl start`, then removes them.
-fn start_with_fleet(cluster: &Cluster, round: usize, units: usize) -> Result<Duration> {
-    let machine = cluster.machine("m1")?;
-    machine.write_file(format!("/root/units/mass{round}@.service"), SLEEP_SERVICE)?;
-    let names = format!("mass{round}@{{1..{units}}}");
-    let cpu_before = CpuTimes::read(cluster);
-    let start = format!("cd /root/units && fleetctl start {names} >/dev/null");
-    let duration = run_script(machine, &start)?.saturating_sub(FAILURE_CHECK);
+/// Starts all units with one command, then removes them.
+fn start_with_fleet(
+    cluster: &Cluster,
+    submission: Submission,
+    round: usize,
+    count: usize,
+) -> Result<Duration> {
+    let command = format!("{submission:?}").to_lowercase();
+    let units = ManyUnits::write(cluster, submission, &format!("{command}{round}"), count)?;
+    let (cpu_before, began) = (CpuTimes::read(cluster), Instant::now());
+    units.start()?;
+    let duration = began.elapsed().saturating_sub(FAILURE_CHECK);
     println!(
-        "  fleetctl start {names}: {:.0} ms; {}",
+        "  fleetctl {command}: {:.0} ms; {}",
         millis(duration),
         CpuTimes::read(cluster).since(&cpu_before)
     );
-    let active = cluster
-        .units()?
-        .iter()
-        .filter(|row| row.unit.starts_with("mass") && row.active == "active")
-        .count();
-    ensure!(active == units, "{active} of {units} are active");
-    run_script(
-        machine,
-        &format!("fleetctl unload {names} >/dev/null && fleetctl destroy {names} >/dev/null"),
-    )?;
+    units.remove()?;
     Ok(duration)
 }
 

@@ -40,7 +40,12 @@ impl NameFiles {
         self.directory.join("mount-point")
     }
 
-    /// systemd creates this file when a server starts, and with the resolver's socket.
+    /// A server that needs the zone opens this file. It may not write anything.
+    pub(crate) fn zone_request(&self) -> PathBuf {
+        self.directory.join("zone-request")
+    }
+
+    /// Exists once the machine has used the names. systemd creates it with the resolver's socket.
     pub(crate) fn demand(&self) -> PathBuf {
         self.directory.join("in-use")
     }

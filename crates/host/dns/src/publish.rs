@@ -20,7 +20,8 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_FACTOR: u32 = 9;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Waits until a name server of this machine has started since the boot, or a service needs one.
+/// Waits until a name server has needed the zone since the boot, or a service needs one. The routes of the
+/// front are no part of the zone.
 ///
 /// # Errors
 /// The directory of the files cannot be watched.
@@ -28,9 +29,14 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 pub async fn wait_until_used(files: &NameFiles) -> io::Result<()> {
     let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
     inotify.add_watch(&files.directory, AddWatchFlags::IN_CREATE)?;
+    os::file::replace(&files.zone_request(), b"")?;
+    let request = inotify.add_watch(&files.zone_request(), AddWatchFlags::IN_OPEN)?;
     let readable = Readable::new(&inotify)?;
     while !files.demand().exists() {
-        readable.read(|| Ok(inotify.read_events()?)).await?;
+        let events = readable.read(|| Ok(inotify.read_events()?)).await?;
+        if events.iter().any(|event| event.wd == request) {
+            os::file::replace(&files.demand(), b"")?;
+        }
     }
     Ok(())
 }

@@ -12,7 +12,7 @@ use model::names::Zone;
 use nix::sys::socket::{setsockopt, sockopt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::signal::unix::{SignalKind, signal};
-use tokio::sync::Semaphore;
+use tokio::sync::{OnceCell, Semaphore};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -38,13 +38,16 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 /// The pause after a connection could not be accepted, for example for lack of file descriptors.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-/// How long a server waits at its start for the first zone, which fleetd writes only then. Clients wait
+/// How long a server waits for the first zone, which fleetd writes only on request. Clients wait
 /// for five seconds.
 const FIRST_ZONE_TIMEOUT: Duration = Duration::from_secs(3);
 const FIRST_ZONE_POLL: Duration = Duration::from_millis(10);
 
 struct Server {
     role: Role,
+    files: NameFiles,
+    /// Set when the wait for the first zone has ended, with or without it.
+    first_zone: OnceCell<()>,
     zone: ParsedFile<Option<Zone>>,
     routes: ParsedFile<Option<Routes>>,
     name_servers: ParsedFile<Vec<SocketAddr>>,
@@ -64,6 +67,8 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
     let server = Arc::new(Server {
         role,
+        files: files.clone(),
+        first_zone: OnceCell::new(),
         zone: files.zone_reader(),
         routes: files.routes_reader(),
         name_servers: ParsedFile::new(resolv_conf::PATH.into(), resolv_conf::name_servers),
@@ -78,8 +83,10 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
             "no sockets: only systemd runs this command",
         ));
     }
-    // queries wait in the sockets, and fail if the cluster is out of reach
-    let _ = timeout(FIRST_ZONE_TIMEOUT, server.has_zone()).await;
+    // the authority may only ever be asked for the routes of the front
+    if role != Role::Authority {
+        server.wait_for_first_zone().await;
+    }
     for index in 0..passed.len() {
         // an attempt with the wrong type leaves the socket in place
         if let Ok(Some(socket)) = passed.take_udp_socket(index) {
@@ -114,10 +121,26 @@ async fn notify_watchdog() {
 }
 
 impl Server {
-    async fn has_zone(&self) {
-        while self.zone.get().is_none() {
-            sleep(FIRST_ZONE_POLL).await;
-        }
+    /// Asks fleetd for the zone. Queries wait for it once, and then fail while the cluster is out of reach.
+    async fn wait_for_first_zone(self: &Arc<Self>) {
+        let wait = || {
+            let server = self.clone();
+            // continues after the wait: fleetd may be down
+            let request = tokio::spawn(async move {
+                let mut pause = FIRST_ZONE_POLL;
+                while server.zone.get().is_none() {
+                    drop(std::fs::File::open(server.files.zone_request()));
+                    sleep(pause).await;
+                    pause = (pause + FIRST_ZONE_POLL).min(FIRST_ZONE_TIMEOUT / 10);
+                }
+            });
+            async { drop(timeout(FIRST_ZONE_TIMEOUT, request).await) }
+        };
+        self.first_zone.get_or_init(wait).await;
+    }
+
+    fn awaits_first_zone(&self, query: &Query<'_>) -> bool {
+        !self.first_zone.initialized() && query.name().is_some_and(|name| !Routes::have_name(&name))
     }
 
     async fn receive(self: Arc<Self>, socket: UdpSocket) {
@@ -136,7 +159,7 @@ impl Server {
             };
             let address = ends.server.and_then(RelayAddress::of);
             let forwarded = self.forwarded[address.map_or(0, |it| it.server)].clone();
-            if !query.must_be_forwarded() {
+            if !query.must_be_forwarded() && !self.awaits_first_zone(&query) {
                 datagram::send(&socket, self.reply(&query, address), ends).await;
             } else if let Ok(permit) = forwarded.try_acquire_owned() {
                 let (server, socket, bytes) = (self.clone(), socket.clone(), bytes.to_vec());
@@ -181,7 +204,7 @@ impl Server {
     }
 
     /// Answers the queries of a connection until it ends, fails or is idle.
-    async fn converse(&self, mut stream: TcpStream) -> Option<()> {
+    async fn converse(self: &Arc<Self>, mut stream: TcpStream) -> Option<()> {
         stream.set_nodelay(true).ok()?;
         let client = stream.peer_addr().ok()?;
         let server = ipv4(stream.local_addr().ok()?.ip()).filter(|_| self.role == Role::Relay);
@@ -205,13 +228,16 @@ impl Server {
     }
 
     async fn resolve(
-        &self,
+        self: &Arc<Self>,
         bytes: &[u8],
         transport: Transport,
         address: Option<RelayAddress>,
     ) -> Option<Vec<u8>> {
         let query = Query::parse(bytes, transport, self.role)?;
         if !query.must_be_forwarded() {
+            if self.awaits_first_zone(&query) {
+                self.wait_for_first_zone().await;
+            }
             // over a connection, no client asks again
             for _ in 0..FIRST_ZONE_TIMEOUT.as_millis() / FIRST_ZONE_POLL.as_millis() {
                 match self.reply(&query, address) {

@@ -304,10 +304,9 @@ impl NameUnits {
     fn service(&self, description: &str, command: &str) -> String {
         let program = self.program();
         let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
-        let demand = self.files.demand().display().to_string();
         format!(
             "# version {version}\n[Unit]\nDescription={description}\nStartLimitIntervalSec=0\n\
-             [Service]\nExecStartPre=-+touch {demand}\n\
+             [Service]\n\
              ExecStart=@{program} fleet-names {command} {directory}\n\
              WatchdogSec=15\nWatchdogSignal=SIGKILL\nTimeoutStopSec=5\n\
              Nice=-10\nOOMScoreAdjust=-900\nLimitNOFILE=16384\n\

@@ -26,6 +26,11 @@ const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
 /// Shorter intervals are below the resolution of the timer.
 const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
+/// Each look at a deployment judges all its units in progress. The next look follows after this many times
+/// its duration, so that a large deployment advances in batches, and not with the state of each unit.
+const DEPLOYMENT_PAUSE_FACTOR: u32 = 20;
+const MAX_DEPLOYMENT_PAUSE: Duration = Duration::from_millis(250);
+
 /// How long units with a new need wait for the machines to check it. A machine that answers later may get
 /// such a unit, which then fails and moves on.
 const CHECK_PATIENCE: Duration = Duration::from_millis(500);
@@ -54,6 +59,7 @@ pub(crate) async fn lead(
         planner: Planner::default(),
         operations: operations::Planner::default(),
         next_step: None,
+        deployments_due: None,
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -83,6 +89,8 @@ struct Leader<'a> {
     operations: operations::Planner,
     /// When the operations of this round need another look, even if no record changes.
     next_step: Option<Duration>,
+    /// The earliest time of the next look at the deployments.
+    deployments_due: Option<Duration>,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -124,8 +132,11 @@ impl Leader<'_> {
                 .update(self.mirror.event_records_written());
             self.delete_expired_claims().await;
             let revision = self.mirror.cluster().revision;
-            self.next_step = None;
-            for stage in [Stage::Sets, Stage::Services, Stage::Steps] {
+            self.next_step = self.deployments_due.filter(|due| self.clock.now() < *due);
+            if self.next_step.is_none() {
+                self.advance(Stage::Sets).await?;
+            }
+            for stage in [Stage::Services, Stage::Steps] {
                 self.advance(stage).await?;
             }
             let lists = self
@@ -274,11 +285,16 @@ impl Leader<'_> {
     /// to another plan.
     async fn advance(&mut self, stage: Stage) -> Result<bool, EndReason> {
         let (cluster, context) = (self.mirror.cluster(), self.plan_context());
+        let started = tokio::time::Instant::now();
         let can_lose_machine = &*self.options.can_lose_machine;
         let plan = self
             .operations
             .plan(stage, cluster, &self.changes, &context, can_lose_machine);
         self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
+        if stage == Stage::Sets {
+            let pause = MAX_DEPLOYMENT_PAUSE.min(started.elapsed() * DEPLOYMENT_PAUSE_FACTOR);
+            self.deployments_due = (pause >= MIN_PLAN_INTERVAL).then(|| self.clock.now() + pause);
+        }
         let mut written = 0;
         for write in &plan.writes {
             match self.leadership.advance(write, cluster).await {

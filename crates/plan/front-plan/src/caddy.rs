@@ -127,14 +127,9 @@ struct Server<'a> {
 impl Server<'_> {
     fn listening_on(&self, port: u16) -> Value {
         let settings = &self.sites.settings;
-        let hosts = self
-            .sites
-            .hosts
-            .iter()
-            .map(|(host, site)| self.site(host, site));
         let routes = challenge(self.sites)
             .into_iter()
-            .chain(hosts)
+            .chain(self.hosts())
             // for the health checks of balancers, which know no domain
             .chain([json!({"match": [{"path": ["/healthz"]}], "handle": [status(200)]})])
             .chain([json!({"handle": [status(404)]})]);
@@ -158,6 +153,37 @@ impl Server<'_> {
         server
     }
 
+    /// Each reload sets up every proxy again. So ordinary sites only name their domain in a variable, and share
+    /// the proxies that follow. Caddy keeps instances and connections apart by the expanded name.
+    fn hosts(&self) -> Vec<Value> {
+        let (mut routes, mut shared) = (Vec::new(), BTreeMap::new());
+        for (host, site) in &self.sites.hosts {
+            let handler = match &site.paths[..] {
+                [path]
+                    if site.directives.is_empty()
+                        && path.prefix.is_empty()
+                        && path.routing.balance != Balance::Sticky =>
+                {
+                    let kind = format!(
+                        "{}-{:?}-{}",
+                        path.is_secure, path.routing.balance, path.routing.is_grpc
+                    );
+                    shared.entry(kind.clone()).or_insert_with(|| {
+                        let mut any = site.clone();
+                        any.paths[0].dns_name = "{http.vars.fleet_domain}".to_owned();
+                        self.site(host, &any)
+                    });
+                    json!({"handler": "vars", "fleet_domain": path.dns_name, "fleet_kind": kind})
+                }
+                _ => self.site(host, site),
+            };
+            routes.push(json!({"match": [{"host": [host]}], "handle": [handler]}));
+        }
+        routes.extend(shared.into_iter().map(|(kind, handler)| json!({"match": [{"vars": {"fleet_kind": [kind]}}], "handle": [handler]})));
+        routes
+    }
+
+    /// The handler that answers all requests for a host name.
     fn site(&self, host: &str, site: &Site) -> Value {
         // refused directives may be what keeps strangers out
         let directives = (!site.directives.is_empty())
@@ -179,7 +205,7 @@ impl Server<'_> {
             })
         });
         let routes = paths.chain([json!({"handle": handlers(site.is_secure, status(404))})]);
-        json!({"match": [{"host": [host]}], "handle": [{"handler": "subroute", "routes": Vec::from_iter(routes)}]})
+        json!({"handler": "subroute", "routes": Vec::from_iter(routes)})
     }
 
     /// Redirects a plain request, unless a trusted balancer has received it with HTTPS.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
 use dns::NameFiles;
 use front_plan::caddy::{Edition, Part, configuration};
@@ -11,11 +12,15 @@ use members::Vault;
 use model::MachineId;
 use serde_json::Value;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::caddy::Program;
 use crate::follow::PATIENCE;
 use crate::{INTERVAL, caddy, guard};
+
+/// After new sites, Caddy rests for twice as long as they took, up to this limit. The changes in that time
+/// share one reload.
+const MAX_REST: Duration = Duration::from_secs(2);
 
 /// What the router asks of the server.
 #[derive(Clone, Default)]
@@ -55,11 +60,19 @@ pub(crate) async fn run(
     let mut server = Server::default();
     while duty.changed().await.is_ok() {
         let Duty { task, records } = duty.borrow_and_update().clone();
+        let mut rest = Duration::ZERO;
         let report = match task {
             Task::Wait => continue,
             Task::Serve(sites) => {
                 server.save(&sites).await;
+                let (started, is_reload) = (
+                    Instant::now(),
+                    sites.version != server.report.version && caddy::is_running(),
+                );
                 server.reconcile(&sites, names).await;
+                if is_reload {
+                    rest = MAX_REST.min(started.elapsed() * 2);
+                }
                 Some(&server.report)
             }
             Task::Uninstall => {
@@ -72,6 +85,9 @@ pub(crate) async fn run(
             // the next round repeats a write that has failed
             let name = Key::Report(machine.as_str()).name();
             _ = timeout(PATIENCE, vault.update(&name, |it| *it = report.cloned())).await;
+        }
+        if !rest.is_zero() {
+            sleep(rest).await;
         }
     }
 }

@@ -19,7 +19,8 @@ pub(crate) async fn settled(
     client: &Client,
     is_selected: impl Fn(&DomainStatus) -> bool,
 ) -> Result<FrontStatus, ClientError> {
-    let deadline = Instant::now() + TIMEOUT;
+    let started = Instant::now();
+    let deadline = started + TIMEOUT;
     loop {
         let mut front = client.front().await?;
         front.domains.retain(&is_selected);
@@ -34,7 +35,7 @@ pub(crate) async fn settled(
         } else {
             "Waiting for the front"
         });
-        sleep(POLL_INTERVAL).await;
+        sleep((started.elapsed() / 3).clamp(POLL_INTERVAL, POLL_INTERVAL * 4)).await;
     }
 }
 

@@ -10,6 +10,9 @@ use terminal::{format, warnings};
 /// The number of drop-ins that `apply` names.
 const MAX_NAMED: usize = 20;
 
+/// With more units, a request asks for all of them.
+const MAX_SELECTED: usize = 50;
+
 /// Describes the overrides of one unit, a line for each.
 pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
     let found = find(client, &[unit.to_owned()]).await;
@@ -24,7 +27,8 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     if units.is_empty() {
         return;
     }
-    let mut found = find(client, &[]).await;
+    let named = units.iter().filter(|_| units.len() <= MAX_SELECTED);
+    let mut found = find(client, &Vec::from_iter(named.map(ToString::to_string))).await;
     found.retain(|it| units.contains(it.unit.as_str()));
     for it in found.iter().take(MAX_NAMED) {
         warnings::warn(&warning(it, false));

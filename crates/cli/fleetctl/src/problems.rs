@@ -6,7 +6,7 @@ use api_types::v2::{Problem, ProblemKind, Recheck, Severity};
 use api_types::warning::WarningKind;
 use client::Client;
 use terminal::{format, output, warnings};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep_until};
 
 /// How long `apply` waits for the units of a domain to listen.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -32,7 +32,8 @@ pub(crate) async fn find(
 
 /// Has the machines check a set. Waits a while for the `awaited` units to listen.
 pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> Vec<Problem> {
-    let deadline = Instant::now() + PATIENCE;
+    let started = Instant::now();
+    let deadline = started + PATIENCE;
     let is_awaited = |problem: &Problem| {
         problem.kind == ProblemKind::Endpoint
             && problem.units.iter().any(|unit| awaited.contains(&unit))
@@ -49,7 +50,8 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
             return problems;
         }
         output::set_status_line("Waiting for the units to listen");
-        sleep(POLL_INTERVAL).await;
+        // each question is work for the machines
+        sleep_until(deadline.min(Instant::now() + POLL_INTERVAL.max(started.elapsed() / 3))).await;
     }
 }
 

@@ -2,8 +2,10 @@
 //!
 //! They are encrypted and backed up as credentials are, but no unit and no request can name them.
 
+use std::collections::BTreeSet;
 use std::io;
 
+use futures_util::future::select_all;
 use identity::{CredentialCipher, credential_label};
 use records::{IdentityRecords, VaultEntry};
 use serde::Serialize;
@@ -27,24 +29,41 @@ impl Vault {
         Ok(view)
     }
 
-    /// Keeps such a view up to date.
+    /// Keeps a view of the values below several prefixes up to date. Its first change has all of them.
     pub async fn follow<T: Default>(
         &self,
-        prefix: &str,
+        prefixes: &[&str],
         enter: Enter<T>,
         view: &watch::Sender<T>,
     ) -> io::Result<()> {
-        let mut watch = self.0.watch_vault(prefix);
+        let mut watches = Vec::from_iter(prefixes.iter().map(|prefix| self.0.watch_vault(prefix)));
+        let (mut first, mut names) = (T::default(), BTreeSet::new());
+        for watch in &mut watches {
+            let (entries, _) = watch.next().await;
+            for entry in self.decrypt(entries).await? {
+                enter(&mut first, &entry.name, entry.value.as_deref());
+                names.insert(entry.name);
+            }
+        }
+        view.send_replace(first);
         loop {
-            let (entries, is_complete) = watch.next().await;
+            let updates = Vec::from_iter(watches.iter_mut().map(|watch| Box::pin(watch.next())));
+            let ((entries, is_complete), index, _) = select_all(updates).await;
             let entries = self.decrypt(entries).await?;
             view.send_modify(|view| {
                 if is_complete {
-                    *view = T::default();
+                    let replaced = names
+                        .iter()
+                        .filter(|name| name.starts_with(prefixes[index]));
+                    replaced.for_each(|name| enter(view, name, None));
                 }
-                entries
-                    .iter()
-                    .for_each(|it| enter(view, &it.name, it.value.as_deref()));
+                for entry in entries {
+                    enter(view, &entry.name, entry.value.as_deref());
+                    match entry.value {
+                        Some(_) => names.insert(entry.name),
+                        None => names.remove(&entry.name),
+                    };
+                }
             });
         }
     }

@@ -24,6 +24,42 @@ pub struct Leadership {
     pub epoch: u64,
 }
 
+/// A watch of the record `leader`.
+pub struct LeaderWatch {
+    registry: Registry,
+    watch: etcd_access::RangeWatch,
+}
+
+impl LeaderWatch {
+    /// Begins to watch. The first [`changed`](Self::changed) returns the present leader.
+    pub fn new(registry: &Registry) -> Self {
+        LeaderWatch {
+            watch: etcd_access::RangeWatch::small(
+                registry.etcd.clone(),
+                registry.key_range::<Leader>(&()),
+            ),
+            registry: registry.clone(),
+        }
+    }
+
+    /// Waits for a change, through any outage. Returns the leader, if there is one. Cancel safe.
+    pub async fn changed(&mut self) -> Option<MachineId> {
+        loop {
+            let update = self.watch.next().await;
+            if update.is_complete || !update.changes.is_empty() {
+                let record = update.changes.last()?.written()?;
+                return Some(
+                    self.registry
+                        .keyspace
+                        .decode::<Leader>(record)?
+                        .value
+                        .machine,
+                );
+            }
+        }
+    }
+}
+
 impl Membership {
     /// Tries to become the leader. Returns `None` if another machine leads. A process that has
     /// adopted its predecessor's lease continues its leadership.

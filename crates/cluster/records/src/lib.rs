@@ -18,6 +18,7 @@
 //! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
 //! | follow and write the records of volumes | [`Registry::watch_volumes`], [`Membership::put_volume`] |
 //! | note and publish what this machine has checked | [`Registry::own_conditions`], [`Membership::publish_conditions`] |
+//! | follow and write the table of the front | [`Registry::watch_front_table`], [`Registry::front_table_writer`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -40,6 +41,7 @@ mod epoch;
 mod error;
 mod events;
 mod fencing;
+mod front_table;
 mod holders;
 mod identity;
 mod join;
@@ -78,13 +80,14 @@ pub use etcd_access::{
 };
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};
+pub use front_table::{TableWatch, TableWriter};
 pub use holders::HolderWatch;
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
     CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
     NewAuthority, Renewal, SignIn, SignInKind, UserLimit, UserRecord, VaultEntry, VaultWatch,
 };
-pub use leadership::Leadership;
+pub use leadership::{LeaderWatch, Leadership};
 pub use membership::Membership;
 pub use metadata::MetadataChange;
 pub use mirror::Mirror;

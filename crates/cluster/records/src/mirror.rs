@@ -12,13 +12,17 @@ use crate::Registry;
 use crate::decoding::without_delaying_others;
 use crate::records::{self, Events, Keyspace, Malformed};
 
+/// Whether a mirror keeps a record.
+type Filter = fn(&RecordChange) -> bool;
+
 /// All records except events and run logs, as of the last [`changed`](Mirror::changed). Keeps its
 /// content while etcd is unreachable.
 ///
 /// A record that becomes malformed keeps its last valid value, except the leader's own records:
 /// they count as deleted, so that the leader writes them again.
 pub struct Mirror {
-    cluster: Cluster,
+    cluster: Arc<Cluster>,
+    is_kept: Filter,
     leases: BTreeMap<MachineId, i64>,
     event_records_written: u64,
     watch: RangeWatch,
@@ -29,10 +33,17 @@ impl Registry {
     /// Creates a mirror. Waits for its initial content, through any outage.
     #[boxed::future]
     pub async fn mirror(&self) -> Mirror {
+        self.partial_mirror(|_| true).await
+    }
+
+    /// Creates a mirror that receives all records, but keeps only some.
+    #[boxed::future]
+    pub async fn partial_mirror(&self, is_kept: Filter) -> Mirror {
         let listed = self.keyspace.everything_except_history();
         let watched = self.keyspace.everything();
         let mut mirror = Mirror {
-            cluster: Cluster::default(),
+            cluster: Arc::default(),
+            is_kept,
             leases: BTreeMap::new(),
             event_records_written: 0,
             watch: RangeWatch::large(self.etcd.clone(), watched, listed),
@@ -47,6 +58,16 @@ impl Mirror {
     /// Returns the records.
     pub fn cluster(&self) -> &Cluster {
         &self.cluster
+    }
+
+    /// Returns the records as they are now. They are copied only if they change while the result exists.
+    pub fn share(&self) -> Arc<Cluster> {
+        Arc::clone(&self.cluster)
+    }
+
+    /// See [`RangeWatch::request_progress`].
+    pub fn request_progress(&self) {
+        self.watch.request_progress();
     }
 
     /// Returns the lease of each registered machine.
@@ -92,7 +113,7 @@ impl Mirror {
                 }
             }
         });
-        self.cluster.revision = update.revision;
+        Arc::make_mut(&mut self.cluster).revision = update.revision;
     }
 
     fn replace_all(&mut self, records: &[KeyChange]) {
@@ -103,7 +124,7 @@ impl Mirror {
             match self.decode(record, &previous) {
                 Ok(Some(change)) => {
                     self.update_leases(&change, record.lease());
-                    self.cluster.apply(change);
+                    Arc::make_mut(&mut self.cluster).apply(change);
                 }
                 Ok(None) => {}
                 Err(Malformed) => malformed.push(record.key()),
@@ -121,7 +142,7 @@ impl Mirror {
                 let lease = previous_leases.get(machine).copied();
                 self.update_leases(&change, lease.unwrap_or_default());
             }
-            self.cluster.apply(change);
+            Arc::make_mut(&mut self.cluster).apply(change);
         }
     }
 
@@ -147,7 +168,7 @@ impl Mirror {
         };
         if let Some(record_change) = record_change {
             self.update_leases(&record_change, record.lease());
-            self.cluster.apply_tracked(record_change, affected);
+            Arc::make_mut(&mut self.cluster).apply_tracked(record_change, affected);
         }
     }
 
@@ -165,7 +186,7 @@ impl Mirror {
         {
             return Ok(Some(RecordChange::File(hash, Some(file))));
         }
-        self.keyspace.written(record)
+        Ok(self.keyspace.written(record)?.filter(self.is_kept))
     }
 
     fn update_leases(&mut self, change: &RecordChange, lease: i64) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use etcd_access::{Error, Range, txn_records};
 use etcd_client::{GetOptions, KeyValue, Txn, TxnOp};
 use model::volume::{BackupRecord, Inventory, Replica, VolumeRecord};
-use model::{Cluster, Machine, MachineId, UnitState};
+use model::{Cluster, Machine, MachineId, MachineStates, UnitState};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use crate::decoding::without_delaying_others;
@@ -184,6 +184,31 @@ impl Registry {
         Ok(cluster)
     }
 
+    /// Reads the registration and the schedule of a machine.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn machine_snapshot(&self, machine: &MachineId) -> Result<Cluster, Error> {
+        let ranges = [
+            self.key_range::<Machine>(machine),
+            self.keyspace.schedule_of(machine),
+        ];
+        let (revision, found) = self.read_ranges("reading a schedule", 0, &ranges).await?;
+        Ok(self.to_cluster(revision, &found))
+    }
+
+    /// Reads the record of one set.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn set_snapshot(&self, set: &str) -> Result<Cluster, Error> {
+        let ranges = [self.key_range::<model::deployment::SetRecord>(&set.to_owned())];
+        let (revision, found) = self.read_ranges("reading a set", 0, &ranges).await?;
+        Ok(self.to_cluster(revision, &found))
+    }
+
     /// Reads the first `count` registrations, in the order of the machines' IDs.
     ///
     /// # Errors
@@ -205,7 +230,7 @@ impl Registry {
     pub async fn unit_states(
         &self,
         units: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>, Error> {
+    ) -> Result<BTreeMap<UnitName, MachineStates>, Error> {
         let ranges: Vec<Range> = units
             .iter()
             .map(|unit| self.keyspace.states_of(unit))
@@ -222,7 +247,7 @@ impl Registry {
     pub async fn service_states(
         &self,
         units: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>, Error> {
+    ) -> Result<BTreeMap<UnitName, MachineStates>, Error> {
         let service = |unit: &UnitName| unit.template().unwrap_or_else(|| unit.clone());
         let services = BTreeMap::from_iter(units.iter().map(|unit| (service(unit), unit)));
         let range = |unit| self.keyspace.states_of_service(unit);
@@ -267,7 +292,7 @@ impl Registry {
     /// states.
     fn references_of(&self, cluster: &Cluster) -> Vec<Range> {
         let files: BTreeSet<Hash> = cluster.units.values().map(|unit| unit.hash).collect();
-        let state_machines = cluster.unit_states.values().flat_map(BTreeMap::keys);
+        let state_machines = cluster.unit_states.values().flat_map(MachineStates::keys);
         let machines: BTreeSet<&MachineId> =
             cluster.targets.values().chain(state_machines).collect();
         let file_keys = files

@@ -132,7 +132,10 @@ impl Asker {
     async fn ready_times(&self, units: &[UnitName]) -> Answers {
         let states = self.registry.unit_states(units).await?;
         let answer = |unit| {
-            let states = states.get(unit).into_iter().flat_map(BTreeMap::values);
+            let states = states
+                .get(unit)
+                .into_iter()
+                .flat_map(model::MachineStates::values);
             let ready = states.filter(|state| state.is_ready());
             let times = ready.map(|state| state.health.as_ref().map_or(state.since, |it| it.since));
             Answer::ReadySince(times.min())

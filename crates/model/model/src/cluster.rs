@@ -15,8 +15,8 @@ use crate::rollout::RolloutProgress;
 use crate::volume::VolumeRecords;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
-    Machine, MachineId, MoveRequest, RanOn, RecordChange, Requirements, Reschedule, Rollout, Unit,
-    UnitRecord, UnitState,
+    Machine, MachineId, MachineStates, MoveRequest, RanOn, RecordChange, Requirements, Reschedule,
+    Rollout, Unit, UnitRecord, UnitState,
 };
 
 /// All records of the cluster at one revision.
@@ -83,7 +83,7 @@ pub struct Cluster {
     /// Where the data of units is.
     pub volumes: VolumeRecords,
     /// The state of each unit, as each machine reports it.
-    pub unit_states: BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>,
+    pub unit_states: BTreeMap<UnitName, MachineStates>,
     /// What the leader has asked the machines to check.
     pub checks: BTreeMap<Checker, Checks>,
     /// What each machine has checked. Read it with [`Cluster::condition`].
@@ -98,6 +98,8 @@ pub struct Cluster {
     pub dependents: BTreeMap<UnitName, BTreeSet<UnitName>>,
     /// For each name in a `PropagatesStopTo=`, the units that have it.
     pub stoppers: BTreeMap<UnitName, BTreeSet<UnitName>>,
+    /// For each pattern in a `MachineOf=`, the units that have it.
+    pub followers: BTreeMap<String, BTreeSet<UnitName>>,
     /// The units that are [stand-ins](crate::stand_in).
     pub stand_ins: BTreeSet<UnitName>,
     /// Units whose unit file is missing, by the hash of the file.
@@ -168,7 +170,11 @@ impl Cluster {
             }
             RecordChange::Target(unit, machine) => set(&mut self.targets, unit, machine),
             RecordChange::UnitState(unit, id, state) => {
-                set_nested(&mut self.unit_states, unit.clone(), id, state);
+                let states = self.unit_states.entry(unit.clone()).or_default();
+                states.set(id, state);
+                if states.is_empty() {
+                    self.unit_states.remove(&unit);
+                }
                 self.update_missing_record(&unit);
             }
             RecordChange::Reschedule(unit, record) => set(&mut self.reschedules, unit, record),
@@ -321,6 +327,9 @@ impl Cluster {
             for used in &old.templates {
                 remove_member(&mut self.template_users, &used.template, name);
             }
+            for peer in &old.peers {
+                remove_member(&mut self.followers, &peer.pattern(), name);
+            }
             for stopped in &old.stops {
                 remove_member(&mut self.stoppers, stopped, name);
             }
@@ -335,6 +344,10 @@ impl Cluster {
             for used in &new.templates {
                 let users = self.template_users.entry(used.template.clone());
                 users.or_default().insert(name.clone());
+            }
+            for peer in &new.peers {
+                let followers = self.followers.entry(peer.pattern());
+                followers.or_default().insert(name.clone());
             }
             for stopped in &new.stops {
                 let stoppers = self.stoppers.entry(stopped.clone());

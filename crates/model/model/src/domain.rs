@@ -177,8 +177,17 @@ impl Cluster {
             .values()
             .filter(|it| it.desired != DesiredState::Inactive);
         let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
+        // only these can add to what is recorded
+        let changing = self.unit_states.iter().filter(|(name, states)| {
+            let unit = self
+                .units
+                .get(*name)
+                .filter(|unit| unit.desired != DesiredState::Inactive);
+            unit.is_none_or(|unit| states.values().any(|state| state.hash != unit.hash))
+        });
+        let services = BTreeSet::from_iter(changing.map(|(name, _)| name.prefix()));
         let running = self
-            .copies()
+            .copies_of(&|unit| services.contains(unit.prefix()))
             .into_iter()
             .filter(|it| it.availability.is_listed());
         let mut domains: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();

@@ -62,8 +62,17 @@ impl Availability {
 impl Cluster {
     /// Returns the copies of all units, ordered by unit and machine.
     pub fn copies(&self) -> Vec<UnitCopy<'_>> {
+        self.copies_of(&|_| true)
+    }
+
+    /// Returns the copies of some units. The instances of a template must be selected together.
+    pub fn copies_of(&self, is_selected: &dyn Fn(&UnitName) -> bool) -> Vec<UnitCopy<'_>> {
         let mut copies = Vec::new();
-        for (unit, states) in &self.unit_states {
+        for (unit, states) in self
+            .unit_states
+            .iter()
+            .filter(|(unit, _)| is_selected(unit))
+        {
             copies.extend(states.iter().filter_map(|(id, state)| {
                 let machine = self.machines.get(id)?;
                 let mut requirements = self.running_version(unit, state)?;

@@ -12,7 +12,7 @@ use unitfile::UnitName;
 
 use crate::encoding::{is_default, lenient};
 use crate::failed_checks::FailedChecks;
-use crate::{MachineId, UnitState};
+use crate::{MachineId, MachineStates};
 
 /// The health of a unit that is up and has a check.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -86,7 +86,7 @@ impl Peers {
     /// All machines derive the same order of restarts: a unit that is being restarted comes first, then
     /// the one with the fewest restarts. A unit that never recovers therefore holds up no other.
     pub fn in_service(
-        states: &BTreeMap<UnitName, BTreeMap<MachineId, UnitState>>,
+        states: &BTreeMap<UnitName, MachineStates>,
         unit: &UnitName,
         machine: &MachineId,
     ) -> Peers {

@@ -10,7 +10,7 @@
 //! | 3 | 1.2.0 | deployments; restarts and reloads as rollouts; health checks; files of units; Quadlets; reboots; a new CA |
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
-//! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network |
+//! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network; the table of the front |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -155,6 +155,9 @@ pub const CONDITIONS: u32 = 6;
 /// The protocol that has added the closed network, and the time of the network's latest change. Earlier
 /// releases would leave undeclared ports open.
 pub const CLOSED_NETWORK: u32 = 6;
+
+/// The protocol that has added the table of the front. Earlier releases would log its records as malformed.
+pub const FRONT_TABLE: u32 = 6;
 
 /// The protocol whose servers judge every change. Earlier ones leave some guards to fleetctl.
 pub const JUDGMENT: u32 = 6;

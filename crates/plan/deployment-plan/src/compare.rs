@@ -70,7 +70,7 @@ pub fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
 
 fn states<'a>(cluster: &'a Cluster, unit: &Unit) -> impl Iterator<Item = &'a UnitState> {
     let states = cluster.unit_states.get(&unit.name);
-    states.into_iter().flat_map(BTreeMap::values)
+    states.into_iter().flat_map(model::MachineStates::values)
 }
 
 struct Comparison<'a> {

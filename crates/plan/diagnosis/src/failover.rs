@@ -2,6 +2,7 @@
 //!
 //! The protection of a volume says whether its data would be there; see [`model::volume::Protection`].
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Problem, ProblemKind, Severity};
@@ -19,21 +20,29 @@ use crate::{listed, machine};
 pub(crate) fn stranded_units(
     cluster: &Cluster,
     explainer: &mut Explainer,
+    is_selected: &dyn Fn(&UnitName) -> bool,
     failures: usize,
 ) -> Vec<Problem> {
-    let mut machines_of_service: BTreeMap<UnitName, BTreeSet<&MachineId>> = BTreeMap::new();
-    for (unit, id) in cluster
-        .targets
-        .iter()
-        .filter(|(unit, id)| works(cluster, unit, id))
-    {
-        machines_of_service
-            .entry(Rollout::service(unit))
-            .or_default()
-            .insert(id);
-    }
+    let selected = cluster.targets.iter().filter(|(unit, _)| is_selected(unit));
+    let failing = BTreeSet::from_iter(selected.map(|(_, id)| id));
+    let machines_of_service = LazyCell::new(|| {
+        let mut machines: BTreeMap<UnitName, BTreeSet<&MachineId>> = BTreeMap::new();
+        for (unit, id) in cluster
+            .targets
+            .iter()
+            .filter(|(unit, id)| works(cluster, unit, id))
+        {
+            machines
+                .entry(Rollout::service(unit))
+                .or_default()
+                .insert(id);
+        }
+        machines
+    });
     let mut problems = Vec::new();
-    for failover in explainer.rehearse_failures(failures) {
+    let mut failovers = explainer.rehearse_failures(&|id| failing.contains(id), failures);
+    failovers.retain(|failover| failover.units.iter().any(is_selected));
+    for failover in failovers {
         let Some((severity, text)) = judge(cluster, &failover, failures) else {
             continue;
         };

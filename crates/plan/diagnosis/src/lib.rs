@@ -27,6 +27,7 @@ use api_types::v2::Problem;
 use model::text::names;
 use model::{Cluster, MachineId};
 use scheduler::Explainer;
+use unitfile::UnitName;
 
 pub use failover::problems_after_moves;
 pub use lists::{machine_checks, needs_of, shared_checks};
@@ -34,19 +35,21 @@ pub use units::silent_backends;
 
 use crate::probes::Probes;
 
-/// Returns the problems that the records and the conditions show, the faults first.
+/// Returns the problems that the records and the conditions show for the machines and the selected units,
+/// the faults first.
 ///
 /// `failures` is the number of machines whose simultaneous failure the units should survive, and `now`
 /// the time since the Unix epoch.
 pub fn problems(
     cluster: &Cluster,
     explainer: &mut Explainer,
+    is_selected: &dyn Fn(&UnitName) -> bool,
     failures: usize,
     now: Duration,
 ) -> Vec<Problem> {
-    let probes = Probes::new(cluster);
+    let probes = Probes::around(cluster, is_selected);
     let mut problems = machines::problems(cluster);
-    problems.extend(units::unmet_needs(cluster));
+    problems.extend(units::unmet_needs(cluster, is_selected));
     problems.extend(open_ports::problems(cluster));
     problems.extend(units::down_units(cluster));
     problems.extend(units::slow_starts(cluster, now));
@@ -58,9 +61,16 @@ pub fn problems(
     );
     if failures > 0 && cluster.machines.len() > 1 {
         problems.extend(failover::missing_engines(cluster, failures));
-        problems.extend(failover::stranded_units(cluster, explainer, failures));
+        problems.extend(failover::stranded_units(
+            cluster,
+            explainer,
+            is_selected,
+            failures,
+        ));
         problems.extend(failover::blocked_ports(cluster, &probes.paths()));
     }
+    let is_named = |unit: &String| unit.parse().is_ok_and(|unit| is_selected(&unit));
+    problems.retain(|problem| problem.units.is_empty() || problem.units.iter().any(is_named));
     problems.sort();
     problems.dedup();
     problems

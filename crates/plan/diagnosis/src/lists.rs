@@ -53,7 +53,7 @@ pub fn machine_checks(
     cluster: &Cluster,
     is_selected: &dyn Fn(&UnitName) -> bool,
 ) -> BTreeMap<MachineId, Checks> {
-    let (probes, mut lists) = (Probes::new(cluster), BTreeMap::new());
+    let (probes, mut lists) = (Probes::around(cluster, is_selected), BTreeMap::new());
     let mut assign =
         |machine: &MachineId, subject| add(lists.entry(machine.clone()).or_default(), subject);
     for probe in probes.endpoints() {

@@ -49,6 +49,23 @@ pub(crate) struct Probes<'a> {
 
 impl<'a> Probes<'a> {
     pub(crate) fn new(cluster: &'a Cluster) -> Self {
+        Probes::around(cluster, &|_| true)
+    }
+
+    /// Has at least the probes of the selected units. These depend on the other instances of their services, and
+    /// on the units with fixed ports.
+    pub(crate) fn around(cluster: &'a Cluster, is_selected: &dyn Fn(&UnitName) -> bool) -> Self {
+        let with_ports = cluster.units.values().filter(|unit| {
+            unit.requirements
+                .iter()
+                .any(|options| !options.ports.is_empty())
+        });
+        let selected = cluster.unit_states.keys().filter(|unit| is_selected(unit));
+        let services = BTreeSet::from_iter(
+            selected
+                .chain(with_ports.map(|unit| &unit.name))
+                .map(UnitName::prefix),
+        );
         let workers = cluster
             .machines
             .values()
@@ -58,7 +75,7 @@ impl<'a> Probes<'a> {
         Probes {
             cluster,
             copies: if cluster.has_checks() {
-                cluster.copies()
+                cluster.copies_of(&|unit| services.contains(unit.prefix()))
             } else {
                 Vec::new()
             },

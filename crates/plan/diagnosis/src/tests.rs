@@ -43,12 +43,26 @@ fn lists(test: &TestCluster) -> String {
 fn problems(test: &TestCluster, failures: usize) -> String {
     let (cluster, now) = (&test.cluster, test.context.now);
     let mut explainer = Explainer::new(cluster, &test.context);
-    let found = crate::problems(cluster, &mut explainer, failures, now);
+    let found = crate::problems(cluster, &mut explainer, &|_| true, failures, now);
     assert_eq!(
         found,
-        crate::problems(cluster, &mut explainer, failures, now),
+        crate::problems(cluster, &mut explainer, &|_| true, failures, now),
         "a rehearsal leaves traces"
     );
+    for unit in cluster.units.keys() {
+        let mut expected = found.clone();
+        expected.retain(|problem| {
+            problem.units.is_empty() || problem.units.contains(&unit.to_string())
+        });
+        let selected = crate::problems(
+            cluster,
+            &mut explainer,
+            &|other| other == unit,
+            failures,
+            now,
+        );
+        assert_eq!(selected, expected, "the problems of {unit} alone");
+    }
     let lines = found
         .iter()
         .map(|problem| format!("{:?}: {}\n", problem.severity, problem.message));

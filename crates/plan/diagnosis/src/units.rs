@@ -21,12 +21,15 @@ pub(crate) const FIREWALL_REMEDY: &str =
     "a firewall may block it; \"fleetctl cluster check\" prints the rule that opens it";
 
 /// The units whose own machine lacks a need. One that still runs would not start again.
-pub(crate) fn unmet_needs(cluster: &Cluster) -> Vec<Problem> {
+pub(crate) fn unmet_needs(
+    cluster: &Cluster,
+    is_selected: &dyn Fn(&UnitName) -> bool,
+) -> Vec<Problem> {
     let mut problems = Vec::new();
     for unit in cluster
         .units
         .values()
-        .filter(|unit| unit.desired != DesiredState::Inactive)
+        .filter(|unit| unit.desired != DesiredState::Inactive && is_selected(&unit.name))
     {
         for (id, state) in cluster.unit_states.get(&unit.name).into_iter().flatten() {
             if let Some(requirements) = &unit.requirements

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `records` | what the vault has |
 //! | `sites` | the host names and the machines |
+//! | `table` | what the leader tells the other machines |
 //! | `routes` | which instances get requests, and how long the front listens |
 //! | `caddy` | Caddy's configuration |
 //! | `directives` | what becomes of an administrator's directives |
@@ -19,6 +20,7 @@ mod records;
 pub mod routes;
 mod sites;
 mod status;
+pub mod table;
 
 pub use orders::{Advice, Cause, Failure, Orders, Task};
 pub use records::{Account, Certificate, Key, OwnSite, PREFIX, Records, Report};

@@ -27,7 +27,7 @@ const CLOSING_TIME: Duration = Duration::from_secs(1);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Instance {
     /// The [name](model::domain::Domain::dns_name) of the domain.
-    domain: String,
+    pub(crate) domain: String,
     /// The machine that runs the unit.
     pub machine: MachineId,
     addresses: Vec<IpAddr>,

@@ -31,7 +31,7 @@ pub struct Front {
     /// The epoch of the records. Restored records name instances of the past until the next epoch begins.
     pub epoch: u64,
     /// By URL, for the domains that do not have the default.
-    routing: BTreeMap<String, Routing>,
+    pub(crate) routing: BTreeMap<String, Routing>,
 }
 
 /// All that a machine needs to serve without the records. It has private keys.

@@ -32,6 +32,11 @@ impl World {
 
     fn play(&mut self, line: &str) -> String {
         let front = Front::new(Records::default(), &self.cluster.cluster);
+        let copy = Front::from_table(Records::default(), &front.table());
+        assert_eq!(
+            (copy.version(), copy.table()),
+            (front.version(), front.table())
+        );
         match Vec::from_iter(line.split_whitespace())[..] {
             ["site", unit, domain, "on", ref machines @ ..] => {
                 self.cluster.unit(
@@ -132,4 +137,23 @@ fn scenarios() {
         let mut world = World::new();
         move |line: &str| world.play(line)
     });
+}
+
+#[test]
+fn further_sites_add_no_proxy_to_caddy() {
+    use front_plan::caddy::{Edition, configuration};
+    use front_plan::table::{Entry, Table};
+
+    let proxies = |count: usize| {
+        let hosts = (0..count).map(|number| format!("site{number}.test"));
+        let table = Table::from_iter(
+            hosts.map(|host| (host.clone(), Entry::Domain(host, Default::default()))),
+        );
+        let sites = Front::from_table(Records::default(), &table).sites();
+        configuration(&sites, &[], Edition::Early)
+            .to_string()
+            .matches("dynamic_upstreams")
+            .count()
+    };
+    assert_eq!((proxies(1), proxies(100)), (2, 2));
 }

@@ -1,8 +1,6 @@
 //! Recognizes the everyday changes that no guard objects to. Judging any other change
 //! costs two plans of the whole cluster.
 
-use std::collections::BTreeSet;
-
 use model::{Cluster, DesiredState, Namespace, Requirements, glob};
 use unitfile::UnitName;
 
@@ -11,16 +9,12 @@ use crate::{Change, Edit};
 
 /// Whether a change certainly gets neither a warning nor a refusal.
 pub fn is_contained(cluster: &Cluster, change: &Change) -> bool {
-    let all = cluster.units.values().flat_map(|unit| &unit.requirements);
-    let followed = BTreeSet::from_iter(
-        all.flat_map(|options| &options.peers)
-            .map(|peer| peer.pattern()),
-    );
     let is_untied = |unit: &UnitName| {
         // what systemd does with other units matters only at the boundary of a namespace
         Namespace::of_name(unit.as_str()).is_none()
-            && !followed
-                .iter()
+            && !cluster
+                .followers
+                .keys()
                 .any(|pattern| glob::matches(pattern, unit.as_str()))
     };
     change

@@ -124,9 +124,13 @@ impl Explainer {
         found.is_some_and(|(unit, machine)| view.is_rescheduling(unit, machine))
     }
 
-    /// Where the units of each machine would continue if it failed, with up to `choices` machines each.
-    pub fn rehearse_failures(&mut self, choices: usize) -> Vec<crate::Failover> {
-        self.cache.rehearse_failures(choices)
+    /// Where the units of each selected machine would continue if it failed, with up to `choices` machines each.
+    pub fn rehearse_failures(
+        &mut self,
+        is_selected: &dyn Fn(&MachineId) -> bool,
+        choices: usize,
+    ) -> Vec<crate::Failover> {
+        self.cache.rehearse_failures(is_selected, choices)
     }
 
     fn view(&self) -> View<'_> {

@@ -35,14 +35,22 @@ pub enum FailoverOutcome {
 impl Cache {
     /// Finds up to `choices` machines for each group. The units of one machine compete for the room on
     /// the others, so they are placed there for the time of that machine's rehearsal.
-    pub(crate) fn rehearse_failures(&mut self, choices: usize) -> Vec<Failover> {
+    pub(crate) fn rehearse_failures(
+        &mut self,
+        is_selected: &dyn Fn(&MachineId) -> bool,
+        choices: usize,
+    ) -> Vec<Failover> {
         let Cache {
             snapshot,
             placements,
             ..
         } = self;
         let (snapshot, mut failovers) = (&*snapshot, Vec::new());
-        for from in snapshot.machines.members() {
+        for from in snapshot
+            .machines
+            .members()
+            .filter(|&machine| is_selected(&snapshot.machines[machine].id))
+        {
             let mut placed = Vec::new();
             for group in (View {
                 snapshot,

@@ -8,6 +8,7 @@
 //! |---|---|
 //! | `problems` | what counts as a problem, and when two are the same |
 //! | `changes` | when a message is due |
+//! | `rest` | when a search for problems can wait |
 //! | `outage` | which machine reports that the cluster cannot schedule |
 //! | `relay` | sends through another machine |
 //! | `saved_target` | the target for a start without the store |
@@ -17,6 +18,7 @@ mod changes;
 mod outage;
 mod problems;
 mod relay;
+mod rest;
 mod saved_target;
 mod webhook;
 
@@ -36,6 +38,7 @@ use outage::Outage;
 use problems::Problems;
 pub use relay::Delivery;
 use relay::Relay;
+use rest::Rest;
 use webhook::Throttle;
 pub use webhook::test;
 
@@ -170,7 +173,12 @@ pub async fn run(
                         .report_problems(&client, &target, &cluster, current.sent)
                         .await;
                 }
-                (watcher.problems, watcher.unrecorded, watcher.refusals) = Default::default();
+                (
+                    watcher.problems,
+                    watcher.unrecorded,
+                    watcher.refusals,
+                    watcher.rest,
+                ) = Default::default();
                 Ok(())
             };
             if let Err(error) = Box::pin(round).await {
@@ -180,7 +188,7 @@ pub async fn run(
         }
     };
     tokio::select! {
-        failed = vault.follow(PREFIX, Records::enter, &sender) => failed,
+        failed = vault.follow(&[PREFIX], Records::enter, &sender) => failed,
         never = Box::pin(rounds) => never,
     }
 }
@@ -191,6 +199,7 @@ struct Watcher {
     /// What was sent, while the store refuses the note.
     unrecorded: Option<Sent>,
     outage: Outage,
+    rest: Option<Rest>,
     throttle: Throttle,
     relay: Relay,
     /// The rounds in a row in which the webhook has failed.
@@ -210,8 +219,21 @@ impl Watcher {
         recorded: Sent,
     ) -> Result<()> {
         let vault = Vault(cluster.records.clone());
+        // the search for an outage has just asked the store
+        let revision = cluster.records.registry.revision();
+        let is_heartbeat_due = self
+            .last_heartbeat
+            .is_none_or(|sent| sent.elapsed() >= HEARTBEAT_INTERVAL);
+        if !is_heartbeat_due
+            && self
+                .rest
+                .is_some_and(|rest| rest.lasts(revision, Instant::now()))
+        {
+            return Ok(());
+        }
+        self.rest = None;
         let search = Box::pin(problems::find(client, &recorded.open));
-        let mut present = timeout(SEARCH_TIMEOUT, search)
+        let (mut present, reports) = timeout(SEARCH_TIMEOUT, search)
             .await
             .context("looking for problems")??;
         if let Some(error) = &self.heartbeat_error {
@@ -254,14 +276,15 @@ impl Watcher {
         if *sent != recorded {
             vault.update(SENT, |it| *it = Some(sent.clone())).await?;
         }
+        if self.problems.is_quiet() && sent.failure.is_empty() {
+            self.rest = Some(Rest::after_search(revision, reports, Instant::now()));
+        }
         // a missing heartbeat also tells of a webhook that fails
         if self
             .unrecorded
             .take()
             .is_some_and(|it| it.failure.is_empty())
-            && self
-                .last_heartbeat
-                .is_none_or(|it| it.elapsed() >= HEARTBEAT_INTERVAL)
+            && is_heartbeat_due
         {
             self.last_heartbeat = Some(Instant::now());
             let beat = self.relay.send(cluster, target, Delivery::Heartbeat);

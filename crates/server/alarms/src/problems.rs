@@ -17,8 +17,13 @@ const MAX_CHARACTERS: usize = 400;
 /// For how many seconds after its latest restart a unit that has crashed is a problem.
 const RECENT_RESTART: u64 = 300;
 
+/// Returns the problems, and how many machines have reported on their disks and links.
+///
 /// A machine whose absence is expected gets no problems beyond those that are `open`.
-pub(crate) async fn find(client: &Client, open: &Problems) -> Result<Problems, ClientError> {
+pub(crate) async fn find(
+    client: &Client,
+    open: &Problems,
+) -> Result<(Problems, usize), ClientError> {
     let status = ClusterStatus {
         alarm_failure: None,
         ..client.recent_diagnosis().await?
@@ -126,7 +131,7 @@ pub(crate) async fn find(client: &Client, open: &Problems) -> Result<Problems, C
         };
         problems.retain(|key, text| open.contains_key(key) || !text.split(' ').any(is_name));
     }
-    Ok(problems)
+    Ok((problems, status.reports.len()))
 }
 
 /// The machines that are joining, and the one in a planned reboot. Their commands report a delay.

@@ -45,6 +45,9 @@ const CHECK_DELAY: Duration = Duration::from_millis(200);
 /// How long the mirror may take to receive a change.
 const MAX_LAG: Duration = Duration::from_millis(100);
 
+/// How long a request waits for a busy mirror. Reading the records instead would add to the load.
+const MAX_CATCH_UP: Duration = Duration::from_secs(1);
+
 /// How many pages of metrics are built at a time.
 const MAX_SCRAPES: usize = 4;
 
@@ -286,35 +289,35 @@ impl Api {
             .map_err(|error| ApiError::registry("reading units", &error))
     }
 
-    /// Builds a list from the records of these kinds.
-    ///
-    /// The shared mirror answers if it runs and is as new as the registry; otherwise the records
-    /// are read.
-    pub(super) async fn list<T: Send + 'static>(
+    /// Builds a list from the [current records](Self::current_records) of these kinds.
+    pub(super) async fn list<T>(
         &self,
         kinds: &[RecordKind],
         build: fn(&model::Cluster) -> Vec<T>,
     ) -> Result<Vec<T>, ApiError> {
-        if let Some(mirror) = self.mirror.get_if_synced() {
-            let revision = self.check_registry().await?;
-            let build_if_current = move |snapshot: &mut Snapshot| {
-                let cluster = snapshot.cluster();
-                (cluster.revision >= revision).then(|| build(cluster))
-            };
-            if let Ok(Some(items)) = mirror.query(build_if_current).await {
-                return Ok(items);
-            }
-        }
-        Ok(build(&self.read_records(kinds).await?))
+        Ok(build(&*self.current_records(kinds).await?))
     }
 
-    /// Returns a current copy of the cluster that has at least the records of these kinds.
-    pub(super) async fn copy_records(
+    /// Returns the cluster with at least the records of these kinds.
+    ///
+    /// The shared mirror answers if it runs and is as new as the registry; otherwise the records
+    /// are read.
+    pub(super) async fn current_records(
         &self,
         kinds: &[RecordKind],
-    ) -> Result<model::Cluster, ApiError> {
-        let copy = self.list(kinds, |cluster| vec![cluster.clone()]);
-        Ok(copy.await?.pop().unwrap_or_default())
+    ) -> Result<Arc<model::Cluster>, ApiError> {
+        if let Some(mut mirror) = self.mirror.get_if_synced() {
+            let revision = self.check_registry().await?;
+            if !self.registry.is_external() {
+                _ = timeout(MAX_CATCH_UP, mirror.catch_up(revision)).await;
+            }
+            if let Ok(cluster) = mirror.query(|snapshot| snapshot.share()).await
+                && cluster.revision >= revision
+            {
+                return Ok(cluster);
+            }
+        }
+        self.read_records(kinds).await.map(Arc::new)
     }
 
     /// Returns the shared mirror, when it has the changes from before the request.
@@ -322,7 +325,7 @@ impl Api {
         let revision = self.check_registry().await?;
         let mut mirror = self.mirror.get();
         // in an external etcd, the revision also counts changes to other keys
-        let _ = timeout(MAX_LAG, mirror.wait_for_revision(revision)).await;
+        let _ = timeout(MAX_LAG, mirror.catch_up(revision)).await;
         Ok(mirror)
     }
 

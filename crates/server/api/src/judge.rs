@@ -77,7 +77,7 @@ impl Judge {
     ) -> Result<Vec<Warning>, ApiError> {
         let change = Arc::new(change);
         if !change.edits.is_empty() && !self.is_contained(Arc::clone(&change)).await? {
-            let cluster = self.api.copy_records(KINDS).await?;
+            let cluster = self.api.current_records(KINDS).await?;
             let context = PlanContext {
                 now: clock::unix_time(),
                 brake_percent: self.api.mirror.brake_percent,

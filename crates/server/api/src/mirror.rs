@@ -110,6 +110,16 @@ impl MirrorHandle {
         let _ = self.revision.wait_for(|reached| *reached >= revision).await;
     }
 
+    /// Waits for a revision that the store has reached, perhaps with a change to the vault or another hidden key.
+    pub(super) async fn catch_up(&mut self, revision: i64) {
+        if *self.revision.borrow() < revision {
+            _ = self
+                .query(move |snapshot| snapshot.request_revision(revision))
+                .await;
+            self.wait_for_revision(revision).await;
+        }
+    }
+
     /// Waits until the snapshot has changed since the last call.
     pub(super) async fn changed(&mut self) -> Result<(), MirrorClosed> {
         self.revision.changed().await.map_err(|_| MirrorClosed)
@@ -130,13 +140,16 @@ impl MirrorTask {
             return;
         };
         let mut snapshot = Snapshot::new(mirror, self.brake_percent);
-        let mut idle_check = idle_check_interval();
+        let (mut idle_check, mut was_asked) = (idle_check_interval(), false);
         loop {
             self.publish_revision(snapshot.cluster().revision);
             tokio::select! {
                 () = snapshot.changed() => {}
-                Some(query) = self.queries.recv() => query(&mut snapshot),
-                _ = idle_check.tick() => if self.close_if_unused() { return },
+                Some(query) = self.queries.recv() => {
+                    was_asked = true;
+                    query(&mut snapshot);
+                }
+                _ = idle_check.tick() => if !std::mem::take(&mut was_asked) && self.close_if_unused() { return },
             }
         }
     }

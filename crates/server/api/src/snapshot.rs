@@ -1,9 +1,12 @@
 //! A snapshot of the cluster that follows the registry, with the scheduler's explanations.
 
+use std::sync::Arc;
+
 use model::ChangeSet;
 use model::Cluster;
 use records::Mirror;
 use scheduler::{Explainer, PlanContext};
+use unitfile::UnitName;
 
 use crate::clock;
 
@@ -34,6 +37,17 @@ impl Snapshot {
         self.mirror.cluster()
     }
 
+    /// The records, for work that takes long.
+    pub(super) fn share(&self) -> Arc<Cluster> {
+        self.mirror.share()
+    }
+
+    pub(super) fn request_revision(&self, revision: i64) {
+        if self.cluster().revision < revision {
+            self.mirror.request_progress();
+        }
+    }
+
     /// The records with an up-to-date explainer. Costs as much as has changed since the last call.
     pub(super) fn explain(&mut self) -> (&Cluster, &Explainer) {
         let context = self.plan_context();
@@ -43,12 +57,17 @@ impl Snapshot {
         (self.mirror.cluster(), &self.explainer)
     }
 
-    /// The problems that the records and the conditions show.
-    pub(super) fn problems(&mut self, failures: usize) -> Vec<api_types::v2::Problem> {
+    /// The problems that the records and the conditions show for the machines and for some units.
+    pub(super) fn problems(
+        &mut self,
+        is_selected: &dyn Fn(&UnitName) -> bool,
+        failures: usize,
+    ) -> Vec<api_types::v2::Problem> {
         self.explain();
         diagnosis::problems(
             self.mirror.cluster(),
             &mut self.explainer,
+            is_selected,
             failures,
             clock::unix_time(),
         )

@@ -178,7 +178,7 @@ impl Api {
             RecordKind::Sets,
             RecordKind::DeploymentParts,
         ];
-        let cluster = self.read_records(&kinds).await?;
+        let cluster = self.current_records(&kinds).await?;
         let machines = self.machine_addresses(&cluster);
         Ok(check_addresses(&changes, &cluster, &machines))
     }

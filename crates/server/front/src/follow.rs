@@ -1,91 +1,177 @@
-//! Reads the records of the front and of the units, and confirms that they are current.
+//! Reads the records of the front and the domains of the units, and confirms that they are current.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use address::boot_time;
-use front_plan::{Front, PREFIX, Records};
+use front_plan::table::Table;
+use front_plan::{Front, Key, PREFIX, Records};
 use members::Vault;
-use model::Cluster;
-use records::Registry;
+use model::{Cluster, MachineId};
+use records::{LeaderWatch, Registry};
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
 use crate::View;
+use crate::source::{Source, write_tables};
 
-/// The time between two confirmations.
+/// The time between two confirmations. Those of the leader also renew the seal of its table.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
-
+const LEADER_INTERVAL: Duration = Duration::from_secs(1);
 /// Without a confirmation for this long, the records are out of reach.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
-
-const MIN_PAUSE: Duration = Duration::from_millis(100);
+/// How long a machine waits for the table of the next leader, before it reads all records.
+const GRACE: Duration = Duration::from_secs(2);
+/// Changes are collected for twenty times as long as the previous ones took, within these limits.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
 
 /// When the view was last known to be current, since the boot.
 pub(crate) type Confirmed = Option<Duration>;
 
-/// After an outage, all records are read again: a watch does not tell when it has caught up.
-pub(crate) async fn run(
-    registry: &Registry,
-    vault: &Vault,
-    view: &watch::Sender<View>,
-    confirmed: &watch::Sender<Confirmed>,
-) {
-    loop {
-        let records = watch::Sender::default();
-        tokio::select! {
-            Err(error) = vault.follow(PREFIX, Records::enter, &records) => {
-                tracing::warn!(%error, "cannot read the records of the front");
-                sleep(PING_INTERVAL).await;
-            }
-            _ = follow_until_outage(registry, records.subscribe(), view, confirmed) => {}
+/// Keeps one machine's view of the front up to date.
+pub struct Follower {
+    machine: MachineId,
+    registry: Registry,
+    vault: Vault,
+    started: Instant,
+    /// The latest view.
+    pub view: watch::Sender<View>,
+    /// When the view was last known to be current, since the boot.
+    pub confirmed: watch::Sender<Confirmed>,
+}
+
+impl Follower {
+    /// Creates a follower with an empty view.
+    pub fn new(machine: MachineId, registry: Registry, vault: Vault) -> Self {
+        Follower {
+            machine,
+            registry,
+            vault,
+            started: Instant::now(),
+            view: watch::Sender::default(),
+            confirmed: watch::Sender::default(),
         }
+    }
+
+    /// Never returns. After an outage, everything is read again: a watch does not tell when it has caught up.
+    #[boxed::future]
+    pub async fn run(&self) {
+        self.wait_for_settings().await;
+        loop {
+            let mut leader = LeaderWatch::new(&self.registry);
+            let is_own = |id: Option<MachineId>| id.as_ref() == Some(&self.machine);
+            let leads = is_own(leader.changed().await);
+            // each machine reports each change, and only the leader needs the reports of others
+            let own = [
+                Key::Settings,
+                Key::Account,
+                Key::Site(""),
+                Key::Orders(""),
+                Key::Report(self.machine.as_str()),
+            ]
+            .map(Key::name);
+            let own = own.each_ref().map(String::as_str);
+            let prefixes: &[&str] = if leads { &[PREFIX] } else { &own };
+            let (records, tables) = (watch::Sender::default(), watch::Sender::default());
+            tokio::select! {
+                Err(error) = self.vault.follow(prefixes, Records::enter, &records) => {
+                    tracing::warn!(%error, "cannot read the records of the front");
+                    sleep(PING_INTERVAL).await;
+                }
+                () = write_tables(&self.registry, &self.machine, tables.subscribe()), if leads => {}
+                _ = self.follow_until_outage(leads, records.subscribe(), &tables) => {}
+                () = async { while is_own(leader.changed().await) == leads {} } => {}
+            }
+            self.view
+                .send_if_modified(|view| std::mem::take(&mut view.leads));
+        }
+    }
+
+    /// A cluster that has never had a front needs only this watch.
+    async fn wait_for_settings(&self) {
+        let Vault(records) = &self.vault;
+        let mut settings = records.watch_vault(&Key::Settings.name());
+        while matches!(settings.next().await, (entries, _) if entries.is_empty()) {}
+    }
+
+    /// Reads the domains only while the front is enabled.
+    async fn follow_until_outage(
+        &self,
+        leads: bool,
+        mut records: watch::Receiver<Records>,
+        tables: &watch::Sender<Arc<Table>>,
+    ) -> Option<()> {
+        let publish = |(front, table)| {
+            self.view.send_replace(View {
+                front: Arc::new(front),
+                leads,
+            });
+            tables.send_replace(Arc::new(table));
+        };
+        records.changed().await.ok()?;
+        while !records.borrow().is_enabled() {
+            publish((
+                Front::new(records.borrow().clone(), &Cluster::default()),
+                Table::new(),
+            ));
+            records.changed().await.ok()?;
+        }
+        let (mut source, interval) = if leads {
+            (Source::of_leader(&self.registry).await, LEADER_INTERVAL)
+        } else {
+            // after a restart of fleetd, the routes are about to expire
+            let grace = GRACE.min(self.started.elapsed());
+            (
+                Source::of_other(&self.registry, &self.machine, grace).await,
+                PING_INTERVAL,
+            )
+        };
+        let (mut last, mut next_ping, mut is_changed) = (boot_time(), Instant::now(), true);
+        while records.borrow().is_enabled() && !source.is_obsolete() {
+            let started = Instant::now();
+            if std::mem::take(&mut is_changed) {
+                publish(source.read(records.borrow_and_update().clone()));
+            }
+            let pause = (started.elapsed() * 20).clamp(MIN_PAUSE, MAX_PAUSE);
+            let needs_pings = leads || self.needs_confirmations();
+            if needs_pings && next_ping <= started {
+                let (asked, next) = (boot_time(), Instant::now() + until_multiple_of(interval));
+                let answer = timeout((last + PATIENCE).checked_sub(asked)?, self.registry.ping())
+                    .await
+                    .ok()?;
+                if answer.is_ok() && source.is_connected() {
+                    (last, next_ping) = (asked, next);
+                    self.confirmed.send_replace(Some(asked));
+                    tables.send_modify(|_| {});
+                }
+            }
+            let resume = Instant::now() + pause;
+            while Instant::now() < resume && timeout_at(resume, source.changed()).await.is_ok() {
+                is_changed = true;
+            }
+            if !is_changed {
+                is_changed = tokio::select! {
+                    biased;
+                    () = source.changed() => true,
+                    _ = records.changed() => true,
+                    () = sleep_until(next_ping), if needs_pings => false,
+                };
+            }
+        }
+        Some(())
+    }
+
+    /// A machine outside of the front has no routes. It only has to withdraw its report.
+    fn needs_confirmations(&self) -> bool {
+        let front = &self.view.borrow().front;
+        !front.others.contains(&self.machine)
+            || front.records.reports.contains_key(self.machine.as_str())
     }
 }
 
-/// Reads the units only while the front is enabled.
-async fn follow_until_outage(
-    registry: &Registry,
-    mut records: watch::Receiver<Records>,
-    view: &watch::Sender<View>,
-    confirmed: &watch::Sender<Confirmed>,
-) -> Option<()> {
-    let publish = |records: &Records, cluster: &Cluster| {
-        view.send_replace((
-            Arc::new(Front::new(records.clone(), cluster)),
-            cluster.leader.clone(),
-        ));
-    };
-    records.changed().await.ok()?;
-    while !records.borrow().is_enabled() {
-        publish(&records.borrow(), &Cluster::default());
-        records.changed().await.ok()?;
-    }
-    let mut mirror = registry.mirror().await;
-    let (mut last, mut next_ping, mut is_changed) = (boot_time(), Instant::now(), true);
-    while records.borrow().is_enabled() {
-        let started = Instant::now();
-        if is_changed {
-            publish(&records.borrow_and_update(), mirror.cluster());
-        }
-        let pause = (started.elapsed() * 20).clamp(MIN_PAUSE, PING_INTERVAL);
-        if next_ping <= started {
-            let asked = boot_time();
-            let answer = timeout((last + PATIENCE).checked_sub(asked)?, registry.ping())
-                .await
-                .ok()?;
-            if answer.is_ok() && mirror.is_connected() {
-                (last, next_ping) = (asked, started + PING_INTERVAL);
-                confirmed.send_replace(Some(asked));
-            }
-        }
-        sleep(pause).await;
-        is_changed = tokio::select! {
-            biased;
-            _ = mirror.changed() => true,
-            _ = records.changed() => true,
-            () = sleep_until(next_ping) => false,
-        };
-    }
-    Some(())
+/// All machines ask at the same moments, so that one round among the store's voters answers many of them.
+fn until_multiple_of(interval: Duration) -> Duration {
+    let past = os::time::unix_time().as_secs_f64() % interval.as_secs_f64();
+    interval.saturating_sub(Duration::from_secs_f64(past))
 }

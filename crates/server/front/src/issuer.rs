@@ -10,7 +10,6 @@ use front_plan::{Front, Key, Orders, Task};
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use members::Vault;
-use model::MachineId;
 use tokio::sync::watch;
 use tokio::time::sleep;
 
@@ -20,10 +19,10 @@ use crate::{INTERVAL, View, next};
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Each task writes a record, and that change begins the next task.
-pub(crate) async fn run(machine: &MachineId, vault: &Vault, mut view: watch::Receiver<View>) {
+pub(crate) async fn run(vault: &Vault, mut view: watch::Receiver<View>) {
     let (mut tasks, mut busy) = (FuturesUnordered::new(), BTreeSet::<String>::new());
     loop {
-        let (front, leader) = tokio::select! {
+        let View { front, leads } = tokio::select! {
             latest = next(&mut view) => latest,
             Some(host) = tasks.next() => {
                 busy.remove::<String>(&host);
@@ -31,7 +30,7 @@ pub(crate) async fn run(machine: &MachineId, vault: &Vault, mut view: watch::Rec
                 continue;
             }
         };
-        if leader.as_ref() == Some(machine)
+        if leads
             && front.answers_challenges()
             && let Some((host, task)) = front.next_task(&busy, now())
         {

@@ -6,6 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `follow` | reads the records, and confirms that they are current |
+//! | `source` | where the domains and instances come from: the leader's table, or all records |
 //! | `router` | renews the routes, from the records or from the answers of machines |
 //! | `server` | gives this machine's Caddy the sites that it accepts, and reports |
 //! | `guard` | the service that stops Caddy when the routes expire |
@@ -20,6 +21,7 @@ mod issuer;
 mod keys;
 mod router;
 mod server;
+mod source;
 
 use std::convert::Infallible;
 use std::io;
@@ -30,11 +32,12 @@ use dns::NameFiles;
 use front_plan::Front;
 use futures_util::future::BoxFuture;
 use members::{ClusterHandle, Vault};
-use model::{Machine, MachineId};
+use model::Machine;
 use records::Registry;
 use tokio::sync::watch;
 
 pub use caddy::{adapt, http_port, uninstall};
+pub use follow::Follower;
 pub use front_plan::routes::{Answer, Instance};
 pub use keys::{check_certificate, new_account};
 pub use router::{leave, written_routes};
@@ -42,8 +45,13 @@ pub use router::{leave, written_routes};
 /// How often Caddy is checked, and certificates that have become due are noticed.
 const INTERVAL: Duration = Duration::from_secs(10);
 
-/// The front, and the leader.
-type View = (Arc<Front>, Option<MachineId>);
+/// What a machine knows of the front.
+#[derive(Clone, Default)]
+pub struct View {
+    /// The front. Only the leader's has the other machines and their reports.
+    pub front: Arc<Front>,
+    leads: bool,
+}
 
 /// What the front knows about its machine without the records.
 pub trait ThisMachine: Send + Sync {
@@ -62,23 +70,24 @@ pub async fn run(
     names: Option<NameFiles>,
 ) -> Result<(), Infallible> {
     let (machine, vault) = (cluster.machine.clone(), Vault(cluster.records.clone()));
+    let follower = Follower::new(machine.clone(), registry.clone(), vault.clone());
     let (view, confirmed, duty) = (
-        watch::Sender::default(),
-        watch::Sender::default(),
+        &follower.view,
+        &follower.confirmed,
         watch::Sender::default(),
     );
     let router = router::Router::new(&cluster, &registry, &*local, names.as_ref());
     tokio::select! {
-        () = Box::pin(follow::run(&registry, &vault, &view, &confirmed)) => Ok(()),
+        () = follower.run() => Ok(()),
         () = Box::pin(router.run(view.subscribe(), confirmed.subscribe(), &duty)) => Ok(()),
         () = Box::pin(server::run(&machine, &vault, names.as_ref(), duty.subscribe())) => Ok(()),
-        () = Box::pin(issuer::run(&machine, &vault, view.subscribe())) => Ok(()),
+        () = Box::pin(issuer::run(&vault, view.subscribe())) => Ok(()),
     }
 }
 
 /// Waits for a change, or for the next regular look at an enabled front.
 async fn next(view: &mut watch::Receiver<View>) -> View {
-    let limit = if view.borrow().0.settings.enabled {
+    let limit = if view.borrow().front.settings.enabled {
         INTERVAL
     } else {
         Duration::MAX

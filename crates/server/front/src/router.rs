@@ -77,7 +77,7 @@ impl<'a> Router<'a> {
         duty: &watch::Sender<Duty>,
     ) {
         loop {
-            let front = view.borrow_and_update().0.clone();
+            let front = view.borrow_and_update().front.clone();
             let seen = confirmed
                 .borrow_and_update()
                 .filter(|time| boot_time() < *time + PATIENCE);

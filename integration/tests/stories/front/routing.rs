@@ -45,8 +45,18 @@ fn the_front_closes_without_its_fleetd_and_serves_without_a_quorum() -> Result<(
     run_story("front-closes", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         enable(cluster)?;
-        deploy(cluster, "site", "Global=yes")?;
+        deploy(cluster, "site", "Global=yes\nResolveNames=no")?;
         expect(cluster, "m2", "http://site.test", "site@m2")?;
+        // two sites share a proxy of Caddy, but not its instances
+        deploy(cluster, "other", "Global=yes\nResolveNames=no")?;
+        expect(cluster, "m2", "http://other.test", "other@m2")?;
+        let both = get(&cluster.lab, m2, "http://site.test http://other.test")?;
+        ensure!(
+            both.contains("site@m2") && both.contains("other@m2"),
+            "{both}"
+        );
+        // Caddy's queries do not make the machine follow all records for the zone
+        m2.read(["test", "!", "-e", "/run/fleet/names/zone.json"])?;
         // m1 has the only vote
         m1.freeze("fleetd")?;
         expect(cluster, "m1", "http://site.test", REFUSED)?;

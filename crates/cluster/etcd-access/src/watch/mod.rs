@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use etcd_client::KeyValue;
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{Etcd, Range};
@@ -49,6 +49,7 @@ impl KeyChange {
 pub struct RangeWatch {
     updates: mpsc::Receiver<RangeUpdate>,
     is_connected: Arc<AtomicBool>,
+    progress_wanted: Arc<Notify>,
     task: AbortOnDropHandle<()>,
 }
 
@@ -93,6 +94,7 @@ impl RangeWatch {
         RangeWatch {
             updates,
             is_connected,
+            progress_wanted: task.progress_wanted.clone(),
             task: AbortOnDropHandle::new(tokio::spawn(task.run())),
         }
     }
@@ -112,6 +114,12 @@ impl RangeWatch {
     /// Returns the next update if it has already arrived.
     pub fn try_next(&mut self) -> Option<RangeUpdate> {
         self.updates.try_recv().ok()
+    }
+
+    /// Asks the embedded store for an update with its present revision, which also counts changes outside
+    /// of the range. An etcd is not asked: its answer may overtake changes.
+    pub fn request_progress(&self) {
+        self.progress_wanted.notify_one();
     }
 
     /// Whether the watch is connected, so that changes arrive at once.

@@ -17,7 +17,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use etcd_client::{EventType, WatchOptions, WatchResponse, WatchStream};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use super::{KeyChange, RangeUpdate};
@@ -61,6 +61,7 @@ pub(super) struct WatchTask {
     /// A stream has missed a change, and none has delivered one since.
     has_stalled: bool,
     activity: Arc<Activity>,
+    pub(super) progress_wanted: Arc<Notify>,
 }
 
 /// Why a watch stream ended.
@@ -99,6 +100,7 @@ impl WatchTask {
             is_unverified: false,
             is_outage_logged: false,
             has_stalled: false,
+            progress_wanted: Arc::default(),
         }
     }
 
@@ -197,6 +199,11 @@ impl WatchTask {
                 biased;
                 message = stream.message() => message,
                 end = self.stalled(server), if self.etcd.is_external() => return end,
+                () = self.progress_wanted.notified(), if !self.etcd.is_external() => {
+                    // the next message reports a failure
+                    _ = stream.request_progress().await;
+                    continue;
+                }
             };
             let end = match message {
                 Ok(Some(response)) => self.handle_response(&response, server).await,
@@ -232,8 +239,8 @@ impl WatchTask {
         if response.created() {
             return self.handle_created(revision, server).await;
         }
-        // a negative id answers a request for progress, which may overtake changes
-        if response.watch_id() < 0 {
+        // a negative id answers a request for progress, which in etcd may overtake changes
+        if response.watch_id() < 0 && self.etcd.is_external() {
             return None;
         }
         self.deliver_changes(response, revision).await

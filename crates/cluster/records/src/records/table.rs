@@ -92,6 +92,9 @@ table! {
     /// Written by the machine that runs `fence_command`, on a lease of its own.
     "fencing/" + MachineId => Fencing;
 
+    /// Written and deleted by the leader. The seal is on a lease of its own.
+    "front/" + String => front_plan::table::Entry;
+
     /// Written by the machine that wins the election, on its lease. The leader deletes it when it
     /// resigns.
     "leader" + () => Leader,

@@ -1,5 +1,6 @@
 //! Leader elections.
 
+use front_plan::table::{Entry, SEAL, Table};
 use model::Change;
 use records::{CommitError, RecordKind};
 
@@ -12,6 +13,7 @@ on_both!(
     resignation_allows_an_election,
     deposed_leader_writes_nothing,
     vacant_leadership_is_reported_at_once,
+    table_of_the_front_counts_only_while_the_leader_renews_it,
 );
 
 async fn next_leader_takes_over_at_once(server: Server) {
@@ -110,4 +112,27 @@ async fn leader_of_a_restored_backup_continues() {
         .commit(&[assign("a.service", "m2", file("a").hash())])
         .await;
     assert!(matches!(refused, Err(CommitError::Deposed)));
+}
+
+async fn table_of_the_front_counts_only_while_the_leader_renews_it(server: Server) {
+    let registry = server.registry().await;
+    lead(&join(&registry, "m1").await).await;
+    let table = Table::from([
+        ("machine/m1".to_owned(), Entry::Serves(true)),
+        (SEAL.to_owned(), Entry::Seal(0)),
+    ]);
+    let mut other = registry.front_table_writer(id("m2")).await;
+    other.write(&table).await.unwrap();
+    let mut watch = registry.watch_front_table("").await;
+    assert!(watch.entries.is_empty());
+
+    let mut leader = registry.front_table_writer(id("m1")).await;
+    leader.write(&table).await.unwrap();
+    while !watch.is_sealed() {
+        soon("the seal", watch.changed()).await;
+    }
+    assert_eq!(watch.entries, table);
+    while watch.is_sealed() {
+        soon("the end of the seal", watch.changed()).await;
+    }
 }

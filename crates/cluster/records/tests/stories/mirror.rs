@@ -356,3 +356,23 @@ pub(crate) async fn until(
     })
     .await;
 }
+
+#[tokio::test]
+async fn mirror_reaches_the_revision_of_a_hidden_record_on_request() {
+    let server = Server::store().await;
+    let registry = server.registry().await;
+    let mut mirror = registry.mirror().await;
+    let entry = records::VaultEntry {
+        name: "secret".to_owned(),
+        revision: 0,
+        value: Some(vec![1]),
+    };
+    registry
+        .hidden_identity_records()
+        .put_vault_entry(entry)
+        .await
+        .unwrap();
+    mirror.request_progress();
+    assert!(soon("the progress", mirror.changed()).await.is_empty());
+    assert_eq!(mirror.cluster().revision, registry.ping().await.unwrap());
+}

@@ -454,7 +454,7 @@ impl TestMachine {
 
     pub(crate) fn published_states(&self) -> BTreeMap<UnitName, UnitState> {
         let states = &self.mirror.cluster().unit_states;
-        let mine = |(name, rows): (&UnitName, &BTreeMap<_, UnitState>)| {
+        let mine = |(name, rows): (&UnitName, &model::MachineStates)| {
             Some((name.clone(), rows.get(&id())?.clone()))
         };
         states.iter().filter_map(mine).collect()

@@ -50,5 +50,6 @@ pub(crate) fn run(cluster: &mut Cluster, unit: &str, machine: &str, options: &st
 /// Returns the state of a unit on its first machine.
 pub(crate) fn state<'a>(cluster: &'a mut Cluster, unit: &str) -> &'a mut UnitState {
     let states = cluster.unit_states.get_mut(unit).unwrap();
-    states.values_mut().next().unwrap()
+    let machine = states.keys().next().unwrap().clone();
+    states.get_mut(&machine).unwrap()
 }

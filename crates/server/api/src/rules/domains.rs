@@ -18,14 +18,20 @@ impl Owners {
     pub(super) fn of(cluster: &Cluster, changed: &BTreeSet<UnitName>) -> Owners {
         let mut owners = BTreeMap::new();
         let mut add = |unit: &UnitName, version: Hash, set: Option<&str>| {
-            let file = cluster
-                .files
-                .get(&version)
-                .filter(|it| it.file.values(SECTION, DOMAIN).next().is_some());
-            if let Some(it) = file
-                .filter(|_| !changed.contains(&Rollout::service(unit)) && !stand_in::has_name(unit))
+            let requirements = match cluster
+                .units
+                .get(unit)
+                .filter(|stored| stored.hash == version)
             {
-                for domain in Requirements::from_unit_file(unit, &it.file).domains {
+                Some(stored) => stored.requirements.clone(),
+                None => cluster
+                    .files
+                    .get(&version)
+                    .filter(|record| record.file.values(SECTION, DOMAIN).next().is_some())
+                    .map(|record| Requirements::from_unit_file(unit, &record.file).into()),
+            };
+            for domain in requirements.iter().flat_map(|options| &options.domains) {
+                if !changed.contains(&Rollout::service(unit)) && !stand_in::has_name(unit) {
                     owners
                         .entry(domain.host().to_owned())
                         .or_insert_with(|| owner(cluster, unit, set));

@@ -103,7 +103,11 @@ impl OrderRequest<'_> {
             .rollouts
             .values()
             .filter_map(|it| it.rollout.as_ref()?.order);
-        let states = self.cluster.unit_states.values().flat_map(BTreeMap::values);
+        let states = self
+            .cluster
+            .unit_states
+            .values()
+            .flat_map(model::MachineStates::values);
         let serials = recorded.chain(rollouts).map(|order| order.serial);
         let latest = serials.chain(states.map(|state| state.order.serial)).max();
         let time = u64::try_from(self.now.as_millis()).unwrap_or(u64::MAX);

@@ -55,8 +55,8 @@ pub(crate) async fn get(
     let cluster = api.read_units(std::slice::from_ref(&name)).await?.cluster;
     if let Some(states) = cluster.unit_states.get(&name) {
         let target = cluster.targets.get(&name);
-        let state_on_target = target.and_then(|machine| states.get_key_value(machine));
-        if let Some((machine, state)) = state_on_target.or_else(|| states.first_key_value()) {
+        let state_on_target = target.and_then(|machine| Some((machine, states.get(machine)?)));
+        if let Some((machine, state)) = state_on_target.or_else(|| states.iter().next()) {
             return Ok(Json::of(&convert::unit_state(&name, machine, state)));
         }
     }

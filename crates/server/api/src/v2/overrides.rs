@@ -1,6 +1,7 @@
 //! `GET /fleet/v2/overrides`: the machines' own drop-ins that override the cluster's unit files, as
 //! `systemctl edit` leaves them. The machines look for them for each request; nothing is stored.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -8,7 +9,6 @@ use api_types::v2::{Override, Overrides};
 use axum::extract::State;
 use axum::http::Uri;
 use futures_util::TryFutureExt;
-use unitfile::UnitName;
 
 use super::machines::address;
 use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
@@ -53,22 +53,29 @@ impl Answer for Overrides {
 async fn find_here(api: &Api, selection: Selection) -> Result<Vec<Override>, ApiError> {
     let (machine, tools) = api.this_machine()?.clone();
     let machine_id = machine.to_string();
-    let found = api.query(move |snapshot| {
-        let cluster = snapshot.cluster();
-        let is_selected = |name: &UnitName| !name.is_template() && selection.has_unit(name);
-        let assignments = cluster.schedule.get(&machine).into_iter().flatten();
-        let selected = assignments.filter(|(name, _)| is_selected(name));
-        let files = selected.filter_map(|(name, assignment)| {
-            let record = cluster.files.get(&assignment.hash)?;
-            Some((name.clone(), record.file.clone()))
-        });
-        (Vec::from_iter(files), address(cluster, &machine))
-    });
-    let (units, primary_ip) = found.await?;
+    // each `apply` asks, which must not make every machine mirror the cluster
+    let failed = |error| ApiError::registry("reading the units of this machine", &error);
+    let own = api
+        .registry
+        .machine_snapshot(&machine)
+        .await
+        .map_err(failed)?;
+    let mut units = own.schedule.get(&machine).cloned().unwrap_or_default();
+    units.retain(|name, _| !name.is_template() && selection.has_unit(name));
+    let hashes = BTreeSet::from_iter(units.values().map(|assignment| assignment.hash));
+    let files = api
+        .registry
+        .files(&Vec::from_iter(hashes))
+        .await
+        .map_err(failed)?;
+    let primary_ip = address(&own, &machine);
     worker::measure(move || {
         let drop_ins = tools.drop_ins();
         let mut overrides = Vec::new();
-        for (unit, file) in &units {
+        for (unit, assignment) in &units {
+            let Some(file) = files.get(&assignment.hash) else {
+                continue;
+            };
             let found = drop_ins.overriding(unit, file).into_iter();
             overrides.extend(found.map(|(path, options)| Override {
                 unit: unit.to_string(),

@@ -1,6 +1,6 @@
 //! `GET /fleet/v2/problems`: what follows from the conditions of the machines.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,9 +40,19 @@ impl Scope {
         self.selection.has_all_units() && self.set.is_none()
     }
 
-    fn has(&self, cluster: &Cluster, unit: &UnitName) -> bool {
-        let set = || cluster.units.get(unit)?.set.as_deref();
-        self.selection.has_unit(unit) && (self.set.is_none() || self.set.as_deref() == set())
+    /// Returns the test of a unit's name.
+    fn in_cluster(&self, cluster: &Cluster) -> impl Fn(&UnitName) -> bool + use<'_> {
+        let of_set = self.set.as_deref().map(|set| {
+            let units = cluster
+                .units
+                .values()
+                .filter(|unit| unit.set.as_deref() == Some(set));
+            BTreeSet::from_iter(units.map(|unit| unit.name.clone()))
+        });
+        move |unit| {
+            of_set.as_ref().is_none_or(|units| units.contains(unit))
+                && self.selection.has_unit(unit)
+        }
     }
 }
 
@@ -95,15 +105,8 @@ impl Api {
         failures: usize,
     ) -> Result<Vec<Problem>, ApiError> {
         let selected = self.query(move |snapshot| {
-            let mut problems = snapshot.problems(failures);
-            let is_selected = |unit: &String| {
-                unit.parse()
-                    .is_ok_and(|unit| scope.has(snapshot.cluster(), &unit))
-            };
-            problems.retain(|problem| {
-                problem.units.is_empty() || problem.units.iter().any(is_selected)
-            });
-            problems
+            let is_selected = scope.in_cluster(snapshot.cluster());
+            snapshot.problems(&is_selected, failures)
         });
         let mut problems = selected.await?;
         problems.retain(|problem| problem.units.iter().all(|unit| reach.contains(unit)));
@@ -172,7 +175,7 @@ fn lists(cluster: &Cluster, scope: &Scope, depth: Recheck) -> BTreeMap<MachineId
     if !cluster.has_checks() {
         return BTreeMap::new();
     }
-    let is_selected = |unit: &UnitName| scope.has(cluster, unit);
+    let is_selected = scope.in_cluster(cluster);
     let mut lists = match depth {
         Recheck::All => diagnosis::machine_checks(cluster, &is_selected),
         Recheck::Needs => BTreeMap::new(),

@@ -138,7 +138,7 @@ pub(crate) async fn promote(
     }
     let promoted = api.registry.promote_deployment(&set, number).await;
     promoted.map_err(|error| ApiError::registry("promoting a deployment", &error))?;
-    let cluster = api.read_records(&[RecordKind::Sets]).await?;
+    let cluster = api.read_set(&set).await?;
     let deployment = deployment(&cluster, &set, number)?;
     if !deployment.phase.is_active() && deployment.phase != Phase::Succeeded {
         return Err(ApiError::conflict(format!(
@@ -154,7 +154,7 @@ pub(crate) async fn history(
     State(api): State<Arc<Api>>,
     Path(set): Path<String>,
 ) -> Result<Json<Vec<v2::Deployment>>, ApiError> {
-    let cluster = api.read_records(&[RecordKind::Sets]).await?;
+    let cluster = api.read_set(&set).await?;
     let deployments = record(&cluster, &set)?.deployments.iter();
     let deployments = deployments.map(|it| v2::Deployment::new(&set, it));
     Ok(Json::of(&deployments.collect::<Vec<_>>()))
@@ -168,7 +168,7 @@ pub(crate) async fn get(
 ) -> Result<Either<Json<v2::Deployment>, Lines<v2::Deployment>>, ApiError> {
     let number = parse_number(&number)?;
     if query.is_on(param::Follow) {
-        let cluster = api.read_records(&[RecordKind::Sets]).await?;
+        let cluster = api.read_set(&set).await?;
         deployment(&cluster, &set, number)?;
         let revision = record(&cluster, &set)?.revision;
         return Ok(Either::Right(follow::stream(&api, set, number, revision)));
@@ -233,9 +233,14 @@ impl Api {
         Ok(jobs.into_iter().filter_map(withdrawn).collect())
     }
 
+    async fn read_set(&self, set: &str) -> Result<Cluster, ApiError> {
+        let read = self.wait_for(self.registry.set_snapshot(set)).await?;
+        read.map_err(|error| ApiError::registry("reading the registry", &error))
+    }
+
     /// Returns the records that deployments are planned with.
-    pub(super) async fn deployment_records(&self) -> Result<Cluster, ApiError> {
-        self.copy_records(DEPLOYMENT_KINDS).await
+    pub(super) async fn deployment_records(&self) -> Result<Arc<Cluster>, ApiError> {
+        self.current_records(DEPLOYMENT_KINDS).await
     }
 }
 

@@ -148,7 +148,10 @@ impl TestRollouts {
         for unit in units {
             let is_global = unit.requirements.as_ref().unwrap().global;
             let states = self.cluster.cluster.unit_states.get(&unit.name);
-            let machines = states.into_iter().flat_map(BTreeMap::keys).cloned();
+            let machines = states
+                .into_iter()
+                .flat_map(model::MachineStates::keys)
+                .cloned();
             let machines: Vec<Option<MachineId>> = if is_global {
                 machines.map(Some).collect()
             } else {

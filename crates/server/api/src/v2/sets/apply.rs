@@ -203,11 +203,10 @@ impl Submission {
         ))
     }
 
-    async fn plan(&self, api: &Api, cluster: Cluster) -> Result<Planned, ApiError> {
+    async fn plan(&self, api: &Api, cluster: Arc<Cluster>) -> Result<Planned, ApiError> {
         if matches!(&self.source, Source::Directory(request) if request.canary) {
             releases::require(&cluster, CANARIES, "--canary")?;
         }
-        let cluster = Arc::new(cluster);
         let mut credentials = KnownCredentials::new(api.latest_credentials().await?);
         let origin = Origin {
             id: uuid::Uuid::new_v4().simple().to_string().into(),

@@ -13,11 +13,18 @@ use crate::v2::stream::follow;
 /// changed.
 pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Lines<v2::Deployment> {
     let (mut content, mut header, mut progress) = (None, None, Vec::new());
+    let mut seen = None;
     follow(api, revision, move |snapshot| {
         let cluster = snapshot.cluster();
         let Some(deployment) = cluster.sets.get(&*set).and_then(|it| it.get(number)) else {
             return Break(Encoded::default());
         };
+        // the states of units change far more often, and do not count
+        let rollouts = cluster.rollouts.values().map(|rollout| rollout.revision);
+        let revisions = (cluster.sets[&*set].revision, rollouts.len(), rollouts.max());
+        if seen.replace(revisions) == Some(revisions) {
+            return Continue(Encoded::default());
+        }
         // the leader ends a deployment whose content is lost
         let content = content
             .get_or_insert_with(|| cluster.deployment_content(deployment).unwrap_or_default());

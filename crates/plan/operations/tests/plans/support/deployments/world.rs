@@ -1,6 +1,5 @@
 //! The records, the leader and the machines together.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -297,7 +296,7 @@ impl World {
         let units = cluster.units.values().map(|unit| {
             let states = cluster.unit_states.get(&unit.name).into_iter();
             let activities = states
-                .flat_map(BTreeMap::values)
+                .flat_map(model::MachineStates::values)
                 .map(|it| it.activity().as_str());
             let activities = activities.collect::<Vec<_>>().join(" ");
             let version = describe(&unit.name, &cluster.files[&unit.hash].file);

@@ -1,0 +1,171 @@
+//! Follows and writes the [table of the front](front_plan::table).
+//!
+//! The seal is on a short lease, which the leader renews only while the table is current. The table of a
+//! leader that hangs therefore stops counting long before another leader is elected.
+
+use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
+use etcd_client::{Compare, CompareOp, Txn};
+use front_plan::table::{Entry, SEAL, Table};
+use model::MachineId;
+use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
+
+use crate::records::{self, Leader};
+use crate::{MAX_TXN_OPS, Registry};
+
+/// A route that an outdated table has confirmed expires while its port is still reserved.
+const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed();
+
+/// A part of the table, as of the last [`changed`](TableWatch::changed).
+pub struct TableWatch {
+    /// The entries. A malformed one counts as deleted.
+    pub entries: Table,
+    /// The lease of the seal, if there is a seal.
+    seal_lease: Option<i64>,
+    revision: i64,
+    registry: Registry,
+    watch: RangeWatch,
+}
+
+/// Writes the table while a machine leads.
+pub struct TableWriter {
+    stored: TableWatch,
+    is_leader: Compare,
+    lease: Option<i64>,
+}
+
+impl Registry {
+    /// Watches the entries whose names begin with `prefix`. Waits for them, through any outage.
+    #[boxed::future]
+    pub async fn watch_front_table(&self, prefix: &str) -> TableWatch {
+        let range = Range::prefix(&self.keyspace.key::<Entry>(&prefix.to_owned()));
+        let mut table = TableWatch {
+            entries: Table::new(),
+            seal_lease: None,
+            revision: 0,
+            registry: self.clone(),
+            watch: RangeWatch::small(self.etcd.clone(), range),
+        };
+        table.changed().await;
+        table
+    }
+
+    /// Reads the table for its writer, through any outage.
+    #[boxed::future]
+    pub async fn front_table_writer(&self, machine: MachineId) -> TableWriter {
+        let leader = records::encode(&Leader { machine });
+        TableWriter {
+            stored: self.watch_front_table("").await,
+            is_leader: Compare::value(self.keyspace.key::<Leader>(&()), CompareOp::Equal, leader),
+            lease: None,
+        }
+    }
+}
+
+impl TableWatch {
+    /// Waits for changes and applies all that have arrived. Cancel safe.
+    pub async fn changed(&mut self) {
+        let first = self.watch.next().await;
+        self.apply(&first);
+        self.catch_up();
+    }
+
+    /// Whether a leader keeps the table current.
+    pub fn is_sealed(&self) -> bool {
+        self.seal_lease.is_some()
+    }
+
+    /// Whether changes arrive at once.
+    pub fn is_connected(&self) -> bool {
+        self.watch.is_connected()
+    }
+
+    fn catch_up(&mut self) {
+        while let Some(update) = self.watch.try_next() {
+            self.apply(&update);
+        }
+    }
+
+    fn apply(&mut self, update: &RangeUpdate) {
+        if update.is_complete {
+            (self.entries, self.seal_lease) = Default::default();
+        }
+        self.revision = update.revision;
+        let keyspace = &self.registry.keyspace;
+        for change in &update.changes {
+            let Some(name) = keyspace.id::<Entry>(change.record.key()) else {
+                continue;
+            };
+            let stored = change.written().and_then(|record| keyspace.decode(record));
+            if name == SEAL {
+                self.seal_lease =
+                    Some(change.record.lease()).filter(|lease| stored.is_some() && *lease != 0);
+            }
+            match stored {
+                Some(stored) => self.entries.insert(name, stored.value),
+                None => self.entries.remove(&name),
+            };
+        }
+    }
+}
+
+impl TableWriter {
+    /// Writes what differs from `table`, and renews the seal. Writes nothing if another machine leads.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time. A part may have been written.
+    #[boxed::future]
+    pub async fn write(&mut self, table: &Table) -> Result<(), Error> {
+        let Registry { etcd, keyspace, .. } = self.stored.registry.clone();
+        self.stored.catch_up();
+        let (stored, seal) = (&self.stored.entries, table.get(SEAL));
+        // new instances come before the former ones go
+        let changed = table
+            .iter()
+            .filter(|(name, entry)| *name != SEAL && stored.get(*name) != Some(entry));
+        let mut writes = Vec::from_iter(changed.map(|(name, entry)| keyspace.put(name, entry)));
+        let mut obsolete = Vec::from_iter(stored.keys().filter(|name| !table.contains_key(*name)));
+        obsolete.sort_by_key(|name| *name != SEAL);
+        writes.extend(
+            obsolete
+                .into_iter()
+                .map(|name| keyspace.delete::<Entry>(name)),
+        );
+        if !self.commit(&writes).await? {
+            return Ok(());
+        }
+        let Some(seal) = seal else { return Ok(()) };
+        let lease = match self.lease {
+            Some(lease) if etcd.renew_lease(lease).await? => lease,
+            _ => etcd
+                .grant_lease(SEAL_SECONDS)
+                .await
+                .map(|(lease, _)| lease)?,
+        };
+        self.lease = Some(lease);
+        if (self.stored.entries.get(SEAL), self.stored.seal_lease) != (Some(seal), self.lease) {
+            self.commit(&[keyspace.put_on_lease(&SEAL.to_owned(), seal, lease)])
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Returns when the watch shows the writes, or false if another machine leads.
+    async fn commit(&mut self, writes: &[etcd_client::TxnOp]) -> Result<bool, Error> {
+        for batch in writes.chunks(MAX_TXN_OPS) {
+            let txn = Txn::new().when([self.is_leader.clone()]).and_then(batch);
+            let response = self
+                .stored
+                .registry
+                .etcd
+                .txn("writing the table of the front", txn)
+                .await?;
+            if !response.succeeded() {
+                return Ok(false);
+            }
+            while self.stored.revision < response.header().map_or(0, |header| header.revision()) {
+                self.stored.changed().await;
+            }
+        }
+        Ok(true)
+    }
+}

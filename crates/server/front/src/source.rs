@@ -1,0 +1,146 @@
+//! Where a machine finds the domains and their instances.
+//!
+//! The leader derives them from all records, and writes them as a [table](front_plan::table). Another machine
+//! reads all records only while no leader keeps that table.
+
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use front_plan::table::{self, Entry, SEAL, SITES, Table};
+use front_plan::{Front, Records};
+use model::MachineId;
+use model::protocol::FRONT_TABLE;
+use records::{Mirror, Registry, TableWatch};
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::follow::PATIENCE;
+
+pub(crate) enum Source {
+    /// This machine leads.
+    Leader(Mirror),
+    Table {
+        /// The entry about this machine.
+        own: TableWatch,
+        /// What that entry said when `sites` was opened.
+        serves: bool,
+        /// Only the seal, if the machine has no front.
+        sites: TableWatch,
+    },
+    /// The leader hangs or is missing, or a machine has an earlier release.
+    Fallback { mirror: Mirror, table: TableWatch },
+}
+
+impl Source {
+    pub(crate) async fn of_leader(registry: &Registry) -> Source {
+        Source::Leader(registry.partial_mirror(table::depends_on).await)
+    }
+
+    /// Gives the leader the time `grace` to seal its table.
+    pub(crate) async fn of_other(
+        registry: &Registry,
+        machine: &MachineId,
+        grace: Duration,
+    ) -> Source {
+        let mut table = registry.watch_front_table(SEAL).await;
+        let sealed = async {
+            while !table.is_sealed() {
+                table.changed().await;
+            }
+        };
+        if timeout(grace, sealed).await.is_err() {
+            tracing::info!("no leader keeps the table of the front: following all records");
+            let mirror = registry.partial_mirror(table::depends_on).await;
+            return Source::Fallback { mirror, table };
+        }
+        let own = registry.watch_front_table(&table::name_of(machine)).await;
+        let serves = has_front(&own);
+        let sites = if serves {
+            registry.watch_front_table(SITES).await
+        } else {
+            table
+        };
+        Source::Table { own, serves, sites }
+    }
+
+    /// Whether the machine must choose its source again.
+    pub(crate) fn is_obsolete(&self) -> bool {
+        match self {
+            Source::Leader(_) => false,
+            Source::Table { own, serves, sites } => !sites.is_sealed() || has_front(own) != *serves,
+            Source::Fallback { table, .. } => table.is_sealed(),
+        }
+    }
+
+    /// Returns the front, and the table that this machine has to write.
+    pub(crate) fn read(&self, records: Records) -> (Front, Table) {
+        match self {
+            Source::Leader(mirror) if mirror.cluster().machine_without(FRONT_TABLE).is_none() => {
+                let front = Front::new(records, mirror.cluster());
+                let table = front.table();
+                (front, table)
+            }
+            Source::Leader(mirror) | Source::Fallback { mirror, .. } => {
+                (Front::new(records, mirror.cluster()), Table::new())
+            }
+            Source::Table { own, sites, .. } => (
+                Front::from_table(records, own.entries.iter().chain(&sites.entries)),
+                Table::new(),
+            ),
+        }
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        match self {
+            Source::Leader(mirror) | Source::Fallback { mirror, .. } => mirror.is_connected(),
+            Source::Table { own, sites, .. } => own.is_connected() && sites.is_connected(),
+        }
+    }
+
+    /// Cancel safe.
+    pub(crate) async fn changed(&mut self) {
+        let (mirror, table) = match self {
+            Source::Leader(mirror) => (mirror, None),
+            Source::Fallback { mirror, table } => (mirror, Some(table)),
+            Source::Table { own, sites, .. } => {
+                return tokio::select! {
+                    () = own.changed() => {}
+                    () = sites.changed() => {}
+                };
+            }
+        };
+        let seal_changed = async {
+            match table {
+                Some(table) => table.changed().await,
+                None => pending().await,
+            }
+        };
+        tokio::select! {
+            () = async { while mirror.changed().await.is_empty() {} } => {}
+            () = seal_changed => {}
+        }
+    }
+}
+
+fn has_front(own: &TableWatch) -> bool {
+    own.entries
+        .values()
+        .any(|entry| *entry == Entry::Serves(true))
+}
+
+/// Writes each table that is sent. Sending the same one again renews its seal, and repeats what has failed.
+pub(crate) async fn write_tables(
+    registry: &Registry,
+    machine: &MachineId,
+    mut tables: watch::Receiver<Arc<Table>>,
+) {
+    let mut writer = registry.front_table_writer(machine.clone()).await;
+    while tables.changed().await.is_ok() {
+        let table = tables.borrow_and_update().clone();
+        let outcome = timeout(PATIENCE, writer.write(&table)).await;
+        if !matches!(outcome, Ok(Ok(()))) {
+            tracing::debug!(?outcome, "cannot write the table of the front");
+        }
+    }
+}

@@ -5,11 +5,12 @@
 //! connection to the store. systemd is simulated, and starts units at once.
 //!
 //! Bytes are those of gRPC messages in both directions, without HTTP/2 and TLS. Left out is what needs
-//! certificates or a real machine: replication between stores, the cluster's port, the list of members,
-//! fence agents and DNS names.
+//! certificates or a real machine: replication between stores, the cluster's port, fence agents and DNS
+//! names. `services` has the network, the front, the alarms and the conditions.
 
 mod host;
 mod phases;
+mod services;
 mod traffic;
 
 use std::time::Duration;
@@ -22,10 +23,10 @@ use testkit::{Rng, determinism};
 #[derive(Debug, Clone, Args)]
 pub struct Options {
     /// Machines of the small cluster
-    #[arg(long, value_name = "N", default_value_t = 300, value_parser = clap::value_parser!(u32).range(10..))]
+    #[arg(long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u32).range(10..))]
     pub small: u32,
     /// Machines of the large cluster
-    #[arg(long, value_name = "N", default_value_t = 3000, value_parser = clap::value_parser!(u32).range(10..))]
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(10..))]
     pub large: u32,
     /// Where the records are
     #[arg(long, value_enum, default_value = "simulated")]
@@ -33,6 +34,9 @@ pub struct Options {
     /// Machines that a rollout updates at a time [default: a tenth]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     pub parallelism: Option<u32>,
+    /// Leave out the members, the network, the front, the alarms and the conditions
+    #[arg(long)]
+    pub bare: bool,
 }
 
 /// Where the records are.
@@ -51,6 +55,8 @@ pub enum StoreKind {
 pub enum Phase {
     /// The machines join within ten seconds.
     Join,
+    /// Ten sites start with three instances each, until all machines serve them. Not in a bare cluster.
+    Serve,
     /// A global unit starts, and three other units for each machine.
     Start,
     /// Nothing changes for two minutes.
@@ -84,8 +90,8 @@ pub struct Cost {
 /// A cluster cannot be created, or a phase does not end.
 pub fn run(options: &Options) -> Result<()> {
     let (small, large) = (options.small, options.large);
-    let of_small = measure(small, options.store, options.parallelism)?;
-    let of_large = measure(large, options.store, options.parallelism)?;
+    let of_small = measure(small, options.store, options.parallelism, options.bare)?;
+    let of_large = measure(large, options.store, options.parallelism, options.bare)?;
     let title = format!("{:?} store; machines:", options.store);
     println!("{title:<38} {small:>10} {large:>10}   ratio");
     for (small, large) in of_small.iter().zip(&of_large) {
@@ -102,7 +108,12 @@ pub fn run(options: &Options) -> Result<()> {
 ///
 /// # Errors
 /// The cluster cannot be created, or a phase does not end.
-pub fn measure(machines: u32, store: StoreKind, parallelism: Option<u32>) -> Result<Vec<Cost>> {
+pub fn measure(
+    machines: u32,
+    store: StoreKind,
+    parallelism: Option<u32>,
+    bare: bool,
+) -> Result<Vec<Cost>> {
     let parallelism = parallelism.unwrap_or(machines / 10);
     let is_simulated = store == StoreKind::Simulated;
     let measure = move || {
@@ -115,7 +126,7 @@ pub fn measure(machines: u32, store: StoreKind, parallelism: Option<u32>) -> Res
             if is_simulated {
                 determinism::start_clocks(|| tokio::time::Instant::now().into_std());
             }
-            Box::pin(phases::run(machines, store, parallelism)).await
+            Box::pin(phases::run(machines, store, parallelism, bare)).await
         })
     };
     let outcome = std::thread::spawn(measure).join();
@@ -126,6 +137,7 @@ impl Phase {
     fn name(self) -> &'static str {
         match self {
             Phase::Join => "join",
+            Phase::Serve => "add sites",
             Phase::Start => "start units",
             Phase::Rest => "rest",
             Phase::RollOut => "roll out",

@@ -34,7 +34,7 @@ fn a_seed_repeats_its_run_exactly() {
 /// Compares bytes, which do not depend on the load of the host.
 #[test]
 fn only_the_traffic_of_the_leader_grows_with_the_machines_and_linearly() {
-    let measure = |machines| scale::measure(machines, StoreKind::Simulated, Some(1)).unwrap();
+    let measure = |machines| scale::measure(machines, StoreKind::Simulated, Some(1), true).unwrap();
     for (small, large) in measure(20).into_iter().zip(measure(60)) {
         let costs = format!("20 machines: {small:?}, 60 machines: {large:?}");
         assert!(small.member_bytes > 0, "{costs}");
@@ -47,6 +47,18 @@ fn only_the_traffic_of_the_leader_grows_with_the_machines_and_linearly() {
         assert!(
             large.member_bytes * 100 <= small.member_bytes * percent,
             "{costs}"
+        );
+    }
+}
+
+/// Each machine reads the record of each member, so the bytes of joining do grow.
+#[test]
+fn a_front_reads_neither_other_units_nor_the_reports_of_other_machines() {
+    let measure = |machines| scale::measure(machines, StoreKind::Simulated, None, false).unwrap();
+    for (small, large) in measure(10).into_iter().zip(measure(30)).skip(1) {
+        assert!(
+            large.member_bytes * 100 <= small.member_bytes * 125,
+            "10 machines: {small:?}, 30 machines: {large:?}"
         );
     }
 }

@@ -278,6 +278,11 @@ impl Daemon {
         let _ = memberships.wait_for(Option::is_some).await;
     }
 
+    /// Returns this machine's membership, while it has one.
+    pub fn membership(&self) -> Option<records::Membership> {
+        self.memberships.borrow().clone()
+    }
+
     /// Returns the check whether the components still work.
     pub fn liveness_check(&self) -> LivenessCheck {
         let liveness = self.liveness.clone();

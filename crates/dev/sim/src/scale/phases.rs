@@ -20,6 +20,7 @@ use tokio_util::sync::CancellationToken;
 use unitfile::{Hash, UnitFile, UnitName};
 
 use super::host::{Server, Worker};
+use super::services::{self, Services};
 use super::traffic::Traffic;
 use super::{Cost, Phase, StoreKind};
 use crate::cluster::create_disks;
@@ -29,6 +30,8 @@ const JOIN_TIME: Duration = Duration::from_secs(10);
 /// Long enough for every machine to compare its states with the records, which it does about once a minute.
 const REST_TIME: Duration = Duration::from_secs(120);
 const UNITS_PER_MACHINE: usize = 3;
+const SITES: usize = 10;
+const INSTANCES_PER_SITE: usize = 3;
 const GLOBAL_UNIT: &str = "agent.service";
 
 /// The lease and the limit of requests in real time. All machines share one thread, and stall together.
@@ -41,6 +44,8 @@ const PHASE_TIMEOUT: Duration = Duration::from_secs(3600);
 /// A cluster. Its fields end in their order: the machines before their store and their disks.
 struct Measured {
     kind: StoreKind,
+    /// None in a bare cluster.
+    services: Option<Arc<Services>>,
     /// The first one leads.
     members: Vec<Member>,
     leader: Worker,
@@ -61,11 +66,27 @@ struct Member {
 }
 
 /// Returns the cost of each phase.
-pub(super) async fn run(machines: u32, kind: StoreKind, parallelism: u32) -> Result<Vec<Cost>> {
+pub(super) async fn run(
+    machines: u32,
+    kind: StoreKind,
+    parallelism: u32,
+    bare: bool,
+) -> Result<Vec<Cost>> {
     let mut cluster = Measured::new(kind).await?;
     let mut costs = Vec::new();
+    if !bare {
+        cluster.services = Some(
+            Services::enable(&cluster.registry, &machine_id(0)?)
+                .await?
+                .into(),
+        );
+    }
     cluster.join(machines).await?;
     costs.push(cluster.cost(Phase::Join)?);
+    if !bare {
+        cluster.add_sites().await?;
+        costs.push(cluster.cost(Phase::Serve)?);
+    }
     cluster.start_units(parallelism).await?;
     costs.push(cluster.cost(Phase::Start)?);
     sleep(REST_TIME).await;
@@ -87,6 +108,7 @@ impl Measured {
         registry.ping().await?;
         let mut cluster = Measured {
             kind,
+            services: None,
             members: Vec::new(),
             leader: Worker::start(kind).await?,
             others: Worker::start(kind).await?,
@@ -110,15 +132,49 @@ impl Measured {
         }
         let count = self.members.len();
         self.wait_until(|it| it.scheduled_generations.len() == count)
-            .await
+            .await?;
+        self.wait_for_fronts().await
+    }
+
+    async fn add_sites(&mut self) -> Result<()> {
+        for site in 0..SITES {
+            let file = service_file(&format!(
+                "[X-Fleet]\nPort=http:{}\nDomain=http://site{site}.example.com\n",
+                8000 + site
+            ))?;
+            let instances = (0..INSTANCES_PER_SITE)
+                .map(|number| (format!("site{site}@{number}.service"), &file));
+            self.launch(instances).await?;
+        }
+        self.wait_until(|it| running(it) == SITES * INSTANCES_PER_SITE)
+            .await?;
+        self.wait_for_fronts().await
+    }
+
+    async fn wait_for_fronts(&self) -> Result<()> {
+        let deadline = Instant::now() + PATIENCE * 10;
+        while self.services.is_some()
+            && !services::are_sites_served(&self.registry, self.mirror.cluster()).await?
+        {
+            ensure!(Instant::now() < deadline, "a front lacks sites");
+            sleep(CHECK_INTERVAL * 4).await;
+        }
+        Ok(())
     }
 
     async fn start_units(&mut self, parallelism: u32) -> Result<()> {
         let (global, other) = (global_file(1, parallelism)?, service_file("")?);
         let count = self.members.len() * UNITS_PER_MACHINE;
         let others = (0..count).map(|number| (format!("web@{number:06}.service"), &other));
+        let copies = running(self.mirror.cluster()) + count + self.members.len();
+        self.launch(others.chain([(GLOBAL_UNIT.to_owned(), &global)]))
+            .await?;
+        self.wait_until(|it| running(it) == copies).await
+    }
+
+    async fn launch(&self, units: impl Iterator<Item = (String, &UnitFile)>) -> Result<()> {
         let mut writes = Vec::new();
-        for (name, file) in others.chain([(GLOBAL_UNIT.to_owned(), &global)]) {
+        for (name, file) in units {
             writes.push(UnitWrite {
                 name: UnitName::parse(&name)?,
                 record: UnitRecord::new(file.hash(), DesiredState::Launched),
@@ -128,8 +184,7 @@ impl Measured {
             });
         }
         self.registry.put_units(&writes).await?;
-        let copies = count + self.members.len();
-        self.wait_until(|it| running(it) == copies).await
+        Ok(())
     }
 
     async fn roll_out(&mut self, parallelism: u32) -> Result<()> {
@@ -161,7 +216,7 @@ impl Measured {
             member.power_off.cancel();
         }
         let left = all - all / 10;
-        let copies = all * UNITS_PER_MACHINE + left;
+        let copies = running(self.mirror.cluster()) - all / 10;
         self.wait_until(|it| it.machines.len() == left && running(it) == copies)
             .await
     }
@@ -172,12 +227,12 @@ impl Measured {
             0 => &self.leader,
             _ => &self.others,
         };
-        let id = &Hash::of(&number.to_string()).to_string()[..32];
+        let id = machine_id(number)?;
         let machine = Machine {
             address: format!("10.0.{}.{}", number / 250, number % 250 + 1),
-            boot_id: id.to_owned(),
+            boot_id: id.to_string(),
             protocols: Protocols::SUPPORTED,
-            ..Machine::new(MachineId::parse(id)?)
+            ..Machine::new(id.clone())
         };
         let config = Config {
             agent_ttl: (self.kind != StoreKind::Simulated).then_some(PATIENCE),
@@ -185,13 +240,18 @@ impl Measured {
         };
         let (traffic, power_off) = (Traffic::default(), CancellationToken::new());
         let channel = traffic.channel(self.server.connect(worker));
-        let (disk, is_off) = (self.disks.path().join(id), power_off.clone());
+        let (disk, is_off) = (self.disks.path().join(id.as_str()), power_off.clone());
+        let services = self.services.clone();
         let task = worker.runtime.spawn(async move {
+            let registry = Registry::from_channel(channel, KEY_PREFIX, PATIENCE).await?;
+            if let Some(services) = &services {
+                services.admit(&registry, &machine).await?;
+            }
             let directories = Directories::in_directory(&disk);
             let parts = Parts {
                 config,
                 machine,
-                registry: Registry::from_channel(channel, KEY_PREFIX, PATIENCE).await?,
+                registry: registry.clone(),
                 systemd: Arc::new(FakeSystemd::boot(&directories.units)),
                 tools: Tools::new(Bus::System),
                 directories,
@@ -201,6 +261,12 @@ impl Measured {
                 cluster: None,
             };
             let daemon = Daemon::start(parts).await?;
+            if services.is_some() {
+                daemon.joined().await;
+                let membership = daemon.membership().context("the machine was lost")?;
+                let run = Box::pin(services::run(&registry, &membership, number == 0));
+                is_off.run_until_cancelled(run).await.transpose()?;
+            }
             is_off.cancelled().await;
             daemon.stop(Shutdown::KeepUnits).await;
             Ok(())
@@ -267,9 +333,18 @@ impl Measured {
     }
 }
 
+fn machine_id(number: usize) -> Result<MachineId> {
+    Ok(MachineId::parse(
+        &Hash::of(&number.to_string()).to_string()[..32],
+    )?)
+}
+
 /// Counts the running copies of all units.
 fn running(records: &Cluster) -> usize {
-    let states = records.unit_states.values().flat_map(BTreeMap::values);
+    let states = records
+        .unit_states
+        .values()
+        .flat_map(model::MachineStates::values);
     states
         .filter(|it| it.activity() == Activity::Running)
         .count()

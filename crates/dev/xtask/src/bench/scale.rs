@@ -9,10 +9,10 @@ use crate::{build, deps};
 #[derive(Args)]
 pub(crate) struct Options {
     /// Machines of the small cluster
-    #[arg(long, value_name = "N", default_value = "300")]
+    #[arg(long, value_name = "N", default_value = "100")]
     small: u32,
     /// Machines of the large cluster
-    #[arg(long, value_name = "N", default_value = "3000")]
+    #[arg(long, value_name = "N", default_value = "1000")]
     large: u32,
     /// Machines that the rollout updates at a time [default: a tenth]
     #[arg(long, value_name = "N")]
@@ -20,6 +20,9 @@ pub(crate) struct Options {
     /// Use simulated time, in which leases have their default length
     #[arg(long, conflicts_with = "etcd")]
     simulated: bool,
+    /// Leave out the members, the network, the front, the alarms and the conditions
+    #[arg(long)]
+    bare: bool,
 }
 
 pub(crate) fn run(options: &Options, etcd: bool) -> Result<()> {
@@ -35,7 +38,8 @@ pub(crate) fn run(options: &Options, etcd: bool) -> Result<()> {
     let Options { small, large, .. } = options;
     let parallelism = options.parallelism.map(|it| format!("--parallelism {it}"));
     build::cargo(&format!(
-        "run --release --package sim -- scale --store {store} --small {small} --large {large} {}",
-        parallelism.unwrap_or_default()
+        "run --release --package sim -- scale --store {store} --small {small} --large {large} {} {}",
+        parallelism.unwrap_or_default(),
+        if options.bare { "--bare" } else { "" }
     ))
 }

@@ -12,6 +12,7 @@ use scheduler::{Plan, PlanContext, PlanEvents, Planner};
 use tokio::sync::watch;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep};
 
+use crate::burst::Burst;
 use crate::check_lists::{self, CheckLists};
 use crate::clock::Clock;
 use crate::condition_recorder::ConditionRecorder;
@@ -26,12 +27,10 @@ const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
 /// Shorter intervals are below the resolution of the timer.
 const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
-/// A request for many units arrives in many transactions. While each brings at least this many, the leader
-/// waits for the next: otherwise every machine would get its units two or three at a time.
-const BURST_UNITS: usize = 32;
-/// How long it waits for the next transaction, for each machine, and for all transactions.
-const BURST_GAP_PER_MACHINE: Duration = Duration::from_millis(3);
-const MAX_BURST: Duration = Duration::from_millis(500);
+/// Each look at a deployment judges all its units in progress. The next look follows after this many times
+/// its duration, so that a large deployment advances in batches, and not with the state of each unit.
+const DEPLOYMENT_PAUSE_FACTOR: u32 = 20;
+const MAX_DEPLOYMENT_PAUSE: Duration = Duration::from_millis(250);
 
 /// How long units with a new need wait for the machines to check it. A machine that answers later may get
 /// such a unit, which then fails and moves on.
@@ -61,6 +60,7 @@ pub(crate) async fn lead(
         planner: Planner::default(),
         operations: operations::Planner::default(),
         next_step: None,
+        deployments_due: None,
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -90,6 +90,8 @@ struct Leader<'a> {
     operations: operations::Planner,
     /// When the operations of this round need another look, even if no record changes.
     next_step: Option<Duration>,
+    /// The earliest time of the next look at the deployments.
+    deployments_due: Option<Duration>,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -132,8 +134,11 @@ impl Leader<'_> {
                 .update(self.mirror.event_records_written());
             self.delete_expired_claims().await;
             let revision = self.mirror.cluster().revision;
-            self.next_step = None;
-            for stage in [Stage::Sets, Stage::Services, Stage::Steps] {
+            self.next_step = self.deployments_due.filter(|due| self.clock.now() < *due);
+            if self.next_step.is_none() {
+                self.advance(Stage::Sets).await?;
+            }
+            for stage in [Stage::Services, Stage::Steps] {
                 self.advance(stage).await?;
             }
             let lists = self
@@ -159,19 +164,16 @@ impl Leader<'_> {
 
     /// Follows the records while many units arrive, unless a machine is lost.
     async fn collect_burst(&mut self) {
-        let machines = u32::try_from(self.mirror.cluster().machines.len()).unwrap_or(u32::MAX);
-        let end = self.clock.now() + MAX_BURST;
-        let next_gap = |now| end.min(now + BURST_GAP_PER_MACHINE * machines);
-        let mut deadline = next_gap(self.clock.now());
-        let is_burst = brings_many_units(self.mirror.cluster(), &self.changes);
-        while is_burst && !has_lost_machine(self.mirror.cluster(), &self.changes) {
+        let Some(mut burst) = Burst::begin(self.mirror.cluster(), &self.changes, self.clock.now())
+        else {
+            return;
+        };
+        while !has_lost_machine(self.mirror.cluster(), &self.changes) {
             tokio::select! {
                 biased;
-                () = self.clock.sleep_until(Some(deadline)) => return,
+                () = self.clock.sleep_until(Some(burst.end)) => return,
                 changes = self.mirror.changed() => {
-                    if brings_many_units(self.mirror.cluster(), &changes) {
-                        deadline = next_gap(self.clock.now());
-                    }
+                    burst.observe(self.mirror.cluster(), &changes, self.clock.now());
                     self.changes.merge(changes);
                 }
             }
@@ -303,11 +305,16 @@ impl Leader<'_> {
     /// to another plan.
     async fn advance(&mut self, stage: Stage) -> Result<bool, EndReason> {
         let (cluster, context) = (self.mirror.cluster(), self.plan_context());
+        let started = tokio::time::Instant::now();
         let can_lose_machine = &*self.options.can_lose_machine;
         let plan = self
             .operations
             .plan(stage, cluster, &self.changes, &context, can_lose_machine);
         self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
+        if stage == Stage::Sets {
+            let pause = MAX_DEPLOYMENT_PAUSE.min(started.elapsed() * DEPLOYMENT_PAUSE_FACTOR);
+            self.deployments_due = (pause >= MIN_PLAN_INTERVAL).then(|| self.clock.now() + pause);
+        }
         let mut written = 0;
         for write in &plan.writes {
             match self.leadership.advance(write, cluster).await {
@@ -354,17 +361,6 @@ impl Leader<'_> {
             _ = reconcile_timer.tick() => {}
         }
     }
-}
-
-/// Whether many of the changed units have no machine yet.
-fn brings_many_units(cluster: &Cluster, changes: &ChangeSet) -> bool {
-    let ChangeSet::Items(items) = changes else {
-        return false;
-    };
-    let unplaced = items.iter().filter(|item| {
-        matches!(item, ChangedItem::Unit(unit) if cluster.units.contains_key(unit) && !cluster.targets.contains_key(unit))
-    });
-    unplaced.count() >= BURST_UNITS
 }
 
 /// Whether one of the changed machines was lost without having announced it.

@@ -8,6 +8,7 @@
 //!
 //! The decisions are made by the crate `scheduler`; the engine decides when to ask for them.
 
+mod burst;
 mod campaign;
 mod change_log;
 mod check_lists;

@@ -37,6 +37,11 @@ const MAX_OUTPUT: usize = 200;
 /// check over the loopback interface.
 const TICK: Duration = Duration::from_millis(500);
 
+/// The closed port of a starting unit is tried again after this part of the time since its start, and
+/// at least this pause.
+const CLOSED_PORT_DIVISOR: u32 = 16;
+const CLOSED_PORT_PAUSE: Duration = Duration::from_millis(10);
+
 /// The longest series of successes that is reported together. The first series are shorter.
 const MAX_UNREPORTED: u64 = 64;
 
@@ -151,11 +156,23 @@ impl CheckJob {
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
         let (interval, mut is_redirected) = (self.options.interval, false);
         let (mut unreported, mut series) = (0, 1);
-        let mut due = Instant::now() + ready_by.map_or(self.offset(), |_| Duration::ZERO);
+        let began = Instant::now();
+        let mut due = began + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
-            let is_rare = ready_by.is_none() && interval >= 2 * TICK;
-            sleep_until(if is_rare { self.tick_before(due) } else { due }).await;
+            // a refused connection costs the unit nothing, so it need not wait for the next check
+            let early =
+                Instant::now() + CLOSED_PORT_PAUSE.max(began.elapsed() / CLOSED_PORT_DIVISOR);
+            let is_early = ready_by.is_some() && connector.is_refused && early < due;
+            let time = match ready_by {
+                Some(_) if is_early => early,
+                None if interval >= 2 * TICK => self.tick_before(due),
+                _ => due,
+            };
+            sleep_until(time).await;
             let mut result = self.check(&mut connector, commands).await;
+            if is_early && connector.is_refused {
+                continue;
+            }
             if connector.redirect.is_some() != is_redirected {
                 is_redirected = !is_redirected;
                 self.report_redirect(connector.redirect.as_deref().unwrap_or_default());

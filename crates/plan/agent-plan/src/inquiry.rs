@@ -65,7 +65,12 @@ impl Question {
         };
         match self {
             Question::OtherCopy | Question::Fetch => Pauses::WAITING,
-            Question::Handover | Question::Listing => constant(Duration::from_millis(200)),
+            Question::Handover => constant(Duration::from_millis(200)),
+            // the answer changes with a write that this machine has just begun
+            Question::Listing => Pauses {
+                first: Duration::from_millis(10),
+                longest: Duration::from_millis(200),
+            },
             Question::Desired | Question::Urgency => constant(Duration::from_secs(1)),
             Question::Peers | Question::ReadySince => Pauses {
                 first: Duration::from_secs(1),

@@ -37,6 +37,8 @@ pub(super) struct Connector {
     tls: Option<TlsConnector>,
     /// The redirect in the latest response.
     pub(super) redirect: Option<String>,
+    /// Whether nothing listened at the latest attempt.
+    pub(super) is_refused: bool,
 }
 
 impl Connector {
@@ -75,6 +77,7 @@ impl Connector {
     }
 
     async fn connect(&mut self, address: &ProbeAddress) -> Result<TcpStream, String> {
+        self.is_refused = false;
         let resolved = resolve(address).await;
         let mut candidates =
             resolved.map_err(|error| format!("cannot resolve {}: {error}", address.host))?;
@@ -90,6 +93,7 @@ impl Connector {
             }
         }
         let error = first_error.unwrap_or(io::ErrorKind::AddrNotAvailable);
+        self.is_refused = error == io::ErrorKind::ConnectionRefused;
         Err(format!("cannot connect to {}: {error}", address.authority))
     }
 

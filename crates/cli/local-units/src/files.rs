@@ -45,6 +45,7 @@ pub use changes::describe_changes;
 pub use directory::DirectoryFiles;
 pub(crate) use directory::{UnitFiles, is_added_drop_in, is_drop_in_directory};
 pub use download::download;
+pub(crate) use download::read_manifest;
 pub(crate) use excludes::Excludes;
 pub(crate) use summary::FileType;
 use summary::Summaries;
@@ -69,6 +70,18 @@ pub struct LocalTree {
 }
 
 impl LocalTree {
+    /// A tree whose contents are known without reading them.
+    pub(crate) fn new(manifest: Manifest, sources: HashMap<Digest, PathBuf>) -> LocalTree {
+        LocalTree {
+            digest: Digest::of(&manifest.to_bytes()),
+            manifest,
+            types: BTreeMap::new(),
+            private: Vec::new(),
+            sources,
+            _copies: Vec::new(),
+        }
+    }
+
     /// Reads an image that is in `directory`.
     pub(crate) fn of_image(directory: &Path) -> anyhow::Result<LocalTree> {
         scan::scan(

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `generator` | what podman's generator on a machine says about them |
 //! | `images` | pins their images to digests |
+//! | `local_image` | reads an image from this computer's podman or Docker |
 //! | `sending` | sends images from this computer |
 //! | `image_volumes` | the data that podman deletes with a container |
 //! | `converted` | volumes of `convert` that would hide the data of a relative directory |
@@ -14,6 +15,7 @@ mod converted;
 mod generator;
 mod image_volumes;
 mod images;
+mod local_image;
 mod sending;
 
 use std::collections::BTreeMap;

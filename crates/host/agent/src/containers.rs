@@ -205,10 +205,12 @@ impl Containers {
             .zip(contents)
             .ok_or_else(|| io::Error::other("it was not sent; apply the unit with fleetctl"))?;
         let (reference, podman) = (image.reference(), &self.podman);
-        if podman.has_image(&reference).await {
-            return Ok(());
-        }
-        let _turn = self.loading.lock().await;
+        let _turn = match self.loading.try_lock() {
+            Ok(turn) => turn,
+            // a unit that has its image does not wait for the image of another unit
+            Err(_) if podman.has_image(&reference).await => return Ok(()),
+            Err(_) => self.loading.lock().await,
+        };
         if podman.has_image(&reference).await {
             Ok(())
         } else {

@@ -72,3 +72,62 @@ fn an_image_needs_no_registry_for_an_update_an_undo_and_a_failover() -> Result<(
         Ok(())
     })
 }
+
+mod long {
+    use super::*;
+
+    /// Notes the commands of fleetctl, and refuses those with a word from `/root/refused`.
+    const PODMAN: &str = "#!/bin/sh\necho \"$@\" >>/root/commands\n\
+        echo \"$@\" | grep -qf /root/refused && exit 1\n\
+        exec /usr/bin/podman \"$@\"\n";
+
+    #[test]
+    fn known_layers_are_read_only_if_the_cluster_has_lost_them() -> Result<()> {
+        run("known-layers", 1, |cluster, registry| {
+            let m1 = cluster.machine("m1")?;
+            let shell = |script: &str| m1.read(["sh", "-ec", &format!("cd /root; {script}")]);
+            let apply = |whole_saves: usize| {
+                shell(": >commands; PATH=/root/bin:$PATH fleetctl apply units/shop")?;
+                let commands = shell("cat commands")?;
+                ensure!(
+                    commands.matches("save sha256:").count() == whole_saves,
+                    "{commands}"
+                );
+                shell("fleetctl cat web | grep ImageFiles=")
+            };
+            m1.write_file("/root/bin/podman", PODMAN)?;
+            shell("chmod +x bin/podman; touch refused")?;
+            push(
+                cluster,
+                &registry,
+                "base:1",
+                "exec httpd -f -p 8080 -h /www",
+            )?;
+            cluster.write_unit(
+                "shop/web.container",
+                &WEB.replace("start-first", "stop-first"),
+            )?;
+            build(cluster, "v1")?;
+            apply(1)?;
+
+            for format in ["oci", "docker"] {
+                shell(&format!(
+                    "cd image; echo {format} >index.html; echo HEALTHCHECK CMD true >>Containerfile
+                     podman build -q --format={format} -t shop ."
+                ))?;
+                let from_changes = apply(0)?;
+                shell("fleetctl undo --set shop; echo oci-dir >refused")?;
+                ensure!(apply(1)? == from_changes, "the manifests differ");
+                shell(": >refused")?;
+            }
+
+            shell(
+                "systemctl kill -s STOP fleet; rm /var/lib/fleet/*/objects/*; systemctl kill -s KILL fleet",
+            )?;
+            cluster.wait_active("web.service")?;
+            build(cluster, "v2")?;
+            apply(1)?;
+            wait_for_output(cluster, "exec web cat /www/index.html", "v2").map(drop)
+        })
+    }
+}

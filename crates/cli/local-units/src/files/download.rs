@@ -18,7 +18,7 @@ use super::{LocalTree, format_bar};
 ///
 /// # Errors
 /// The cluster does not have it.
-pub(super) async fn read_manifest(client: &Client, digest: Digest) -> anyhow::Result<Manifest> {
+pub(crate) async fn read_manifest(client: &Client, digest: Digest) -> anyhow::Result<Manifest> {
     Ok(Manifest::parse(&client.manifest(digest).await?)?)
 }
 

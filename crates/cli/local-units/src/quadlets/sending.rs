@@ -1,25 +1,26 @@
 //! Sends images from this computer's podman or Docker (`ImageFrom=`).
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
-use std::{fs, io};
 
 use anyhow::{Context, Result, bail};
 use api_types::warning::WarningKind;
-use client::Client;
+use client::{Client, TransferError};
 use model::content::Digest;
-use os::command;
-use os::program::{NO_LIMIT, Run};
-use quadlet::{IMAGE_DIRECTORY, Quadlet, SentImage};
-use serde::Deserialize;
+use quadlet::{Quadlet, SentImage};
 use terminal::format::short_id;
 use terminal::{output, warnings};
+use tokio::time::timeout;
 use unitfile::{UnitFile, UnitName};
 
 use super::Units;
+use super::local_image::LocalImage;
 use crate::check::{can_run, possible_machines};
-use crate::files::{LocalTree, upload};
+use crate::files::{LocalTree, read_manifest, upload};
+
+/// How long the cluster may look for the list of an earlier image's layers, which it may have lost.
+const MANIFEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What images call the processors that the machines call otherwise.
 const PROCESSORS: [(&str, &str); 4] = [
@@ -36,14 +37,6 @@ pub(super) struct Sender<'a> {
     is_dry_run: bool,
     /// The images that the cluster has, by ID.
     known: BTreeMap<Digest, SentImage>,
-}
-
-/// An entry of `manifest.json` in the archive of an image.
-#[derive(Deserialize)]
-#[serde(rename_all = "PascalCase")]
-struct Saved {
-    config: PathBuf,
-    layers: Vec<PathBuf>,
 }
 
 impl<'a> Sender<'a> {
@@ -68,15 +61,16 @@ impl<'a> Sender<'a> {
         let Some((engine, name)) = quadlet.image_source() else {
             return Ok(None);
         };
-        let image = match inspect(engine, name).await {
-            Ok((id, platform)) => {
-                self.check_platform(unit, quadlet, name, &platform).await?;
-                self.send(engine, name, id)
+        let stored = self.present.get(unit).and_then(|it| Quadlet::of(&it.file));
+        let image = match LocalImage::find(engine, name).await {
+            Ok(local) => {
+                self.check_platform(unit, quadlet, name, &local.platform)
+                    .await?;
+                self.send(name, &local, stored.and_then(|it| it.sent_image()))
                     .await
                     .with_context(|| format!("cannot send the image {name}"))?
             }
             Err(error) => {
-                let stored = self.present.get(unit).and_then(|it| Quadlet::of(&it.file));
                 let stored = stored
                     .filter(|it| it.image_source().is_some_and(|it| it.1 == name))
                     .and_then(|it| it.sent_image());
@@ -120,7 +114,13 @@ impl<'a> Sender<'a> {
         )
     }
 
-    async fn send(&mut self, engine: &str, name: &str, id: Digest) -> Result<SentImage> {
+    async fn send(
+        &mut self,
+        name: &str,
+        local: &LocalImage<'_>,
+        earlier: Option<SentImage>,
+    ) -> Result<SentImage> {
+        let id = local.id;
         if let Some(image) = self.known.get(&id) {
             return Ok(*image);
         }
@@ -129,59 +129,39 @@ impl<'a> Sender<'a> {
             tempfile::tempdir_in(std::env::var_os("TMPDIR").unwrap_or_else(|| "/var/tmp".into()))?;
         let directory = parent.path().join("saved");
         os::file::create_directory(&directory, 0o700)?;
-        save(engine, id, &directory).await?;
-        let tree = LocalTree::of_image(&directory)?;
         if !self.is_dry_run {
             output::eprint(&format!("Image {name} is {}", id.short()));
-            upload(self.client, vec![&tree]).await?;
         }
-        Ok(*self.known.entry(id).or_insert(SentImage {
-            id,
-            files: tree.digest,
-        }))
+        let files = match self.send_changes(local, earlier, &directory).await {
+            Some(sent) => sent?,
+            None => self.upload(&local.save(&directory).await?).await?,
+        };
+        Ok(*self.known.entry(id).or_insert(SentImage { id, files }))
     }
-}
 
-/// Returns the ID and the platform of an image.
-async fn inspect(engine: &str, name: &str) -> Result<(Digest, String)> {
-    let format = "--format={{.Id}} {{.Os}}/{{.Architecture}}";
-    let printed = command!(engine, "image", "inspect", format, "--", name)
-        .run(Duration::from_secs(60))
-        .await?;
-    let (id, platform) = printed.trim().split_once(' ').context("it has no ID")?;
-    Ok((
-        id.trim_start_matches("sha256:").parse()?,
-        platform.to_owned(),
-    ))
-}
-
-/// Writes the configuration and the layers to the [`IMAGE_DIRECTORY`]. Both programs write this kind of archive.
-async fn save(engine: &str, id: Digest, directory: &Path) -> Result<()> {
-    let [unpacked, image] = ["unpacked", IMAGE_DIRECTORY].map(|it| directory.join(it));
-    let ((mut archive, output), target) = (io::pipe()?, unpacked.clone());
-    os::file::widen_pipe(&archive, 1 << 20);
-    let unpacking = tokio::task::spawn_blocking(move || {
-        tar::Archive::new(&mut archive).unpack(target)?;
-        io::copy(&mut archive, &mut io::sink())
-    });
-    // Docker with containerd's store needs the prefix
-    let written = command!(engine, "save", format!("sha256:{id}"))
-        .stdout(output)
-        .run(NO_LIMIT)
-        .await;
-    // either failure causes the other
-    match (written, unpacking.await?) {
-        (Err(first), Err(second)) => return Err(second).context(first),
-        (written, read) => written.and(read)?,
-    };
-    let [saved]: [Saved; 1] = serde_json::from_slice(&fs::read(unpacked.join("manifest.json"))?)?;
-    fs::create_dir(&image)?;
-    for (index, file) in [saved.config].iter().chain(&saved.layers).enumerate() {
-        // a repeated layer is a symbolic link
-        fs::hard_link(
-            unpacked.join(file).canonicalize()?,
-            image.join(format!("{index:04}")),
-        )?;
+    /// Sends an image without reading the layers that it shares with the unit's earlier image. Returns
+    /// `None` if podman cannot omit these layers, or the cluster has lost one of them.
+    async fn send_changes(
+        &self,
+        local: &LocalImage<'_>,
+        earlier: Option<SentImage>,
+        directory: &Path,
+    ) -> Option<Result<Digest>> {
+        let earlier = earlier.filter(|_| local.can_omit_layers())?;
+        let manifest = timeout(MANIFEST_TIMEOUT, read_manifest(self.client, earlier.files));
+        let manifest = manifest.await.ok()?.ok()?;
+        let tree = local.save_changes(&manifest, directory).await.ok()?;
+        match self.upload(&tree).await {
+            Err(error) if matches!(error.downcast_ref(), Some(TransferError::Unknown(_))) => None,
+            sent => Some(sent),
+        }
     }
-    Ok(())
+
+    /// Returns the digest of the manifest.
+    async fn upload(&self, tree: &LocalTree) -> Result<Digest> {
+        if !self.is_dry_run {
+            upload(self.client, vec![tree]).await?;
+        }
+        Ok(tree.digest)
+    }
 }

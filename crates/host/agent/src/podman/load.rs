@@ -27,8 +27,11 @@ impl Podman {
         image: SentImage,
         source: Arc<dyn ContentSource>,
     ) -> io::Result<()> {
-        let manifest = source.fetch(image.files).await.map_err(io::Error::other)?;
-        let present = present_layers().await.unwrap_or_default();
+        let (manifest, present) = tokio::join!(source.fetch(image.files), present_layers());
+        let (manifest, present) = (
+            manifest.map_err(io::Error::other)?,
+            present.unwrap_or_default(),
+        );
         os::file::create_directory(&self.downloads(), 0o700)?;
         let directory = tempfile::tempdir_in(self.downloads())?;
         let path = directory.path().join(DIRECTORY);
@@ -54,11 +57,9 @@ impl Podman {
             NO_LIMIT,
         )
         .await?;
-        let id = loaded.output.trim();
-        podman(&["tag", id, &reference]).await?;
-        // some releases name the image after its directory
-        _ = podman(&["untag", id, &format!("localhost/{DIRECTORY}")]).await;
-        Ok(())
+        podman(&["tag", loaded.output.trim(), &reference])
+            .await
+            .map(drop)
     }
 }
 

@@ -36,6 +36,7 @@ with_each_restic! {
     sftp: 2,
     a_restore_keeps_all_that_files_can_have: 1,
     damage_and_a_unit_that_does_not_start_are_failures: 1,
+    a_large_volume_is_saved_as_it_was_at_the_freeze: 1,
     only_stale_locks_are_removed: 1,
     an_interrupted_dump_is_no_backup: 1,
 }
@@ -133,6 +134,29 @@ fn damage_and_a_unit_that_does_not_start_are_failures(lab: &Lab) -> Result<()> {
     fails(m1, &format!("{RESTORE} --to copy"), "restic")?;
     fails(m1, RESTORE, "restic")?;
     shell(m1, "test ! -e copy; test ! -e /var/lib/db/broken").map(drop)
+}
+
+fn a_large_volume_is_saved_as_it_was_at_the_freeze(lab: &Lab) -> Result<()> {
+    // restic reads the large file between the two others
+    const WRITER: &str = "[Service]\nWorkingDirectory=/var/lib/db\nExecStart=\n\
+        ExecStart=/bin/sh -c 'while sleep 0.01; do echo >>a; echo >>z; done'";
+    let m1 = lab.machine("m1")?;
+    start_db(m1, WRITER)?;
+    shell(
+        m1,
+        &format!("fallocate -l 600M /var/lib/db/large; {USE_DIRECTORY}; {BACK_UP}"),
+    )?;
+    let lines = |file| -> Result<usize> {
+        let dump =
+            format!("{RESTIC} --no-lock dump --tag complete latest /var/lib/db/{file} | wc -l");
+        Ok(shell(m1, &dump)?.trim().parse()?)
+    };
+    let (first, last) = (lines("a")?, lines("z")?);
+    ensure!(
+        last > 0 && [last, last + 1].contains(&first),
+        "{first} and {last} lines"
+    );
+    Ok(())
 }
 
 fn only_stale_locks_are_removed(lab: &Lab) -> Result<()> {

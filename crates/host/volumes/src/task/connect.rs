@@ -16,6 +16,9 @@ use crate::protocol::{Reading, Session, socket_path};
 /// Names the session of `fleetd volume connect`.
 const VARIABLE: &str = "FLEET_SESSION";
 
+/// A pipe of the default size holds only one write of SFTP, which then wakes each process on its way.
+const PIPE_BYTES: usize = 1 << 20;
+
 /// An open session.
 pub(super) type Connection = BufReader<UnixStream>;
 
@@ -56,6 +59,7 @@ pub(super) fn relay(arguments: &[String]) -> Result<()> {
         *remote = arguments.get(2..).unwrap_or_default().to_vec();
     }
     let mut connection = open(&machine, &session)?;
+    os::file::widen_pipe(io::stdin(), PIPE_BYTES);
     let mut stream = connection.get_ref().try_clone()?;
     std::thread::spawn(move || {
         // the other direction reports the end
@@ -92,6 +96,7 @@ pub(super) fn accept() -> Result<File> {
 pub(super) fn hand_over(program: &mut Command) -> Result<()> {
     use std::os::unix::process::CommandExt;
     let path = find(program.as_std().get_program())?;
+    os::file::widen_pipe(io::stdin(), PIPE_BYTES);
     accept()?;
     Err(program.as_std_mut().exec()).with_context(|| format!("cannot run {}", path.display()))
 }

@@ -104,6 +104,8 @@ impl fmt::Display for Location {
 /// A snapshot that restic has made.
 pub(super) struct Stored {
     pub(super) id: String,
+    /// The bytes that the repository lacked, before compression.
+    pub(super) added: u64,
     unread: Option<Failure>,
 }
 
@@ -267,12 +269,13 @@ impl Repository {
         let mut arguments = vec!["backup", "--json", "--quiet", "--host=fleet"];
         arguments.extend(options.iter().map(String::as_str));
         let Finished { output, unread, .. } = self.run_with(&arguments, read_text, proceed)?;
-        let id = output.lines().rev().find_map(|line| {
+        let summary = output.lines().rev().find_map(|line| {
             let message: serde_json::Value = serde_json::from_str(line).ok()?;
-            Some(message["snapshot_id"].as_str()?.to_owned())
+            let added = message["data_added"].as_u64().unwrap_or(0);
+            Some((message["snapshot_id"].as_str()?.to_owned(), added))
         });
-        let id = id.context("restic has stored no snapshot")?;
-        Ok(Stored { id, unread })
+        let (id, added) = summary.context("restic has stored no snapshot")?;
+        Ok(Stored { id, added, unread })
     }
 
     /// Lets the present key open a repository that has a former one. Returns whether it has.

@@ -28,13 +28,22 @@ use crate::task::owners::Owners;
 use crate::task::pool::{Pool, READING};
 use crate::task::prepare::create_work;
 use crate::task::restic::snapshots::{COMPLETE, Content, tags};
-use crate::task::restic::{Kind, Repository, Stored};
+use crate::task::restic::{Kind, Location, Repository, Stored};
 use crate::task::rsync::{TIME_GRANULARITY, VANISHED, distrust};
 use crate::task::{Report, report};
 use crate::unix_time;
 
 /// How much is worth copying to spare the units one second of a freeze.
 const BYTES_PER_SECOND_SAVED: u64 = 512 << 20;
+
+/// About how long restic needs to start, to derive its key and to lock a repository nearby.
+const RESTIC_START: Duration = Duration::from_secs(1);
+
+/// A further pass of restic cannot make such a freeze much shorter.
+const SHORT_FREEZE: Duration = Duration::from_secs(2);
+
+/// For an unchanged file, restic is assumed to need this many times as long as [`survey`].
+const RESTIC_WALK_FACTOR: u32 = 20;
 
 /// The order to back up volumes.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -122,13 +131,11 @@ impl Upload<'_> {
                 && is_installed("rsync")
                 && places.iter().all(fits)
         };
-        // restic needs about a second to start
-        if is_worth_a_copy(Duration::from_secs(1)) {
+        if is_worth_a_copy(RESTIC_START) {
             return self.store_copies();
         }
         let flushed = self.flush()?;
-        if self.has_running_units() {
-            self.pass(None)?;
+        if self.has_running_units() && self.first_pass(flushed)? >= SHORT_FREEZE {
             // the second pass takes about as long as the frozen one would
             let started = Instant::now();
             self.pass(None)?;
@@ -137,6 +144,23 @@ impl Upload<'_> {
             }
         }
         self.store_in_place(flushed)
+    }
+
+    /// Uploads the files while they change. Returns how long a frozen pass would take now.
+    fn first_pass(&mut self, flushed: Duration) -> Result<Duration> {
+        let started = Instant::now();
+        let added = self.pass(None)?.added;
+        let duration = started.elapsed();
+        // only a further pass tells how much of that time is the latency of a distant target
+        if duration < SHORT_FREEZE || matches!(self.repository.location, Location::Outside(_)) {
+            return Ok(duration);
+        }
+        let changed = self.changed_files(flushed)?;
+        let walk = (started.elapsed() - duration) * RESTIC_WALK_FACTOR;
+        let files = changed.iter().flat_map(fs::symlink_metadata);
+        let bytes: f64 = files.map(|file| file.len() as f64).sum();
+        let upload = duration.mul_f64((bytes / added.max(1) as f64).min(1.0));
+        Ok(RESTIC_START + walk + upload)
     }
 
     fn store_copies(&mut self) -> Result<String> {

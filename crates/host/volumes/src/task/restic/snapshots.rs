@@ -170,10 +170,16 @@ impl Repository {
 
     /// Returns when a new backup is on the disk. `restic tag` exits with 0 even if it saves nothing.
     pub(in crate::task) fn confirm(&self, snapshot: &str) -> Result<Listing> {
-        if let Location::Machine(machine) = &self.location {
-            connect::open(machine, &Session::SyncBackups)?;
-        }
-        let listing = self.list()?.unwrap_or_default();
+        let flush = || match &self.location {
+            Location::Machine(machine) => connect::open(machine, &Session::SyncBackups).map(drop),
+            Location::Here | Location::Outside(_) => Ok(()),
+        };
+        let (listing, flushed) = std::thread::scope(|scope| {
+            let flushing = scope.spawn(flush);
+            (self.list(), flushing.join())
+        });
+        flushed.ok().context("cannot flush the backup")??;
+        let listing = listing?.unwrap_or_default();
         ensure!(
             listing
                 .snapshots

@@ -2,10 +2,12 @@
 
 mod address;
 mod apply;
+mod backup;
 mod cluster;
 mod containers;
 mod cpu;
 mod detect;
+mod edit;
 mod exec;
 mod files;
 mod growth;
@@ -67,8 +69,12 @@ enum Benchmark {
     Containers(containers::Options),
     /// Time until a program and 20,000 files are on three machines, beside rsync over SSH
     Files(files::Options),
-    /// Pause of a move with 10 GiB of data beside rsync, and a backup beside restic
+    /// Pause of a move with 10 GiB of data beside rsync
     Volumes(volumes::Options),
+    /// Time of the first backup of a volume and of the next one, beside restic
+    Backup(backup::Options),
+    /// Time line from a changed line in the README's site until all three instances serve it
+    Edit(edit::Options),
     /// Throughput of PostgreSQL on a replicated volume and with Patroni, and its pause and loss at a power cut
     Replicate(replicate::Options),
     /// Time to plan a cluster, without real machines
@@ -140,6 +146,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             names::run(&boot_cluster(options)?)
         }
         Benchmark::Volumes(own_options) => volumes::run(&boot_cluster(options)?, own_options),
+        Benchmark::Backup(own_options) => backup::run(&boot_cluster(options)?, own_options),
+        Benchmark::Edit(own_options) => {
+            deps::ensure(&[deps::MAIN_STORIES])?;
+            edit::run(&boot_cluster(options)?, own_options)
+        }
         Benchmark::Replicate(own_options) => {
             deps::ensure(&[deps::SHOP, deps::SHORT_STORIES])?;
             replicate::run(|| boot_cluster(options), own_options)

@@ -68,7 +68,7 @@ fn timestamp_of(journal: &str, message: &str, unit: &str) -> Result<f64> {
         .with_context(|| format!("journal line without a timestamp: {line:?}"))
 }
 
-fn now() -> Result<f64> {
+pub(super) fn now() -> Result<f64> {
     let since_epoch = SystemTime::now()
         .duration_since(UNIX_EPOCH)
         .context("the clock is before the epoch")?;

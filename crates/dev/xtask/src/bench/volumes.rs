@@ -1,5 +1,4 @@
-//! `bench volumes`: the move of a volume with `VolumeMode=follow` beside rsync over SSH, and its backup
-//! beside restic over SFTP.
+//! `bench volumes`: the move of a volume with `VolumeMode=follow` beside rsync over SSH.
 //!
 //! The unit keeps rewriting one file in a hundred. Without Flotilla, it would pause for the whole copy.
 
@@ -7,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::Args;
-use integration::{Cluster, wait_for};
+use integration::{Cluster, Machine, wait_for};
 
 use super::cpu::peak_memory;
 use super::idle::fleetd_pid;
@@ -32,7 +31,7 @@ while True:
     time.sleep(0.02)
 ";
 
-const SSH: &str = "ssh -o UserKnownHostsFile=/root/.fleetctl/known_hosts";
+pub(super) const SSH: &str = "ssh -o UserKnownHostsFile=/root/.fleetctl/known_hosts";
 
 /// Options of `cargo xtask bench volumes`.
 #[derive(Args)]
@@ -42,11 +41,11 @@ pub(crate) struct Options {
     size: u32,
 }
 
-pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
+/// Starts `data.service` on `m1`, with `size` MiB in `/var/lib/data`.
+pub(super) fn start_writer(cluster: &Cluster, size: u32) -> Result<()> {
     cluster.lab.open_machines()?;
-    let (first, second) = (cluster.machine("m1")?, cluster.machine("m2")?);
+    let first = cluster.machine("m1")?;
     std::fs::write(first.shared_storage().join("writer.py"), WRITER)?;
-    let (size, other) = (options.size, format!("core@{}", second.address()));
     let fill = format!(
         "mkdir /var/lib/data; head -c {size}M /dev/urandom | split -da5 -b{FILE_MIB}M - /var/lib/data/"
     );
@@ -54,22 +53,25 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     cluster.write_unit("data.service", UNIT)?;
     cluster.fleetctl("submit data.service")?;
     cluster.fleetctl("volume adopt --yes --machine m1 data")?;
-    cluster.fleetctl("start data")?;
-    // neither pays for flushing what was written before it
-    let timed = |script: &str| run_script(first, "sync").and_then(|_| run_script(first, script));
+    cluster.fleetctl("start data").map(drop)
+}
 
-    let restic = format!(
-        "export RESTIC_PASSWORD=lab RESTIC_REPOSITORY=sftp:{other}:restic
-         for verb in init 'backup /var/lib/data'; do restic -q -o sftp.command='{SSH} {other} /usr/lib/openssh/sftp-server' $verb || exit; done; sync"
-    );
-    let plain_backup = timed(&restic)?;
-    let backup = timed("fleetctl volume backup data >/root/backup 2>&1")?;
-    let said = String::from_utf8(first.read_file("/root/backup")?)?;
-    let rsync = timed(&format!(
-        "{SSH} {other} rm -r restic && rsync -aHAXS -e '{SSH}' /var/lib/data {other}: && sync"
-    ))?;
+/// Returns the time of a script, which does not pay for flushing what was written before it.
+pub(super) fn timed(machine: &Machine, script: &str) -> Result<Duration> {
+    run_script(machine, "sync")?;
+    run_script(machine, script)
+}
+
+pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
+    let (first, second) = (cluster.machine("m1")?, cluster.machine("m2")?);
+    let (size, other) = (options.size, format!("core@{}", second.address()));
+    start_writer(cluster, size)?;
+    let rsync = timed(
+        first,
+        &format!("rsync -aHAXS -e '{SSH}' /var/lib/data {other}: && sync"),
+    )?;
     run_script(second, "rm -r /home/core/data")?;
-    let moved = timed("fleetctl move data m2 2>/dev/null")?;
+    let moved = timed(first, "fleetctl move data m2 2>/dev/null")?;
     let log = first.shared_storage().join("running");
     let read_pause = || pause(&std::fs::read_to_string(&log)?);
     let pause = wait_for("the unit to write", RECOVERY_TIMEOUT, read_pause)?;
@@ -79,7 +81,6 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     for (work, own, reference, aim) in [
         ("pause of a move", pause, rsync, "0.1"),
         ("all of the move", moved, rsync, "1"),
-        ("first backup", backup, plain_backup, "1"),
     ] {
         let (ratio, own, reference) = (
             ratio(own, reference),
@@ -88,10 +89,6 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         );
         println!("  {work:22} {own:8.1} s {reference:8.1} s  {ratio:.2} (at most {aim})");
     }
-    println!(
-        "  the unit was {}",
-        said.trim().rsplit(", ").next().unwrap_or_default()
-    );
     for machine in cluster.lab.machines() {
         let peak = peak_memory(fleetd_pid(machine)?).context("reading the memory of fleetd")?;
         println!(

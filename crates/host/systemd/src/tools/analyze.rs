@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use os::program::{Run, service};
 use tempfile::TempDir;
 use unitfile::UnitName;
@@ -51,8 +52,8 @@ const ENVIRONMENT: [&str; 5] = [
 /// Includes the time until systemd has started the service.
 const TIMEOUT: Duration = Duration::from_secs(100);
 
-/// The time of one run grows with the square of its units: 7 s for 2,000, and 0.2 s for these.
-const UNITS_PER_RUN: usize = 200;
+/// The time of one run grows with the square of its units: 7 s for 2,000, and 0.2 s for 200.
+const UNITS_PER_RUN: usize = 150;
 
 /// Runs the program for the paths in each argument, and then prints [`END`]: without this line, the
 /// output is not complete.
@@ -79,12 +80,20 @@ impl Tools {
             return Err(io::Error::other("fleetd runs in a session of a user"));
         }
         let directory = write_files(&self.runtime_directory, files)?;
-        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
-        options.extend(ENVIRONMENT.map(|it| format!("--setenv={it}")));
-        options.push(format!("--setenv=END={END}"));
         let prefix = format!("{}/", directory.path().display());
         let paths = Vec::from_iter(units.iter().map(|unit| format!("{prefix}{unit}")));
         let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN).map(|paths| paths.join(" ")));
+        // the command waits for this, and the program uses one processor
+        let halves = runs.chunks(runs.len().div_ceil(2).max(1));
+        let outputs = try_join_all(halves.map(|half| self.verify_in_service(half))).await?;
+        Ok(outputs.concat().replace(&prefix, ""))
+    }
+
+    /// Runs the program once for each list of paths.
+    async fn verify_in_service(&self, runs: &[String]) -> io::Result<String> {
+        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
+        options.extend(ENVIRONMENT.map(|it| format!("--setenv={it}")));
+        options.push(format!("--setenv=END={END}"));
         let mut line = vec!["/bin/sh", "-c", SCRIPT, "sh"];
         line.extend(runs.iter().map(String::as_str));
         let description = "Check unit files for fleetctl";
@@ -92,7 +101,7 @@ impl Tools {
         process.max_output = MAX_BYTES;
         let ended = process.wait(TIMEOUT).await?;
         match ended.output.trim_end().strip_suffix(END) {
-            Some(complete) => Ok(complete.replace(&prefix, "")),
+            Some(complete) => Ok(complete.to_owned()),
             None if ended.errors.is_empty() => {
                 Err(io::Error::other("systemd-analyze did not end in time"))
             }

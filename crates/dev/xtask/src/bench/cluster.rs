@@ -9,7 +9,7 @@ use clap::Args;
 use integration::{Cluster, Counter, Counts, ManyUnits, Submission, wait_for};
 
 use super::script::Script;
-use super::{ENABLE_FRONT, RECOVERY_TIMEOUT, ratio, start};
+use super::{RECOVERY_TIMEOUT, ratio, site, start};
 use rest::Usage;
 
 /// Accepts the alarms.
@@ -22,10 +22,6 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
 HTTPServer(("10.99.0.1", 8000), Handler).serve_forever()
 "#;
-
-/// Gives the fronts something to serve.
-const SITE: &str = "[Service]\nExecStart=/usr/bin/python3 -m http.server ${PORT_HTTP} --directory /srv\n\
-                    [X-Fleet]\nPort=http:auto\nDomain=http://example.com\nStopDelaySec=0\n";
 
 /// Options of `cargo xtask bench cluster`.
 #[derive(Args)]
@@ -45,22 +41,28 @@ pub(crate) struct Options {
     /// Leave out the network, the front and the alarms
     #[arg(long)]
     plain: bool,
+    /// Leave out the two further rounds that count the work for each unit
+    #[arg(long)]
+    no_counts: bool,
 }
 
 /// Prints a table for each number of machines.
 pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) -> Result<()> {
     for &machines in &options.machines {
         let cluster = boot(machines)?;
+        let units = machines * options.units;
+        let reference = start::with_systemctl(&cluster, units, options.rounds)?;
         let _webhook = (!options.plain)
             .then(|| enable_features(&cluster))
             .transpose()?;
-        let units = machines * options.units;
         measure_rest(&cluster, units, options.seconds)?;
-        let times = start::compare(&cluster, units, options.rounds)?;
+        let times = start::with_fleetctl(&cluster, units, options.rounds)?;
         println!("\n{:40}{:>10}{:>10}", "starting", "start", "apply");
-        let ratios = [times.start, times.apply].map(|time| ratio(time, times.systemctl));
+        let ratios = times.map(|time| ratio(time, reference));
         print_row("time, as a multiple of systemctl", ratios);
-        count_work(&cluster, units)?;
+        if !options.no_counts {
+            count_work(&cluster, units)?;
+        }
     }
     Ok(())
 }
@@ -68,21 +70,12 @@ pub(crate) fn run(boot: impl Fn(usize) -> Result<Cluster>, options: &Options) ->
 /// Makes the cluster of the README, with alarms. Returns the program that receives those.
 fn enable_features(cluster: &Cluster) -> Result<Script> {
     let webhook = Script::start(&cluster.lab, WEBHOOK, &[], Stdio::null())?;
-    cluster.ensure_certificates()?;
-    // 1.4.0 has only an open network
-    let can_close = cluster
-        .fleetctl("cluster network enable --help")?
-        .contains("--closed");
-    let closed = if can_close { "--closed" } else { "" };
-    cluster.fleetctl(&format!("cluster network enable --yes {closed}"))?;
-    cluster.fleetctl(ENABLE_FRONT)?;
+    site::deploy(cluster)?;
     wait_for("the webhook", RECOVERY_TIMEOUT, || {
         let enabled =
             cluster.fleetctl("cluster alarms enable --format ntfy http://10.99.0.1:8000/");
         enabled.map_err(|error| format!("{error:#}"))
     })?;
-    cluster.write_unit("site@.service", SITE)?;
-    cluster.fleetctl("start site@1 site@2 site@3")?;
     Ok(webhook)
 }
 

@@ -1,6 +1,4 @@
 //! `bench edit`: from a changed line in the README's site until all three instances serve it.
-//!
-//! The cluster has the closed network and the front of the README. Only the certificate is left out.
 
 mod time_line;
 
@@ -11,11 +9,8 @@ use clap::Args;
 use integration::Cluster;
 
 use self::time_line::{Journal, TimeLine};
-use super::ENABLE_FRONT;
 use super::phases::now;
 use super::script::Script;
-
-const README: &str = include_str!("../../../../../README.md");
 
 /// Options of `cargo xtask bench edit`.
 #[derive(Args)]
@@ -31,12 +26,7 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         // the journal then tells when the server listens
         machine.read(["systemctl", "set-environment", "PYTHONUNBUFFERED=1"])?;
     }
-    cluster.wait_for_votes()?;
-    cluster.fleetctl("cluster network enable --closed --yes")?;
-    cluster.fleetctl(ENABLE_FRONT)?;
-    cluster.write_unit("site/web@.service", &unit_file()?)?;
-    cluster.write_unit("site/index.html", "Hello\n")?;
-    cluster.fleetctl("apply site")?;
+    super::site::deploy(cluster)?;
 
     let fronts = Vec::from_iter(machines.iter().map(|it| it.address().to_string()));
     let fronts = Vec::from_iter(fronts.iter().map(String::as_str));
@@ -61,17 +51,6 @@ pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
         fs::read_to_string(failures)?.lines().count()
     );
     Ok(())
-}
-
-fn unit_file() -> Result<String> {
-    let (_, rest) = README
-        .split_once("# site/web@.service\n")
-        .context("the README has no site")?;
-    let lines = rest
-        .lines()
-        .take_while(|line| line.is_empty() || line.starts_with(' '));
-    let text = Vec::from_iter(lines.map(str::trim)).join("\n");
-    Ok(text.replace("Domain=", "Domain=http://"))
 }
 
 fn edit(cluster: &Cluster, round: u32) -> Result<TimeLine> {

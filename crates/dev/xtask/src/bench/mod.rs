@@ -23,6 +23,7 @@ mod replicate;
 mod scale;
 mod script;
 mod serve;
+mod site;
 mod start;
 mod store;
 mod units;

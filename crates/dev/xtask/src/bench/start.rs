@@ -29,12 +29,12 @@ pub(crate) struct Options {
     units: usize,
 }
 
-/// Runs fleet and systemctl alternately, so that varying load on the host affects both.
 pub(crate) fn run(cluster: &Cluster, options: &Options) -> Result<()> {
     start_one_unit(cluster, options.singles)?;
     start_many_units(cluster, options)
 }
 
+/// Runs fleet and systemctl alternately, so that varying load on the host affects both.
 fn start_one_unit(cluster: &Cluster, repetitions: usize) -> Result<()> {
     let machine = cluster.machine("m1")?;
     let pinned_service = format!("{SLEEP_SERVICE}[X-Fleet]\nMachineID={}\n", machine.id());
@@ -72,11 +72,8 @@ fn start_one_unit(cluster: &Cluster, repetitions: usize) -> Result<()> {
 }
 
 fn start_many_units(cluster: &Cluster, options: &Options) -> Result<()> {
-    let Times {
-        start,
-        apply,
-        systemctl,
-    } = compare(cluster, options.units, options.rounds)?;
+    let systemctl = with_systemctl(cluster, options.units, options.rounds)?;
+    let [start, apply] = with_fleetctl(cluster, options.units, options.rounds)?;
     for (command, time) in [
         ("fleetctl start", start),
         ("fleetctl apply", apply),
@@ -91,29 +88,32 @@ fn start_many_units(cluster: &Cluster, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The median times in which each command starts many units.
-pub(super) struct Times {
-    pub(super) start: Duration,
-    pub(super) apply: Duration,
-    pub(super) systemctl: Duration,
-}
-
-pub(super) fn compare(cluster: &Cluster, units: usize, rounds: usize) -> Result<Times> {
-    let (mut start, mut apply, mut systemctl) = (Vec::new(), Vec::new(), Vec::new());
-    let machines = cluster.lab.machines().len();
-    println!("\n{units} units on {machines} machines, {rounds} rounds");
+/// The median times in which `fleetctl start` and `fleetctl apply` start many units.
+pub(super) fn with_fleetctl(
+    cluster: &Cluster,
+    units: usize,
+    rounds: usize,
+) -> Result<[Duration; 2]> {
+    let (mut start, mut apply) = (Vec::new(), Vec::new());
+    println!("\n{units} units with fleetctl");
     for round in 0..rounds {
         start.push(start_with_fleet(cluster, Submission::Start, round, units)?);
         apply.push(start_with_fleet(cluster, Submission::Apply, round, units)?);
-        systemctl.push(start_with_systemctl(cluster, round, units, "")?);
     }
+    Ok([start, apply].map(median))
+}
+
+/// The median time in which systemctl starts many units, while fleetd is stopped.
+pub(super) fn with_systemctl(cluster: &Cluster, units: usize, rounds: usize) -> Result<Duration> {
+    println!("\n{units} units with systemctl");
+    run_on_all_machines(cluster, "systemctl stop fleet.service")?;
+    let times = (0..rounds).map(|round| start_with_systemctl(cluster, round, units, ""));
+    let times = times.collect::<Result<_>>()?;
     // the cost of the system bus, which systemctl bypasses as root
     start_with_systemctl(cluster, rounds, units, "SYSTEMCTL_FORCE_BUS=1 ")?;
-    Ok(Times {
-        start: median(start),
-        apply: median(apply),
-        systemctl: median(systemctl),
-    })
+    run_on_all_machines(cluster, "systemctl start fleet.service")?;
+    cluster.wait_for_members(cluster.lab.machines().len())?;
+    Ok(median(times))
 }
 
 /// Starts all units with one command, then removes them.
@@ -137,7 +137,7 @@ fn start_with_fleet(
     Ok(duration)
 }
 
-/// Starts an equal share of the units on each machine with systemctl, without fleetd, then removes them.
+/// Starts an equal share of the units on each machine with systemctl, then removes them.
 fn start_with_systemctl(
     cluster: &Cluster,
     round: usize,
@@ -154,7 +154,6 @@ fn start_with_systemctl(
     for machine in cluster.lab.machines() {
         run_script(machine, &write_files)?;
     }
-    run_on_all_machines(cluster, "systemctl stop fleet.service")?;
     let cpu_before = CpuTimes::read(cluster);
     let start = Instant::now();
     run_on_all_machines(
@@ -173,8 +172,6 @@ fn start_with_systemctl(
             "systemctl stop {names}; cd /etc/systemd/system && rm {names} && systemctl daemon-reload"
         ),
     )?;
-    run_on_all_machines(cluster, "systemctl start fleet.service")?;
-    cluster.wait_for_members(cluster.lab.machines().len())?;
     Ok(duration)
 }
 

@@ -12,8 +12,9 @@ use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
 use crate::records::{self, Leader};
 use crate::{MAX_TXN_OPS, Registry};
 
-/// A route that an outdated table has confirmed expires while its port is still reserved.
-const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed();
+/// An election in the store renews every lease, so a seal may last twice this long. A route that an outdated
+/// table has confirmed must expire while its port is still reserved.
+const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
 /// A part of the table, as of the last [`changed`](TableWatch::changed).
 pub struct TableWatch {
@@ -30,7 +31,8 @@ pub struct TableWatch {
 pub struct TableWriter {
     stored: TableWatch,
     is_leader: Compare,
-    lease: Option<i64>,
+    /// The lease for the seal, and its length in seconds.
+    lease: Option<(i64, i64)>,
 }
 
 impl Registry {
@@ -134,15 +136,15 @@ impl TableWriter {
             return Ok(());
         }
         let Some(seal) = seal else { return Ok(()) };
-        let lease = match self.lease {
-            Some(lease) if etcd.renew_lease(lease).await? => lease,
-            _ => etcd
-                .grant_lease(SEAL_SECONDS)
-                .await
-                .map(|(lease, _)| lease)?,
+        let (lease, seconds) = match self.lease {
+            Some((lease, seconds)) if etcd.renew_lease(lease).await? => (lease, seconds),
+            _ => etcd.grant_lease(SEAL_SECONDS).await?,
         };
-        self.lease = Some(lease);
-        if (self.stored.entries.get(SEAL), self.stored.seal_lease) != (Some(seal), self.lease) {
+        self.lease = Some((lease, seconds));
+        let is_sealed =
+            self.stored.entries.get(SEAL) == Some(seal) && self.stored.seal_lease == Some(lease);
+        // an etcd with slow elections grants no lease that is short enough
+        if !is_sealed && seconds <= SEAL_SECONDS {
             self.commit(&[keyspace.put_on_lease(&SEAL.to_owned(), seal, lease)])
                 .await?;
         }

@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 pub const ROUTE_LIFETIME: Duration = Duration::from_secs(15);
 
 /// How long a machine keeps other units from a port that a site has left. The fronts learn of the stop a
-/// moment later, and their routes have expired by the end.
-pub const PORT_RESERVATION: Duration = Duration::from_secs(ROUTE_LIFETIME.as_secs() + 3);
+/// few seconds later at most, and their routes have expired by the end.
+pub const PORT_RESERVATION: Duration = Duration::from_secs(ROUTE_LIFETIME.as_secs() + 6);
 
 /// What a unit asks of the front.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]

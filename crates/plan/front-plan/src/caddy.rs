@@ -154,7 +154,8 @@ impl Server<'_> {
     }
 
     /// Each reload sets up every proxy again. So ordinary sites only name their domain in a variable, and share
-    /// the proxies that follow. Caddy keeps instances and connections apart by the expanded name.
+    /// the proxies that follow. Caddy keeps instances and connections apart by the expanded name, but not
+    /// whose turn it is: a site that asks for `spread` needs a proxy of its own.
     fn hosts(&self) -> Vec<Value> {
         let (mut routes, mut shared) = (Vec::new(), BTreeMap::new());
         for (host, site) in &self.sites.hosts {
@@ -162,12 +163,9 @@ impl Server<'_> {
                 [path]
                     if site.directives.is_empty()
                         && path.prefix.is_empty()
-                        && path.routing.balance != Balance::Sticky =>
+                        && path.routing.balance == Balance::Local =>
                 {
-                    let kind = format!(
-                        "{}-{:?}-{}",
-                        path.is_secure, path.routing.balance, path.routing.is_grpc
-                    );
+                    let kind = format!("{}-{}", path.is_secure, path.routing.is_grpc);
                     shared.entry(kind.clone()).or_insert_with(|| {
                         let mut any = site.clone();
                         any.paths[0].dns_name = "{http.vars.fleet_domain}".to_owned();
@@ -179,7 +177,9 @@ impl Server<'_> {
             };
             routes.push(json!({"match": [{"host": [host]}], "handle": [handler]}));
         }
-        routes.extend(shared.into_iter().map(|(kind, handler)| json!({"match": [{"vars": {"fleet_kind": [kind]}}], "handle": [handler]})));
+        for (kind, handler) in shared {
+            routes.push(json!({"match": [{"vars": {"fleet_kind": [kind]}}], "handle": [handler]}));
+        }
         routes
     }
 

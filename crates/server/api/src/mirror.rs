@@ -149,7 +149,11 @@ impl MirrorTask {
                     was_asked = true;
                     query(&mut snapshot);
                 }
-                _ = idle_check.tick() => if !std::mem::take(&mut was_asked) && self.close_if_unused() { return },
+                _ = idle_check.tick() => {
+                    if !std::mem::take(&mut was_asked) && self.close_if_unused() {
+                        return;
+                    }
+                }
             }
         }
     }

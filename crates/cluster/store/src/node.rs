@@ -118,7 +118,7 @@ pub(crate) struct Retention {
     /// The number of log entries between two checkpoints. A start replays at most this many and one
     /// batch.
     pub(crate) checkpoint_entries: u64,
-    /// After one to two of these periods, all but a tenth of `revisions` and `log_entries` expire.
+    /// After one to two of these periods, all but the latest few revisions and log entries expire.
     pub(crate) period: Duration,
 }
 

@@ -7,6 +7,9 @@ use tokio::time::Instant;
 
 use crate::node::Retention;
 
+/// The most revisions and log entries that never expire. Each may hold a hundred records.
+const MAX_LASTING: u16 = 100;
+
 /// How far the store has come.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Position {
@@ -45,13 +48,13 @@ impl Expiry {
         }
         let expired = std::mem::replace(&mut self.noted, position());
         (self.noted_at, self.expired_revision) = (now, expired.revision);
-        let kept = self.retention.log_entries / 10;
+        let kept = (self.retention.log_entries / 10).min(MAX_LASTING.into());
         Some(expired.index.min(self.noted.index.saturating_sub(kept)))
     }
 
     /// The revision to compact at, if enough revisions have expired to be worth a write.
     pub(super) fn revision_to_compact_at(&self, revision: i64, compacted: i64) -> Option<i64> {
-        let kept = self.retention.revisions / 10;
+        let kept = (self.retention.revisions / 10).min(MAX_LASTING.into());
         let expired = self.expired_revision.min(revision - kept);
         (expired > compacted.max(0) + kept / 10).then_some(expired)
     }
@@ -74,10 +77,10 @@ mod tests {
         assert_eq!(expiry.revision_to_compact_at(8_000, -1), None);
 
         let later = start + retention.period * 2;
-        assert_eq!(expiry.advance(later, burst), Some(8_000));
-        assert_eq!(expiry.revision_to_compact_at(8_000, -1), Some(7_000));
+        assert_eq!(expiry.advance(later, burst), Some(8_900));
+        assert_eq!(expiry.revision_to_compact_at(8_000, -1), Some(7_900));
         // neither a few writes nor the next burst take recent revisions
-        assert_eq!(expiry.revision_to_compact_at(8_050, 7_000), None);
-        assert_eq!(expiry.revision_to_compact_at(15_000, 7_000), Some(8_000));
+        assert_eq!(expiry.revision_to_compact_at(8_005, 7_900), None);
+        assert_eq!(expiry.revision_to_compact_at(15_000, 7_900), Some(8_000));
     }
 }

@@ -17,9 +17,7 @@ use super::member_request::send_on;
 
 const PATH: &str = "/fleet/v2/cluster/reports";
 
-/// The number of members that are asked, and the number of links that each of them tests. They keep
-/// the cost the same in a cluster of any size.
-const MAX_REPORTS: usize = 32;
+/// The number of links that each member tests.
 const MAX_LINKS: usize = 10;
 
 /// Maximum time for a member to test its links and to answer.
@@ -38,6 +36,9 @@ pub struct TimedReport {
 }
 
 impl ClusterHandle {
+    /// The number of members that are asked. It keeps the cost the same in a cluster of any size.
+    pub const MAX_REPORTS: usize = 32;
+
     /// Exists from this machine's alarm about an outage until its message about the end.
     pub const OUTAGE_FILE: &str = "/var/lib/fleet/outage.json";
 
@@ -50,7 +51,7 @@ impl ClusterHandle {
             members: tested.collect(),
         };
         let others = members.iter().filter(|id| **id != self.machine);
-        let others = others.take(MAX_REPORTS - 1);
+        let others = others.take(Self::MAX_REPORTS - 1);
         let others = join_all(others.map(|id| self.ask_for_report(id, &request)));
         let (own, others) = tokio::join!(self.report(&request), others);
         let others = others.into_iter().flatten();

@@ -46,7 +46,7 @@ pub async fn serve(files: NetworkFiles) -> io::Result<()> {
         watch.changed().await?;
     };
     let (mut service, mut filter) = (Service::default(), PacketFilter::default());
-    let mut next_probe = Instant::now();
+    let (mut last_probe, mut next_probe) = (Instant::now(), Instant::now());
     loop {
         // a file that is lost opens nothing
         mesh = files.mesh().read().ok().flatten().unwrap_or(mesh);
@@ -63,8 +63,11 @@ pub async fn serve(files: NetworkFiles) -> io::Result<()> {
             found = service.new_path(&mesh) => found?,
             () = sleep_until(next_probe) => {
                 next_probe = Instant::now() + Paths::interval(&mesh);
-                service.paths.probed(&mesh);
-                service.probe(&mesh, |_| true);
+                if service.paths.is_round_due(&mesh, last_probe.elapsed()) {
+                    last_probe = Instant::now();
+                    service.paths.probed(&mesh);
+                    service.probe(&mesh, |_| true);
+                }
             }
         }
     }

@@ -40,6 +40,14 @@ impl Paths {
         Duration::from_millis(mesh.others.len().max(40) as u64 * 50)
     }
 
+    /// Whether the next round is due, when the previous one is `elapsed` ago. While all members answer, a
+    /// larger network skips rounds for up to ten seconds: its probes grow with the square of its machines.
+    pub fn is_round_due(&self, mesh: &Mesh, elapsed: Duration) -> bool {
+        let has_answered = |id| self.0.get(id).is_some_and(|probes| probes.unanswered == 0);
+        let rest = Duration::from_millis(mesh.others.len().min(25) as u64 * 400);
+        elapsed >= rest || !mesh.others.keys().chain(&mesh.awaited).all(has_answered)
+    }
+
     /// Notes that a probe was sent to each member.
     pub fn probed(&mut self, mesh: &Mesh) {
         self.0

@@ -78,6 +78,13 @@ impl Machine {
                 ids.iter()
                     .for_each(|id| self.paths.answered(&id.parse().unwrap()));
             }
+            ["round-after", seconds] => {
+                let elapsed = std::time::Duration::from_secs(seconds.parse().unwrap());
+                return format!(
+                    "due after {seconds} s: {}\n",
+                    self.paths.is_round_due(mesh, elapsed)
+                );
+            }
             ["unit", name, ref lines @ ..] => {
                 let file = UnitFile::parse(lines.join("\n").as_bytes()).unwrap();
                 self.units.push(name.to_owned());

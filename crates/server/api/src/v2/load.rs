@@ -15,7 +15,7 @@ use model::MachineId;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines, shared_for};
 use crate::error::ApiError;
 use crate::query::{Parameters, Query, param};
 use crate::reach::Reach;
@@ -23,8 +23,6 @@ use crate::response::Json;
 use crate::selection::Selection;
 use crate::{Api, clock, worker};
 
-/// How long a summary is used again. Each open web page asks for it at every change of the cluster.
-const SUMMARY_LIFETIME: Duration = Duration::from_secs(10);
 /// How many machines are asked for their history.
 const HISTORY_MACHINES: usize = 8;
 /// For how many units each of them sends it.
@@ -77,14 +75,26 @@ pub(crate) async fn get(
         return Ok(respond(ask.await?, &reach));
     }
     let mut summary = api.load.summary.lock().await;
+    summary.take_if(|(measured, load)| measured.elapsed() >= summary_lifetime(load));
     let (_, load) = match &mut *summary {
-        Some(recent) if recent.0.elapsed() < SUMMARY_LIFETIME => recent,
+        Some(recent) => recent,
         outdated => {
             let load = ask.await?;
             outdated.insert((Instant::now(), load))
         }
     };
     Ok(respond(load.clone(), &reach))
+}
+
+/// How long a summary is used again. Each open web page asks for it at every change of the cluster.
+fn summary_lifetime(summary: &Load) -> Duration {
+    let is_all_well = summary.errors.is_empty()
+        && summary.nearly_full_disks().next().is_none()
+        && summary
+            .machines
+            .iter()
+            .all(|machine| machine.units.is_empty());
+    shared_for(summary.machines.len(), is_all_well)
 }
 
 fn respond(mut load: Load, reach: &Reach) -> Json<Load> {

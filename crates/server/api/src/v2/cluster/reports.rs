@@ -4,7 +4,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use api_types::v2::{ClusterStatus, Member, MemberReport, ReportRequest, StoreRole};
+use api_types::v2::{
+    ClusterStatus, DiskState, LinkState, Member, MemberReport, ReportRequest, StoreRole,
+};
 use axum::extract::State;
 use members::ClusterHandle;
 use model::MachineId;
@@ -12,12 +14,13 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, timeout};
 
 use crate::Api;
+use crate::ask_machines::shared_for;
 use crate::error::ApiError;
 use crate::request::JsonBody;
 use crate::response::{Json, Opaque};
 
-/// A client that polls gets new reports after this time, and none that are three times as old.
-const RECENT: Duration = Duration::from_secs(10);
+/// While new reports are late, a client that polls gets earlier ones of at most this age.
+const MAX_OVERDUE_AGE: Duration = Duration::from_secs(30);
 /// How long such a client waits for new reports. A member that is off delays them for longer.
 const PATIENCE: Duration = Duration::from_millis(300);
 /// The number of offline members that come before the voters.
@@ -43,6 +46,24 @@ struct Collection {
     /// Which members were online. Reports about another situation are outdated.
     online: Vec<Option<bool>>,
     reports: Vec<MemberReport>,
+}
+
+impl Collection {
+    fn lifetime(&self) -> Duration {
+        let is_well = |report: &MemberReport| {
+            matches!(report.disk, None | Some(DiskState::Works))
+                && report
+                    .links
+                    .iter()
+                    .all(|link| link.state == LinkState::Works)
+                && !report.store.as_ref().is_some_and(|store| store.is_false())
+        };
+        let is_complete = self.reports.len() >= self.online.len().min(ClusterHandle::MAX_REPORTS);
+        shared_for(
+            self.reports.len(),
+            is_complete && self.reports.iter().all(is_well),
+        )
+    }
 }
 
 impl Reports {
@@ -79,16 +100,18 @@ impl Reports {
         cluster: &ClusterHandle,
         status: &ClusterStatus,
     ) -> Vec<MemberReport> {
-        let not_older_than = |age: Duration| {
+        let not_older_than = |age: fn(&Collection) -> Duration| {
             let latest = self.latest.borrow();
-            let latest = latest.as_ref().filter(|it| it.ended.elapsed() < age)?;
+            let latest = latest.as_ref().filter(|it| it.ended.elapsed() < age(it))?;
             (latest.online == online(status)).then(|| latest.reports.clone())
         };
-        if let Some(reports) = not_older_than(RECENT) {
+        if let Some(reports) = not_older_than(Collection::lifetime) {
             return reports;
         }
         let collected = timeout(PATIENCE, self.collect(cluster, status)).await;
-        let reports = collected.ok().or_else(|| not_older_than(RECENT * 3));
+        let reports = collected
+            .ok()
+            .or_else(|| not_older_than(|_| MAX_OVERDUE_AGE));
         reports.unwrap_or_default()
     }
 }

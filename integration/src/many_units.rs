@@ -78,7 +78,7 @@ impl<'a> ManyUnits<'a> {
             Submission::Start => {
                 format!("for verb in unload destroy; do fleetctl $verb {name}@{{1..{count}}}; done")
             }
-            Submission::Apply => "rm ./*.service; fleetctl apply --prune .".to_owned(),
+            Submission::Apply => format!("rm ./*.service; fleetctl apply --prune --set {name} ."),
         })
     }
 

@@ -33,7 +33,7 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 100)]
     units: usize,
     /// Duration of the measurement at rest in seconds
-    #[arg(long, default_value_t = 30)]
+    #[arg(long, default_value_t = 60)]
     seconds: u64,
     /// How often to start the units
     #[arg(long, default_value_t = 3)]

@@ -141,7 +141,11 @@ fn state(status: HealthStatus, restarts: u32, recovering: bool) -> UnitState {
 /// Returns whether `web@2.service` fails together with the others, and which unit is ahead of it.
 fn peers_of_second(instances: &[UnitState]) -> (bool, Option<String>) {
     let machine = MachineId::parse("m1").unwrap();
-    let on_machine = |state: &UnitState| BTreeMap::from([(machine.clone(), state.clone())]);
+    let on_machine = |state: &UnitState| {
+        let mut states = model::MachineStates::default();
+        states.set(machine.clone(), Some(state.clone()));
+        states
+    };
     let mut states = BTreeMap::from([(name("db@1.service"), on_machine(&instances[0]))]);
     for (number, state) in (1..).zip(instances) {
         states.insert(name(&format!("web@{number}.service")), on_machine(state));

@@ -11,7 +11,7 @@ use crate::bench::cpu::{SERVICES, own_memory, program_time, resident_memory};
 use crate::bench::idle::{fleetd_cpu_time, fleetd_pid};
 
 /// The time after a change in which fleetd may still return memory and close connections.
-const SETTLE_TIME: Duration = Duration::from_secs(15);
+const SETTLE_TIME: Duration = Duration::from_secs(25);
 
 /// What a machine uses at rest.
 pub(super) struct Usage {

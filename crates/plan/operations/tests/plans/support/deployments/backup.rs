@@ -55,7 +55,7 @@ impl World {
     /// The machines replace their restored states, and write lost files and credentials back.
     fn report_units(&mut self, present: &Cluster) {
         for (unit, states) in self.cluster().unit_states.clone() {
-            for machine in states.into_keys() {
+            for (machine, _) in states {
                 self.apply(RecordChange::UnitState(unit.clone(), machine, None));
             }
         }

@@ -12,7 +12,8 @@ use super::start::{millis, run_script};
 /// `add N` applies a set with one domain. Three in ten have a namespace, and as many a volume.
 const ADD: &str = r#"add() {
     mkdir -p /root/app$1; cd /root/app$1
-    printf '%s\n' [Service] 'ExecStart=/bin/sleep infinity' Environment=V=$RANDOM [X-Fleet] Port=http:auto \
+    printf '%s\n' [Service] 'ExecStart=/bin/busybox httpd -f -p ${PORT_HTTP} -h /srv' \
+        Environment=V=$RANDOM [X-Fleet] Port=http:auto \
         Domain=http://app$1.example.com UpdateSettleSec=0 StopDelaySec=0 >web$1.service
     case $1 in
     *[1-3]) export FLEETCTL_NAMESPACE=team$1 ;;

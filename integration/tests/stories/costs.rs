@@ -51,8 +51,9 @@ fn start_with_ports_and_a_failure(cluster: &Cluster) -> Result<()> {
     let output = cluster.try_fleetctl(&format!("start broken {instances}"))?;
     let errors = String::from_utf8_lossy(&output.stderr);
     ensure!(
-        errors.contains("broken.service") && !errors.contains("web@"),
-        "{output:?}"
+        errors.contains("Failed to find an active unit broken.service")
+            && errors.matches("Failed to find").count() == 1,
+        "{errors}"
     );
     let variables = machine.read(["systemctl", "show", "-P", "Environment", "web@*"])?;
     ensure!(variables.matches("PORT_HTTP=").count() == 20, "{variables}");

@@ -38,7 +38,7 @@ use terminal::{output, warnings};
 use unit_directory::{DesiredUnit, FileKind, SourceFile};
 use unitfile::UnitName;
 
-use self::places::{Places, named_in};
+use self::places::{Places, at_origin, named_in};
 use crate::files::{DirectoryFiles, is_added_drop_in};
 use crate::problem::format_problem;
 pub use templates::template_mistakes;
@@ -140,7 +140,11 @@ pub async fn check(
     let (paths, mut request) = request(files);
     request.instances = instances::to_check(client, &places, &units).await;
     let mut check = Check::default();
-    check.add(directory, templates::problems(&places, &units));
+    let locate = |problem| at_origin(files, problem);
+    check.add(
+        directory,
+        templates::problems(&places, &units).into_iter().map(locate),
+    );
     check.tolerated = check
         .problems
         .iter()
@@ -155,7 +159,7 @@ pub async fn check(
             }
         }
     }
-    check.add(directory, problems);
+    check.add(directory, problems.into_iter().map(locate));
     check
 }
 

@@ -164,6 +164,7 @@ pub async fn check_replacement(
         kind: FileKind::Unit(unit.clone()),
         path: PathBuf::new(),
         link_target: None,
+        parts: Vec::new(),
     });
     if found.is_empty() {
         return Ok(());

@@ -41,6 +41,7 @@ fn meaning(link: &Path, units: &BTreeMap<&UnitName, &SourceFile>) -> Option<Vec<
         files.push(SourceFile {
             content: source.content.clone(),
             link_target: Some(template),
+            parts: Vec::new(),
             // beside the template, since `Files=` is relative to the unit file
             ..SourceFile::new(source.path.with_file_name(name.as_str())).ok()?
         });

@@ -76,7 +76,7 @@ pub use quadlets::{
 };
 pub use refusal::Refusal;
 pub use scale::{ScaleError, Scaling, scale};
-pub use source_file::{CREDENTIALS, FileKind, SourceFile, is_optional_credential};
+pub use source_file::{CREDENTIALS, FileKind, SourceFile, SourcePart, is_optional_credential};
 pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;
 pub use variables::{

@@ -22,7 +22,7 @@ use api_types::v2::FileProblem;
 use quadlet::{Implied, Quadlet};
 use unitfile::{UnitFile, UnitName, parse_source};
 
-use crate::{FileKind, SourceFile};
+use crate::{FileKind, SourceFile, SourcePart};
 pub use sources::is_quadlet_source;
 
 /// What is at a path below the directory.
@@ -74,8 +74,8 @@ struct Member {
     path: PathBuf,
     /// The source, followed by its drop-ins.
     text: String,
-    /// The number of lines of the source.
-    own_lines: usize,
+    /// Where the source and each drop-in are in `text`.
+    parts: Vec<SourcePart>,
     /// The options of `text`, and those of the drop-ins of its service.
     quadlet: Quadlet,
     service: UnitName,
@@ -142,7 +142,11 @@ impl Member {
                 path: self.path.display().to_string(),
                 line: line
                     .map(|it| it.line)
-                    .filter(|it| *it <= self.own_lines)
+                    .filter(|line| {
+                        self.parts
+                            .first()
+                            .is_some_and(|source| source.lines.contains(line))
+                    })
                     .unwrap_or(0),
                 error: severity == Severity::Error,
                 message: problem.message.clone(),
@@ -164,6 +168,7 @@ impl Member {
             path: self.path,
             kind: FileKind::Unit(self.service),
             link_target: None,
+            parts: self.parts,
         }
     }
 }

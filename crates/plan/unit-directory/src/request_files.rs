@@ -74,12 +74,14 @@ fn source_file(file: &DirectoryFile) -> Result<SourceFile, Refusal> {
                 kind: FileKind::Other,
                 content: Vec::new(),
                 link_target: None,
+                parts: Vec::new(),
             });
         }
     };
     Ok(SourceFile {
         content,
         link_target: UnitName::parse(&file.link).ok(),
+        parts: Vec::new(),
         ..SourceFile::new(path).map_err(|error| Refusal::of_all([error]))?
     })
 }

@@ -1,5 +1,6 @@
 //! The files below a directory, and what each is to systemd.
 
+use std::ops::Range;
 use std::path::{Component, Path, PathBuf};
 
 use model::credentials::is_credential_name;
@@ -28,6 +29,17 @@ pub struct SourceFile {
     pub content: Vec<u8>,
     /// The unit of the directory that the file is a link to.
     pub link_target: Option<UnitName>,
+    /// The files from which the content was assembled, such as a Quadlet and its drop-ins. Empty if
+    /// the content is that of `path`.
+    pub parts: Vec<SourcePart>,
+}
+
+/// A file whose text is a part of a [`SourceFile`].
+#[derive(Debug, Clone)]
+pub struct SourcePart {
+    pub(crate) path: PathBuf,
+    /// The numbers that its lines have in the assembled content.
+    pub(crate) lines: Range<usize>,
 }
 
 /// What a file is to systemd.
@@ -59,7 +71,18 @@ impl SourceFile {
             path,
             content: Vec::new(),
             link_target: None,
+            parts: Vec::new(),
         })
+    }
+
+    /// Returns the file and the line in which the author wrote a line of the content, or `None` if
+    /// fleetctl has added that line.
+    pub fn origin(&self, line: usize) -> Option<(&Path, usize)> {
+        if self.parts.is_empty() {
+            return Some((&self.path, line));
+        }
+        let part = self.parts.iter().find(|part| part.lines.contains(&line))?;
+        Some((&part.path, line - part.lines.start + 1))
     }
 
     /// Parses a unit file or a drop-in.

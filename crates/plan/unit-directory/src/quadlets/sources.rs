@@ -9,7 +9,7 @@ use quadlet::{Implied, Quadlet, QuadletKind, QuadletName};
 use unitfile::{UnitFile, UnitName, UnitType, decode_lossy, drop_in_targets};
 
 use super::Member;
-use crate::{CREDENTIALS, FileKind, SourceFile, instance_number};
+use crate::{CREDENTIALS, FileKind, SourceFile, SourcePart, instance_number};
 
 /// Whether a file may be a Quadlet or a drop-in of one, so that its content is needed.
 pub fn is_quadlet_source(file: &SourceFile) -> bool {
@@ -61,6 +61,24 @@ pub(super) fn take(files: &mut Vec<SourceFile>, problems: &mut Vec<FileProblem>)
     members
 }
 
+/// Joins the texts of files, and notes which lines come from which file.
+fn concatenate(files: &[&SourceFile]) -> (String, Vec<SourcePart>) {
+    let (mut text, mut parts) = (String::new(), Vec::new());
+    for file in files {
+        if !parts.is_empty() {
+            // an empty line ends a continuation at the end of the previous file
+            text += "\n\n";
+        }
+        let first_line = text.lines().count() + 1;
+        text += &decode_lossy(&file.content);
+        parts.push(SourcePart {
+            path: file.path.clone(),
+            lines: first_line..text.lines().count() + 1,
+        });
+    }
+    (text, parts)
+}
+
 /// The plain services that require one of the Quadlets or that one of them requires, directly or through
 /// others. For their placement, they count as containers without podman's section.
 pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Member> {
@@ -80,7 +98,7 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
         (service.unit_type() == UnitType::Service).then(|| Member {
             path: source.path.clone(),
             text: String::new(),
-            own_lines: 0,
+            parts: Vec::new(),
             quadlet: Quadlet { name, file },
             service: service.clone(),
             is_plain: true,
@@ -250,11 +268,11 @@ impl<'a> Reader<'a> {
             .chain(&later)
             .flat_map(UnitFile::options);
         let file = UnitFile::from_options(options.cloned().collect()).unwrap_or(own);
-        let texts = Vec::from_iter(files.iter().map(|file| decode_lossy(&file.content)));
+        let (text, parts) = concatenate(&files);
         Some(Member {
             path: source.path.with_file_name(name.to_string()),
-            own_lines: decode_lossy(&source.content).lines().count(),
-            text: texts.join("\n\n"),
+            parts,
+            text,
             quadlet: Quadlet { name, file },
             service,
             is_plain: false,

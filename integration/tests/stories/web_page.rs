@@ -190,6 +190,7 @@ fn actions_work_without_scripts_and_texts_stay_text() -> Result<()> {
         ("/machines/m2", "dl", HOSTILE_AS_TEXT),
         ("/machines/m2/what-if", ".command", "what-if --lose m2"),
         ("/machines/m9", "main", "The cluster has no machine m9"),
+        ("/domains", "#front", "No machine serves domains"),
         ("/operations", "h1", "Operations"),
         ("/units?q=X2D&state=running", "td", unit),
         (

@@ -19,6 +19,7 @@ const NAVIGATION: &[(Section, &str, &str)] = &[
     (Section::Applications, "/sets", "Applications"),
     (Section::Units, "/units", "Units"),
     (Section::Machines, "/machines", "Machines"),
+    (Section::Domains, "/domains", "Domains"),
     (Section::Volumes, "/volumes", "Volumes"),
     (Section::Jobs, "/jobs", "Jobs"),
     (Section::Operations, "/operations", "Operations"),

@@ -69,6 +69,7 @@ pub fn router() -> Router {
         .route("/machines/{name}", get(machine::get))
         .route("/machines/{name}/what-if", get(machine::what_if))
         .route("/machines/{name}/{action}", machine_action)
+        .route("/domains", get(pages::domains::get))
         .route("/volumes", get(pages::volumes::get))
         .route("/jobs", get(jobs::get))
         .route("/operations", get(pages::operations::get))

@@ -12,6 +12,7 @@ pub(crate) enum Section {
     Applications,
     Units,
     Machines,
+    Domains,
     Volumes,
     Jobs,
     Operations,

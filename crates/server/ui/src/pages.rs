@@ -1,5 +1,6 @@
 //! The views. Each handler reads from the API, then renders without further I/O.
 
+pub(crate) mod domains;
 pub(crate) mod events;
 pub(crate) mod home;
 pub(crate) mod jobs;

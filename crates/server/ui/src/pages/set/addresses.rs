@@ -68,19 +68,12 @@ async fn domains(client: &Client, units: &[&UnitStatus]) -> Markup {
     let names = BTreeSet::from_iter(units.iter().map(|it| &it.name));
     domains.retain(|it| it.units.keys().any(|unit| names.contains(unit)));
     let now = os::time::unix_time().as_secs();
-    let rows = domains.iter().take(LISTED).map(|it| {
-        [
-            html! { a href=(it.url) rel="noreferrer" { (it.url) } },
-            html! { (it.ready()) },
-            html! { (it.certificate(now)) p.reason { (it.problem) } },
-        ]
-    });
     html! {
         @if !domains.is_empty() {
             section #domains {
                 h2 { "Domains" }
-                (table(["URL", "Ready", "Certificate"], rows, ""))
-                (more(domains.len(), LISTED, None))
+                (crate::pages::domains::list(&domains[..domains.len().min(LISTED)], now))
+                (more(domains.len(), LISTED, Some("/domains")))
             }
         }
     }

@@ -74,6 +74,7 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
     expect("fleetctl cluster create m3", 1, "choose another --name")?;
     ensure!(m3.read_file("/usr/bin/fleetd").is_err());
     expect("fleetctl cluster add m3", 0, "joined the cluster")?;
+    expect("fleetctl ssh m3 echo on '$(hostname)'", 0, "on m3")?;
     expect("fleetctl cluster network status", 0, "is active")?;
     expect(
         "printf '[X-Fleet]\\nGlobal=yes\\n' >>web.service; fleetctl start web",

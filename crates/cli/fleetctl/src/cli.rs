@@ -1,6 +1,7 @@
 //! The syntax of the whole command line: the global options, and one of the [commands](crate::commands).
 
 mod environment;
+mod groups;
 mod legacy_syntax;
 #[cfg(test)]
 mod releases;
@@ -14,7 +15,7 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
 use terminal::output;
 
-use crate::args::{GlobalOptions, help};
+use crate::args::{GlobalOptions, SshOptions, help};
 use crate::commands::{self, Command};
 use environment::with_environment;
 
@@ -23,6 +24,7 @@ const HELP_WIDTH: usize = 100;
 
 const EXAMPLES: &str = "\
 Examples:
+  fleetctl apply site                          deploy the unit files in the directory ./site
   fleetctl start hello.service                 submit ./hello.service and start it
   fleetctl start web@{1..5}                    start five instances of ./web@.service
   fleetctl list-units --fields=unit,machine    show where the units run
@@ -74,12 +76,14 @@ impl Cli {
             let choice = cli.global.namespace.get_or_insert_default();
             (choice.variable, choice.is_empty) = (Some(variable), is_empty);
         }
+        let is_given = |option| matches.value_source(option) > Some(ValueSource::DefaultValue);
+        cli.global.ssh.is_given = SshOptions::IDS.into_iter().any(is_given);
         Ok(cli)
     }
 
     /// The definition of the command line. The help of a command leaves out the global options.
     pub(crate) fn definition() -> clap::Command {
-        help::shortened(Cli::plain_definition())
+        groups::with_grouped_help(help::shortened(Cli::plain_definition()))
     }
 
     /// Does what the command line says.

@@ -67,7 +67,7 @@ use crate::connect::connect;
 use crate::unit_argument::{UnitArgument, expand_patterns, instances_argument, parse_arguments};
 use crate::wait::{self, Goal};
 
-/// The commands, as the help lists them.
+/// The commands. `cli/groups.rs` has their order in the help.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     Submit(submit::Options),
@@ -221,7 +221,7 @@ pub(crate) async fn run(
         Command::Status(options) => status::run(&cluster().await?, options).await,
         Command::Journal(options) => journal::run(&cluster().await?, options).await,
         Command::Exec(options) => exec::run(&client().await?, options).await,
-        Command::Ssh(options) => ssh::run(&cluster().await?, options).await,
+        Command::Ssh(options) => ssh::run(&cluster().await?, &global.ssh, options).await,
         Command::Ui(options) => ui::run(client().await?, options).await,
         Command::Why(options) => why::run(&client().await?, options).await,
         Command::Top(options) => top::run(&client().await?, options).await,

@@ -38,7 +38,8 @@ impl Host {
     pub(crate) async fn inspect_all(destinations: &[String]) -> Result<Vec<Host>> {
         let mut hosts: Vec<Host> = Vec::new();
         for name in destinations {
-            let host = Host::inspect(RootShell(name.clone()))
+            let previous = hosts.last().map(|host| &host.shell);
+            let host = async { Host::inspect(RootShell::open(name, previous).await?).await }
                 .await
                 .with_context(|| format!("{name}: logging in failed"))?;
             if let Some(twin) = hosts.iter().find(|it| it.machine_id == host.machine_id) {
@@ -49,6 +50,12 @@ impl Host {
             hosts.push(host);
         }
         Ok(hosts)
+    }
+
+    /// Looks at the machine again after a change, without asking for its password again.
+    pub(crate) async fn refresh(self) -> Result<Host> {
+        let failure = format!("{self}: logging in failed");
+        Host::inspect(self.shell).await.context(failure)
     }
 
     async fn inspect(shell: RootShell) -> Result<Host> {
@@ -143,7 +150,7 @@ pub(crate) const NEW_ID: &str = "run \"rm -f /etc/machine-id /var/lib/dbus/machi
 
 impl fmt::Display for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.shell.0)
+        f.write_str(self.shell.destination())
     }
 }
 
@@ -153,7 +160,7 @@ pub(crate) fn remembered() -> BTreeMap<String, String> {
     serde_json::from_slice(&text).unwrap_or_default()
 }
 
-/// Saves the destinations for `fleetctl cluster upgrade`.
+/// Saves the destinations for `fleetctl cluster upgrade` and `fleetctl ssh`.
 pub(crate) fn remember(hosts: &[Host]) {
     let mut all = remembered();
     all.extend(
@@ -161,7 +168,7 @@ pub(crate) fn remember(hosts: &[Host]) {
             .iter()
             .map(|it| (it.machine_id.clone(), it.to_string())),
     );
-    // without the file, that command asks for them
+    // without the file, the user must name the logins again
     _ = std::fs::write(
         destinations_file(),
         serde_json::to_vec_pretty(&all).unwrap_or_default(),

@@ -286,14 +286,13 @@ impl Connection {
     /// The local command that runs `command_line` in the shell of the remote machine, or a login
     /// shell if there is none. `terminal`: whether to allocate a terminal.
     pub fn command(&self, command_line: Option<&str>, terminal: bool) -> Command {
-        let mut command = self.ssh();
-        command
-            .arg(if self.forward_agent { "-A" } else { "-a" })
-            .arg(if terminal { "-tt" } else { "-T" })
-            .arg("--")
-            .arg(&self.host)
-            .args(command_line);
-        command
+        session(
+            self.ssh(),
+            &self.host,
+            self.forward_agent,
+            command_line,
+            terminal,
+        )
     }
 
     /// The local command that connects its stdin and stdout to a TCP port, as seen from the remote
@@ -339,6 +338,32 @@ impl Drop for Connection {
     fn drop(&mut self) {
         remove_socket(&self.control_socket);
     }
+}
+
+/// Like [`Connection::command`], but ssh logs in as its user has configured it.
+pub fn configured_command(
+    destination: &str,
+    forward_agent: bool,
+    command_line: Option<&str>,
+    terminal: bool,
+) -> Command {
+    let mut ssh = Command::new("ssh");
+    ssh.args(["-o", "RemoteCommand=none"]);
+    session(ssh, destination, forward_agent, command_line, terminal)
+}
+
+fn session(
+    mut ssh: Command,
+    destination: &str,
+    forward_agent: bool,
+    command_line: Option<&str>,
+    terminal: bool,
+) -> Command {
+    ssh.arg(if forward_agent { "-A" } else { "-a" })
+        .arg(if terminal { "-tt" } else { "-T" })
+        .args(["--", destination])
+        .args(command_line);
+    ssh
 }
 
 fn is_interactive() -> bool {

@@ -1,7 +1,7 @@
 //! Runs scripts as root on a machine, with ssh as its user has configured it. [`Ssh`](crate::Ssh) has the
 //! user, the port and the known hosts of fleet 1.0 instead.
 
-use std::io;
+use std::io::{self, IsTerminal};
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -12,10 +12,18 @@ use tokio::io::AsyncWriteExt;
 use crate::quote;
 use crate::socket_dir::socket_dir;
 
-/// Runs the script `$1`.
-const AS_ROOT: &str = r#"[ "$(id -u)" = 0 ] && exec sh -ec "$1"; sudo -n true && exec sudo -n sh -ec "$1"; echo "log in as root, or allow sudo without a password" >&2; exit 1"#;
+/// Runs the script `$1` as root, if that needs no password.
+const WITHOUT_PASSWORD: &str = r#"[ "$(id -u)" = 0 ] && exec sh -ec "$1"; command -v sudo >/dev/null || { echo "the machine has no sudo: log in as root" >&2; exit 1; }; sudo -n true && exec sudo -n sh -ec "$1"; exit 77"#;
 
-/// Separates the output of a script from what the login has printed.
+/// The exit code of [`WITHOUT_PASSWORD`] if sudo refuses.
+const SUDO_REFUSES: i32 = 77;
+
+/// Runs the script `$1` as root. sudo reads the password from the first line of the input.
+const WITH_PASSWORD: &str = r#"exec sudo -S -k -p "" sh -ec "$1""#;
+
+const PASSWORD_ATTEMPTS: usize = 3;
+
+/// Separates the input of a script from the password, and its output from what the login has printed.
 const BEGINNING: &str = "fleetctl-script-begins";
 
 /// One login serves all scripts, and a silent machine ends it.
@@ -28,24 +36,79 @@ const OPTIONS: [&str; 6] = [
     "ClearAllForwardings=yes",
 ];
 
-/// A destination as ssh takes it: `[USER@]HOST`, a name from its configuration, or a URL.
-#[derive(Debug, Clone)]
-pub struct RootShell(pub String);
+/// Access to a machine as root, directly or through sudo.
+pub struct RootShell {
+    destination: String,
+    /// The password for sudo, if sudo asks for one.
+    password: Option<String>,
+}
 
 impl RootShell {
+    /// Logs in to a destination as ssh takes it: `[USER@]HOST`, a name from its configuration, or a URL.
+    ///
+    /// If sudo wants a password, the user types it on the terminal. An empty answer stands for the
+    /// password of `previous`: no machine gets the password of another one without being asked.
+    ///
+    /// # Errors
+    /// The login fails, or sudo refuses.
+    pub async fn open(destination: &str, previous: Option<&RootShell>) -> io::Result<RootShell> {
+        let mut shell = RootShell {
+            destination: destination.to_owned(),
+            password: None,
+        };
+        let mut refusal = match shell.run("", &[]).await {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
+            outcome => return outcome.map(|_| shell),
+        };
+        if !io::stdin().is_terminal() {
+            return Err(io::Error::other(format!(
+                "{refusal}\nlog in as root, or allow sudo without a password, or run this command on a terminal to type the password"
+            )));
+        }
+        let previous = previous.and_then(|shell| shell.password.as_deref());
+        for _ in 0..PASSWORD_ATTEMPTS {
+            if shell.password.is_some() {
+                terminal::output::eprint(&refusal.to_string());
+            }
+            shell.password = Some(ask_for_password(destination, previous)?);
+            match shell.run("", &[]).await {
+                Ok(_) => return Ok(shell),
+                Err(error) => refusal = error,
+            }
+        }
+        Err(refusal)
+    }
+
+    /// The destination, as the user has typed it.
+    pub fn destination(&self) -> &str {
+        &self.destination
+    }
+
     /// Runs a script with `sh -e`, and returns its output. sudo logs the script, so secrets belong in `input`.
     ///
     /// # Errors
     /// The error output of ssh and the script.
     pub async fn run(&self, script: &str, input: &[u8]) -> io::Result<String> {
-        let script = format!("echo {BEGINNING}; PATH=$PATH:/usr/sbin:/sbin\n{script}");
+        // the loop discards the password if sudo has not read it
+        let script = format!(
+            "while read -r line && [ \"$line\" != {BEGINNING} ]; do :; done\n\
+             echo {BEGINNING}; PATH=$PATH:/usr/sbin:/sbin\n{script}"
+        );
+        let (as_root, mut preamble) = match &self.password {
+            Some(password) => (WITH_PASSWORD, format!("{password}\n")),
+            None => (WITHOUT_PASSWORD, String::new()),
+        };
+        // after a wrong password, sudo would count any further line as another attempt
+        if !input.is_empty() {
+            preamble.extend([BEGINNING, "\n"]);
+        }
         let socket = socket_dir()?.join(format!("fleetctl-{}-%C", std::process::id()));
         let mut ssh = command!("ssh", "-T", "-a", "-x", "-S", socket);
         ssh.args(OPTIONS.iter().flat_map(|it| ["-o", it]));
         ssh.args([
             "--",
-            &self.0,
-            &quote::line(["sh", "-c", AS_ROOT, "sh", &script]),
+            &self.destination,
+            &quote::line(["sh", "-c", as_root, "sh", &script]),
         ]);
         // ssh may ask on the terminal for a passphrase, or about a host key
         let mut child = ssh
@@ -56,7 +119,10 @@ impl RootShell {
         let mut stdin = child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
         // a script that stops reading says why
         let (_, ended) = tokio::join!(
-            async move { stdin.write_all(input).await },
+            async move {
+                stdin.write_all(preamble.as_bytes()).await?;
+                stdin.write_all(input).await
+            },
             child.wait_with_output()
         );
         let ended = ended?;
@@ -65,6 +131,10 @@ impl RootShell {
             Some((_, output)) if ended.status.success() => Ok(output.trim().to_owned()),
             Some(_) if errors.trim().is_empty() => Err(io::Error::other(ended.status.to_string())),
             Some(_) => Err(io::Error::other(errors.trim())),
+            None if ended.status.code() == Some(SUDO_REFUSES) => Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                errors.trim(),
+            )),
             // images of clouds answer root with the name of their user
             None => Err(io::Error::other((output + errors).replace('\r', "").trim())),
         }
@@ -75,10 +145,19 @@ impl RootShell {
     /// # Errors
     /// ssh refuses its configuration.
     pub async fn host_name(&self) -> io::Result<String> {
-        let settings = command!("ssh", "-G", "--", self.0)
+        let settings = command!("ssh", "-G", "--", self.destination)
             .run(Duration::from_secs(30))
             .await?;
         let name = settings.lines().find_map(|it| it.strip_prefix("hostname "));
         Ok(name.ok_or(io::ErrorKind::NotFound)?.to_owned())
     }
+}
+
+fn ask_for_password(destination: &str, previous: Option<&str>) -> io::Result<String> {
+    let hint = previous.map_or("", |_| " (Enter for the previous one)");
+    let typed = rpassword::prompt_password(format!("[sudo] password for {destination}{hint}: "))?;
+    Ok(match previous {
+        Some(previous) if typed.is_empty() => previous.to_owned(),
+        _ => typed,
+    })
 }

@@ -37,18 +37,18 @@ pub(crate) struct SshOptions {
     /// Connect to the API and to machines through this SSH bastion: [USER@]HOST[:PORT]
     #[arg(long, global = true, value_name = "BASTION")]
     pub(crate) tunnel: Option<String>,
-    /// User to log in as
+    /// User for SSH logins
     #[arg(long, global = true, value_name = "USER", default_value = "core")]
     ssh_username: String,
-    /// Timeout for connecting and logging in
+    /// Timeout for SSH logins
     #[arg(long, global = true, value_name = "SECONDS", default_value = "10", value_parser = values::seconds)]
     ssh_timeout: f64,
-    /// Verify host keys, and ask about unknown ones
+    /// Verify SSH host keys, and ask about unknown ones
     #[arg(long, global = true, value_name = "BOOL", default_value = "true", default_missing_value = "true",
         action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true, hide_possible_values = true,
         value_parser = BoolishValueParser::new())]
     strict_host_key_checking: bool,
-    /// File with known host keys
+    /// File with known SSH host keys
     #[arg(
         long,
         global = true,
@@ -56,9 +56,20 @@ pub(crate) struct SshOptions {
         default_value = "~/.fleetctl/known_hosts"
     )]
     known_hosts_file: String,
+    /// Whether the command line or the environment has any of these options.
+    #[arg(skip)]
+    pub(crate) is_given: bool,
 }
 
 impl SshOptions {
+    pub(crate) const IDS: [&str; 5] = [
+        "tunnel",
+        "ssh_username",
+        "ssh_timeout",
+        "strict_host_key_checking",
+        "known_hosts_file",
+    ];
+
     pub(crate) fn to_login(&self) -> ssh::Options {
         ssh::Options {
             bastion: self.tunnel.clone(),

@@ -24,7 +24,7 @@ use crate::json_result::JsonResult;
 use crate::namespace::GivenName;
 use crate::submission::Submission;
 
-/// Make the cluster run what a directory of unit files describes
+/// Deploy a directory of unit files; its units form a set
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
@@ -82,7 +82,7 @@ pub(crate) struct Options {
 const HELP: &str = "\
 Sends the directory to the cluster as the next deployment of its set, shows what changes, and waits
 for the outcome. The cluster finishes a deployment even if fleetctl is interrupted; the same command
-then waits for it again. Units that are as the directory has them are not touched.
+then waits for it again. Units that have not changed keep running.
 
 The directory and its sub-directories contain unit files (web@.service), and drop-ins in directories
 such as web@.service.d. The files in credentials/ are set as with \"fleetctl credential set\". Hidden

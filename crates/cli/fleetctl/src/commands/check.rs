@@ -47,11 +47,11 @@ cluster asks its systemd (systemd-analyze verify). A directory also gets the ref
 of \"fleetctl apply\". Nothing is stored or started.
 
 Programs and units that a file names may be missing: they may exist on other machines. A template is
-checked as its instances. What a drop-in on a machine or the name of an instance can put right is a
-warning.
+checked as its instances. A problem is only a warning if a drop-in on a machine, or the name of an
+instance, could still correct it.
 
-The exit code is 0 if there is no problem, and otherwise 1. Advice that needs no change of a Quadlet
-is no problem, and an invalid [X-Fleet] value in a template only with --strict.
+The exit code is 1 if there is a problem, and otherwise 0. Advice about a Quadlet does not count as
+a problem. An invalid [X-Fleet] value in a template counts only with --strict.
 
 Examples:
   fleetctl check shop

@@ -31,7 +31,7 @@ use crate::USAGE_ERROR;
 use crate::args::{GlobalOptions, help};
 use crate::connect::{connect, connect_to_this_machine};
 
-/// Create a cluster; manage its members, users and backups
+/// Create a cluster; manage its members, network, HTTPS, users and backups
 #[derive(Debug, Args)]
 #[command(infer_subcommands = true, after_help = HELP)]
 pub(crate) struct Options {

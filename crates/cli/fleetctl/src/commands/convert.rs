@@ -21,7 +21,7 @@ const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
 /// A writable directory with more entries counts as data.
 const MAX_TEXT_ENTRIES: usize = 100;
 
-/// Write a directory of Quadlets for a Compose or Swarm stack file
+/// Convert a Compose or Swarm stack file to a directory of Podman Quadlets
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
@@ -39,7 +39,7 @@ Variables come from the environment and from .env beside the file. Secrets, env_
 that look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
 
 A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
-A note names what works in another way than with Docker.
+Notes point out where the result behaves differently from Docker.
 
 Example:
   fleetctl convert compose.yaml paperless

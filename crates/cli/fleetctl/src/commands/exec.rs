@@ -19,7 +19,7 @@ use tty::RawTerminal;
 /// What a shell reports for a program that has written to a closed pipe.
 const BROKEN_PIPE: u8 = 141;
 
-/// Run a command, or a shell, as a unit runs
+/// Run a command or a shell with the user and the environment of a unit
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

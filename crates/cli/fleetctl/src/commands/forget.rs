@@ -10,7 +10,7 @@ use terminal::{format, output};
 
 use crate::machines::{self, Machines};
 
-/// Give up lost machines and reschedule their units
+/// Stop waiting for lost machines, and reschedule their units
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

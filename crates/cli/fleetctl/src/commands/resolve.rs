@@ -11,7 +11,7 @@ use terminal::{output, table};
 
 use crate::args::OutputFormat;
 
-/// Show the addresses and ports of a name in fleet.internal, and why it has them
+/// Look up a DNS name in fleet.internal, and explain the answer
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

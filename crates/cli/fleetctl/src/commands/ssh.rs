@@ -8,11 +8,11 @@ use clap::Args;
 use client::Client;
 use ssh::quote;
 
-use crate::args::SshPort;
+use crate::args::{SshOptions, SshPort};
 use crate::connect::Connection;
 use crate::machines::{self, MachineRef, machines_of_unit};
-use crate::remote;
 use crate::unit_argument::find_argument;
+use crate::{hosts, remote};
 
 /// Open a shell on a machine, or run a command there
 #[derive(Debug, Args)]
@@ -36,8 +36,11 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Authenticates with the keys of the SSH agent and the default keys of ssh(1). Host keys are stored in
-~/.fleetctl/known_hosts. The exit code is that of the command.
+If this computer has set the machine up with \"cluster create\" or \"cluster add\", the command uses
+the same login again. Otherwise, or with an SSH option such as --ssh-username or --tunnel, it logs
+in as fleet 1.0 did: as the user core by default, with the host keys in ~/.fleetctl/known_hosts.
+
+The exit code is that of the command.
 
 Examples:
   fleetctl ssh 113f16a7                        open a shell on a machine
@@ -50,21 +53,37 @@ Examples:
 #[error("{0} does not exist")]
 struct NotFound(&'static str);
 
-pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
+pub(crate) async fn run(
+    cluster: &Connection,
+    login: &SshOptions,
+    options: &Options,
+) -> anyhow::Result<ExitCode> {
     let Connection { client, ssh } = cluster;
     let (machine, words) = find_target(client, options).await?;
-    let destination = remote::ssh_destination(&machine, options.port.ssh_port)?;
-    let connection = ssh
-        .connect(&destination, options.forward_agent)
-        .await
-        .context("Failed building SSH client")?;
     let command_line = (!words.is_empty()).then(|| quote::with_signals(&words.join(" ")));
     let terminal = match command_line {
         Some(_) => remote::has_terminal(),
         // the output of a shell may be redirected: `fleetctl ssh MACHINE | tee log`
         None => std::io::stdin().is_terminal(),
     };
-    let mut command = connection.command(command_line.as_deref(), terminal);
+    let is_login_given = login.is_given || options.port.ssh_port != 22;
+    let connection;
+    let mut command = match hosts::remembered().get(&machine.id) {
+        Some(destination) if !is_login_given => ssh::configured_command(
+            destination,
+            options.forward_agent,
+            command_line.as_deref(),
+            terminal,
+        ),
+        _ => {
+            let destination = remote::ssh_destination(&machine, options.port.ssh_port)?;
+            connection = ssh
+                .connect(&destination, options.forward_agent)
+                .await
+                .context("Failed building SSH client")?;
+            connection.command(command_line.as_deref(), terminal)
+        }
+    };
     command.stdin(Stdio::inherit());
     let exit_code = remote::wait_for_exit(command).await?;
     Ok(ExitCode::from(exit_code))

@@ -1,4 +1,4 @@
-# The package's own service would take port 80.
+# Installs Caddy, and keeps the package's own service from starting: it would take port 80.
 systemctl mask --quiet caddy.service
 if command -v apt-get; then
     apt-get update || :
@@ -10,3 +10,5 @@ fi || {
     echo 'if the distribution lacks Caddy, install 2.6 or later, and repeat this command' >&2
     exit 1
 }
+systemctl unmask --quiet caddy.service
+systemctl disable --quiet caddy.service

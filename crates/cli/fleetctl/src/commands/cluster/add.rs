@@ -23,8 +23,11 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Installs the package, and joins the machines. Needs root there, or sudo without a password. Run
-again, the command continues where it has stopped. It refuses machines of another cluster.
+Installs the package on the machines, and joins them to the cluster.
+
+ssh must log you in as root, or as a user who may use sudo. If sudo wants a password, fleetctl asks
+for it. After an interruption, run the command again: it continues where it stopped. Machines that
+belong to another cluster are refused.
 
 Example:
   fleetctl cluster add root@d";

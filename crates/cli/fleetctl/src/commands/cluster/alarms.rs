@@ -40,7 +40,7 @@ enum Command {
 }
 
 const HELP: &str = "\
-Alarms tell of all that \"fleetctl cluster status\" warns of, and of offline machines, full disks,
+Alarms report all that \"fleetctl cluster status\" warns of, and also offline machines, full disks,
 failed deployments and jobs, and units that fail, are unhealthy or find no machine. The cluster
 stores the URLs encrypted, and shows only their host names.
 

@@ -8,7 +8,7 @@ use terminal::{output, table};
 
 use crate::args::OutputFormat;
 
-/// Try the paths between the machines, and list the public ports of units
+/// Test the connections between the machines, and list the public ports of units
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

@@ -31,7 +31,7 @@ pub(crate) struct Options {
     /// Do not connect the machines with WireGuard
     #[arg(long)]
     no_network: bool,
-    /// Close all ports of units unless PublicPort= names them, not only declared ones
+    /// Close every port that a unit listens on to the outside, unless it is a PublicPort=
     #[arg(long, conflicts_with = "no_network")]
     closed: bool,
     /// Serve the domains of units with HTTPS; you accept the terms of Let's Encrypt
@@ -43,9 +43,12 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Installs the package, joins the machines, enables the cluster's network, and saves the file of the
-user admin in ~/.config/fleetctl. Needs root on the machines, or sudo without a password. Run again,
-the command continues where it has stopped. It refuses machines of another cluster.
+Installs the package on the machines, joins them, and connects them with a private network. Your
+login as the user admin is saved in ~/.config/fleetctl, where later commands find it.
+
+ssh must log you in as root, or as a user who may use sudo. If sudo wants a password, fleetctl asks
+for it. After an interruption, run the command again: it continues where it stopped. Machines that
+belong to another cluster are refused.
 
 Example:
   fleetctl cluster create --front root@a root@b root@c";
@@ -70,10 +73,12 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
     if !file.exists() {
         let token = own_token(&unfinished)
             .with_context(|| format!("Unable to keep a token in {}", unfinished.display()))?;
-        found(&hosts, &token, &options.packages)
+        init_first(&hosts, &token, &options.packages)
             .await?
             .save(&file, false)?;
-        hosts = Host::inspect_all(&options.hosts).await?;
+        for host in std::mem::take(&mut hosts) {
+            hosts.push(host.refresh().await?);
+        }
     }
     let client = new_client(global, Servers::of_user_file(&file)?, Arc::new(Direct))?;
     // as a context, the advice for a fleetd that is down would replace this one
@@ -132,7 +137,11 @@ fn own_token(path: &Path) -> Result<JoinToken> {
 }
 
 /// Creates the cluster on one machine, unless any of them would be refused later.
-async fn found(hosts: &[Host], token: &JoinToken, packages: &PackageOptions) -> Result<UserFile> {
+async fn init_first(
+    hosts: &[Host],
+    token: &JoinToken,
+    packages: &PackageOptions,
+) -> Result<UserFile> {
     let mut first = hosts.first().context("no machine is named")?;
     for host in hosts {
         if host.is_member(token)? {

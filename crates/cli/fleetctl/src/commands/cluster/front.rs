@@ -22,24 +22,24 @@ pub(crate) struct Options {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Show the machines of the front
+    /// Show the machines that serve the domains
     Status,
-    /// Start Caddy, or change settings; the others stay
+    /// Turn on HTTPS for units with Domain=, or change its settings
     Enable(Settings),
-    /// Stop Caddy on all machines; the cluster keeps the certificates
+    /// Stop serving the domains; the cluster keeps their certificates
     Disable {
         /// Do not ask
         #[arg(short = 'y', long)]
         yes: bool,
     },
-    /// Give a host name your own directives or certificate; /dev/null removes them
+    /// Give a host name your own Caddy directives or your own certificate
     Set {
         /// Host name
         host: String,
-        /// Directives of a Caddyfile, which see each request before the units
+        /// Directives of a Caddyfile, applied before a request reaches the units; /dev/null removes them
         #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
         directives: Option<PathBuf>,
-        /// Files with the certificate, its chain and its private key, in PEM
+        /// Files with the certificate, its chain and its private key (PEM); /dev/null removes them
         #[arg(long, value_name = "FILE", num_args = 1..)]
         certificate: Vec<PathBuf>,
     },
@@ -48,7 +48,7 @@ enum Command {
         /// Host name
         host: String,
     },
-    /// Order a certificate now, such as after correcting a DNS record
+    /// Order a certificate now, for example after correcting a DNS record
     Renew {
         /// Host name
         host: String,
@@ -64,10 +64,10 @@ pub(super) struct Settings {
     /// ACME directory of the certificate authority [default: Let's Encrypt]
     #[arg(long, value_name = "URL")]
     authority: Option<String>,
-    /// CA of that server, if the machines do not trust it
+    /// CA certificate of the ACME server, if the machines do not trust it
     #[arg(long, value_name = "FILE")]
     authority_ca: Option<PathBuf>,
-    /// Networks of load balancers whose X-Forwarded-For and X-Forwarded-Proto count
+    /// Networks of load balancers whose X-Forwarded-For and X-Forwarded-Proto are trusted
     #[arg(long, value_name = "NETWORK", num_args = 0.., value_delimiter = ',')]
     trusted_proxies: Option<Vec<IpNetwork>>,
     /// Log each request to the machine's journal [default: no]

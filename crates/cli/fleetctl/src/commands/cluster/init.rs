@@ -22,7 +22,7 @@ pub(crate) struct Options {
     /// Connect the machines with WireGuard, and close the ports of units
     #[arg(long)]
     network: bool,
-    /// Close all ports of units unless PublicPort= names them, not only declared ones
+    /// Close every port that a unit listens on to the outside, unless it is a PublicPort=
     #[arg(long, requires = "network")]
     closed: bool,
     /// Private IPv4 addresses for the network [default: 10.213.0.0/16]

@@ -47,7 +47,7 @@ enum Command {
         /// Private IPv4 addresses for the machines [default: 10.213.0.0/16]
         #[arg(long, value_parser = parse_range)]
         range: Option<IpNetwork>,
-        /// Close all ports of units unless PublicPort= names them, not only declared ones
+        /// Close every port that a unit listens on to the outside, unless it is a PublicPort=
         #[arg(long)]
         closed: bool,
         /// Do not ask before ports close

@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep};
 const PATIENCE: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
-/// Make the machines give each other their addresses in a private network
+/// Choose the private network in which the machines reach each other
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {

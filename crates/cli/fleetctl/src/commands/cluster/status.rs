@@ -24,7 +24,8 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 The members test their disks, clocks and links, and the programs, ports and backups of the units.
-A warning names each fault, and a note what could not be checked. Also works without a leader.
+Faults are printed as warnings, and tests that could not run as notes. The command works even when
+the cluster has no leader.
 
 Roles:
   leader, voter   their votes count: most of them must be online

@@ -25,7 +25,7 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 Units keep running. A machine is upgraded only while all others are online, so the command stops at
-the first one that does not come back. Run again, it continues.
+the first one that does not come back. Run the command again to continue.
 
 Example:
   fleetctl cluster upgrade --package downloads";

@@ -10,7 +10,7 @@ use terminal::{confirm, format, output};
 use super::replace::replace_data;
 use crate::unit_argument::find_argument;
 
-/// Continue with the data that a machine has, or with none
+/// Start a unit on older data, or on empty volumes
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct Options {

@@ -28,7 +28,7 @@ pub(super) struct List {
     output: OutputFormat,
 }
 
-/// Read all data of a backup, and leave the unit alone
+/// Check that all data of a backup can be read; the unit keeps running
 #[derive(Debug, Args)]
 #[command(after_help = "VolumeVerify=weekly in [X-Fleet] does this on a schedule.")]
 pub(super) struct Verify {

@@ -15,7 +15,7 @@ use terminal::output;
 
 use crate::args::GlobalOptions;
 
-/// Send backups to a place outside of the cluster, or show that place and the key
+/// Set or show where backups are stored, and their encryption key
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(super) struct Options {

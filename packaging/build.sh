@@ -7,13 +7,14 @@
 #   --output DIR       directory for the packages
 #   --docs DIR         the site and the manual pages, from "cargo xtask docs"
 #   --version VERSION  version of the packages, that of fleetctl by default
-#   --uncompressed     larger .deb and .rpm in a tenth of the time, for tests
-#   FORMAT             deb, rpm, tar or sysext; all by default
+#   --uncompressed     neither compression nor symbols, which saves tests most of the time
+#   FORMAT             deb, rpm, tar, sysext, or client for fleetctl alone; all by default
 set -eu
 umask 022
 
 here=$(dirname "$(readlink -f "$0")")
 programs='' output='' docs='' version='' deb_compression=xz rpm_compression=w9.gzdio
+gzip='gzip -n' symbols=yes
 # the oldest version that can read what this one writes
 oldest_version=1.0.0
 maintainer='Flotilla maintainers <maintainers@flotilla.example>'
@@ -22,7 +23,7 @@ fail() { echo "build.sh: $*" >&2; exit 1; }
 
 while [ $# -gt 0 ]; do
     case $1 in
-    --uncompressed) deb_compression=none rpm_compression=w.ufdio; shift; continue ;;
+    --uncompressed) deb_compression=none rpm_compression=w.ufdio gzip='gzip -1n' symbols=''; shift; continue ;;
     --programs | --output | --docs | --version) [ $# -ge 2 ] || fail "$1 needs a value" ;;
     -*) fail "unknown option $1" ;;
     *) break ;;
@@ -37,7 +38,7 @@ while [ $# -gt 0 ]; do
 done
 [ -n "$programs" ] || fail 'missing option: --programs DIR, the directory with fleetd and fleetctl'
 [ -n "$output" ] || fail 'missing option: --output DIR'
-[ $# -gt 0 ] || set -- deb rpm tar sysext
+[ $# -gt 0 ] || set -- deb rpm tar sysext client
 [ -n "$version" ] || version=$("$programs/fleetctl" --version | sed 's/.* //')
 
 case $(uname -m) in
@@ -60,7 +61,12 @@ mkdir "$files"
 chmod 755 "$work"
 sh "$here/../integration/setup-machine.sh" --only-files --root "$files" --prefix /usr \
     --programs "$programs" --unitfiles "$here/../unitfiles"
-strip "$files/usr/bin/fleetd" "$files/usr/bin/fleetctl"
+# The symbols stay, so that a backtrace names its functions.
+for program in "$files"/usr/bin/*; do
+    strip ${symbols:+--strip-debug} "$program"
+    [ -z "$symbols" ] || readelf --sections "$program" | grep -q '\.symtab' ||
+        fail "${program##*/} has no symbols; build it with CARGO_PROFILE_RELEASE_STRIP=none"
+done
 [ -z "$docs" ] || cp -R "$docs/." "$files/usr/share"
 gzip -9n "$files"/usr/share/man/man?/*
 cp "$here/deb/copyright" "$doc/copyright"
@@ -92,10 +98,8 @@ add_configuration() {
     install -D -m 600 "$here/fleet.conf" "$1/etc/fleet/fleet.conf"
 }
 
-build_deb() {
-    root=$work/deb
-    cp -a "$files" "$root"
-    add_configuration "$root"
+# Makes a .deb of the files in $root: NAME CONTROL-FILE
+pack_deb() {
     # where Debian's zsh looks
     mv "$root/usr/share/zsh/site-functions" "$root/usr/share/zsh/vendor-completions"
     date=$(date --utc --rfc-email --date="@$SOURCE_DATE_EPOCH")
@@ -105,15 +109,37 @@ build_deb() {
     glibc=$(objdump -T "$root"/usr/bin/* | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | cut -d _ -f 2)
     # the linker of "cargo xtask package" includes this library
     if objdump -p "$root"/usr/bin/* | grep -q libgcc_s; then libgcc=', libgcc-s1'; else libgcc=''; fi
+    mkdir -p "$root/DEBIAN"
+    fill "$2" | grep -v '^#' >"$root/DEBIAN/control"
+    (cd "$root" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
+    dpkg-deb -Z"$deb_compression" --root-owner-group --build "$root" "$output/${1}_${version}_$debian.deb" >/dev/null
+}
+
+# Makes an archive to unpack at /: NAME DIRECTORY
+pack_tar() {
+    tar --create --use-compress-program="$gzip" --file "$output/$1-$version-$machine.tar.gz" --directory "$2" \
+        --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" usr
+}
+
+build_deb() {
+    root=$work/deb
+    cp -a "$files" "$root"
+    add_configuration "$root"
     mkdir "$root/DEBIAN"
-    fill deb/control >"$root/DEBIAN/control"
     echo /etc/fleet/fleet.conf >"$root/DEBIAN/conffiles"
     for script in preinst postinst prerm postrm; do
         { printf '#!/bin/sh\nset -e\n'; cat "$work/functions" "$here/deb/$script"; } >"$root/DEBIAN/$script"
         chmod 755 "$root/DEBIAN/$script"
     done
-    (cd "$root" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
-    dpkg-deb -Z"$deb_compression" --root-owner-group --build "$root" "$output/flotilla_${version}_$debian.deb" >/dev/null
+    pack_deb flotilla deb/control
+}
+
+build_client() {
+    root=$work/client
+    cp -a "$files" "$root"
+    rm -r "$root/usr/bin/fleetd" "${root:?}/usr/lib"
+    pack_tar fleetctl "$root"
+    pack_deb fleetctl deb/client-control
 }
 
 build_rpm() {
@@ -129,8 +155,7 @@ build_rpm() {
 }
 
 build_tar() {
-    tar --create --gzip --file "$output/flotilla-$version-$machine.tar.gz" --directory "$files" \
-        --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" usr
+    pack_tar flotilla "$files"
 }
 
 build_sysext() {
@@ -147,7 +172,7 @@ build_sysext() {
 
 for format in "$@"; do
     case $format in
-    deb | rpm | tar | sysext) "build_$format" ;;
-    *) fail "unknown format $format: deb, rpm, tar or sysext" ;;
+    deb | rpm | tar | sysext | client) "build_$format" ;;
+    *) fail "unknown format $format: deb, rpm, tar, sysext or client" ;;
     esac
 done

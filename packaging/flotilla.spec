@@ -5,11 +5,11 @@ Summary: Cluster manager for systemd units
 License: Apache-2.0
 Group: System Environment/Daemons
 Packager: @maintainer@
-Requires: systemd, dbus
-Recommends: rsync, btrfs-progs, restic, wireguard-tools, nftables, ca-certificates
+Requires: systemd, dbus, iproute, util-linux
+Recommends: rsync, btrfs-progs, e2fsprogs, kmod, restic, wireguard-tools, nftables, ca-certificates
 Conflicts: fleet
 
-# the programs are stripped already
+# the programs must keep their symbols
 %global debug_package %{nil}
 %global _build_id_links none
 %global __os_install_post %{nil}

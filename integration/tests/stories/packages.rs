@@ -207,8 +207,26 @@ fn an_rpm_is_installed_upgraded_and_removed() -> Result<()> {
     unit.ensure_undisturbed()
 }
 
+fn the_clients_package_never_displaces_the_servers() -> Result<()> {
+    let mut lab = Lab::unique("package-client")?;
+    lab.boot(1)?;
+    let m1 = lab.machine("m1")?;
+    m1.enable_apt()?;
+    build_package(m1, "1.1.0", "client")?;
+    build_package(m1, "1.1.0", "deb")?;
+    manager(m1, "apt-get install --yes ./fleetctl_*.deb && fleetctl version")?;
+    ensure!(m1.read_file("/usr/bin/fleetd").is_err());
+    manager(m1, "apt-get install --yes --no-remove ./flotilla_*.deb")?;
+    let unit = RunningUnit::start(m1)?;
+    manager(m1, "apt-get install --yes ./fleetctl_*.deb")?;
+    manager(m1, "apt-get purge --yes fleetctl")?;
+    ensure!(m1.read(["fleetctl", "list-units"])?.contains("web.service"));
+    unit.ensure_undisturbed()
+}
+
 mod long {
     crate::support::tests! {
+        the_clients_package_never_displaces_the_servers,
         an_rpm_is_installed_upgraded_and_removed,
     }
 }

@@ -59,6 +59,9 @@ def before_call(context, case, kwargs):
             values.pop("follow", None)
             if type(values.get("count")) is int and 3 < values["count"] < 2**20:
                 values["count"] = 3
+    # Prometheus defines this answer, and a second schema would change the types of generated clients
+    if case.query and case.query.get("format") == "prometheus":
+        del case.query["format"]
     choice = zlib.crc32(ascii((case.path_parameters, case.query, case.body)).encode())
     if choice % 5 < 2 or case.method == "DELETE":
         return

@@ -13,9 +13,19 @@
       ansible.builtin.copy:
         src: flotilla_1.5.0_amd64.deb
         dest: /root/flotilla.deb
-    - name: Install the package
+    - name: Update the lists of packages
       ansible.builtin.apt:
-        deb: /root/flotilla.deb
+        update_cache: true
+      changed_when: false
+    # The module apt would leave out the recommended packages, which volumes and the network need.
+    - name: Install the package
+      ansible.builtin.command: >-
+        apt-get install --yes --install-recommends -o DPkg::Lock::Timeout=600 /root/flotilla.deb
+      environment: {DEBIAN_FRONTEND: noninteractive, LC_ALL: C}
+      # an upgrade restarts fleetd, and most machines must stay online meanwhile
+      throttle: 1
+      register: installation
+      changed_when: "'Setting up' in installation.stdout"
     - name: Look for members, also among the machines that --limit leaves out
       ansible.builtin.stat:
         path: /var/lib/fleet/identity

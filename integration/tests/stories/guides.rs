@@ -1,5 +1,7 @@
 //! The commands of the manual work, and print what it shows.
 
+mod first_day;
+
 use anyhow::Result;
 use integration::{Backing, Cluster, Lab};
 
@@ -93,7 +95,8 @@ fn replication() -> Result<()> {
 fn install() -> Result<()> {
     let (mut lab, fleet) = (Lab::unique("guide-install")?, fleet()?.disabled());
     lab.boot_with(3, |machine| machine.install(&fleet))?;
-    guide::follow_in(&lab, "guides/install.md")
+    guide::follow_in(&lab, "guides/install.md#Without SSH")?;
+    guide::follow_in(&lab, "guides/install.md#Give people access")
 }
 
 /// A cluster of one machine stands for fleet 1.0, whose API it has.
@@ -173,7 +176,7 @@ fn https() -> Result<()> {
     let cluster = boot("guide-https")?;
 
     prepare_https(&cluster)?;
-    guide::follow(&cluster, "../README.md#Run a site on three servers")?;
+    guide::follow(&cluster, "../README.md#Deploy the site")?;
     guide::follow(&cluster, "guides/https.md")
 }
 

@@ -1,5 +1,7 @@
 //! A cluster from the two programs alone, and from one file that all machines get.
 
+mod long;
+
 use std::io::{BufRead, BufReader};
 use std::process::Stdio;
 

@@ -188,21 +188,24 @@ fn show_tolerance(progress: &Progress, cluster: &Cluster) -> Result<()> {
 }
 
 fn keep_cluster(progress: &Progress, mut cluster: Cluster) -> Result<()> {
+    for machine in cluster
+        .lab
+        .machines()
+        .iter()
+        .filter(|machine| !machine.is_running())
+    {
+        progress.step(&format!("Switching {} on again", machine.name()));
+        machine.boot()?;
+    }
+    cluster.wait_for_votes()?;
     cluster.lab.keep()?;
-    let name = |is_running| {
-        let mut machines = cluster.lab.machines().iter();
-        machines
-            .find(|it| it.is_running() == is_running)
-            .map_or("m1", |it| it.name())
-    };
-    let (on, off) = (name(true), name(false));
     progress.step("The cluster keeps running. The examples are in /root/units on each machine.");
     println!(
-        "    cargo xtask lab shell {on}       open a shell, to run fleetctl list-units and others"
+        "    cargo xtask lab shell m1       open a shell, to run fleetctl list-units and others"
     );
-    println!("    cargo xtask lab boot {off}        switch the machine on again");
+    println!("    cargo xtask lab kill m2        cut the power of a machine");
     println!(
-        "    cargo xtask lab --help         list further commands: kill, cut, heal, freeze, thaw"
+        "    cargo xtask lab --help         list further commands: boot, cut, heal, freeze, thaw"
     );
     println!("    cargo xtask lab down           remove the cluster");
     Ok(())

@@ -83,7 +83,7 @@ pub(crate) const RELEASES: Packages = &["debootstrap", "dpkg-dev", "patchelf"];
 /// What runs a virtual machine, and makes its disks.
 pub(crate) const VIRTUAL_MACHINE: Packages = &["qemu-system-x86", "e2fsprogs", "binutils"];
 
-/// What reads the Vagrantfile.
+/// What runs the Vagrantfile.
 pub(crate) const VAGRANT: Packages = &["vagrant"];
 
 /// The library that gives a program a wrong clock.

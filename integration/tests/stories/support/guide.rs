@@ -11,10 +11,12 @@
 //! | `~12K` | a number that varies, with its unit |
 //!
 //! All other numbers must be equal. Machines and their roles, timestamps and hashes match each other, and
-//! lines that begin with "Waiting for" need not be shown. Other blocks are not run.
+//! lines that begin with "Waiting for" need not be shown. Other blocks are not run. The questions of ssh,
+//! sudo and apt get the [answers](ANSWERS) that a person would type.
 
+use std::io::{Read, Write};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Child, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
@@ -40,15 +42,28 @@ const OBSERVERS: &[&str] = &[
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// The machines and the network of the manual, and those of the lab.
-const IN_THE_LAB: [(&str, &str); 8] = [
+const IN_THE_LAB: [(&str, &str); 10] = [
     (" n1", " m1"),
     (" n2", " m2"),
     (" n3", " m3"),
+    (" n4", " m4"),
+    (" n5", " m5"),
     ("10.0.0.1 ", "10.99.0.11 "),
     ("10.0.0.1:7443", "10.99.0.11:7443"),
     ("10.0.0.", "10.99.0."),
     ("OLD:", "10.99.0.12:"),
     ("registry.example.com", "10.99.0.1:5000"),
+];
+
+/// The password of users who need one for sudo.
+pub(crate) const PASSWORD: &str = r#"it's a "$ecret" \n"#;
+
+/// Parts of questions, and what is typed. The first match counts.
+const ANSWERS: [(&str, &str); 4] = [
+    ("(yes/no/[fingerprint])?", "yes"),
+    ("[Y/n]", "y"),
+    ("(Enter for the previous one):", ""),
+    ("[sudo] password for", PASSWORD),
 ];
 
 /// The directory in which the commands run.
@@ -68,7 +83,17 @@ pub(crate) fn follow_in(lab: &Lab, page: &str) -> Result<()> {
 
 /// Like [`follow_in`], with `terminal` as `$`.
 pub(crate) fn follow_on(lab: &Lab, terminal: &Machine, page: &str) -> Result<()> {
-    let blocks = blocks(&on_each_machine(&read(page)?, lab.machines().len()));
+    follow_with(lab, terminal, lab.machines().len(), page)
+}
+
+/// Like [`follow_in`], but the lab's last machine is the reader's own computer, which `all#` leaves out.
+pub(crate) fn follow_on_laptop(lab: &Lab, page: &str) -> Result<()> {
+    let (laptop, servers) = lab.machines().split_last().context("no machine")?;
+    follow_with(lab, laptop, servers.len(), page)
+}
+
+fn follow_with(lab: &Lab, terminal: &Machine, servers: usize, page: &str) -> Result<()> {
+    let blocks = blocks(&on_each_machine(&read(page)?, servers));
     let has_commands = blocks.iter().any(|block| !steps(block).is_empty());
     ensure!(has_commands, "{page} has no commands");
     let (mut differences, mut token) = (Vec::new(), String::new());
@@ -192,7 +217,7 @@ fn in_the_lab(text: &str) -> String {
 }
 
 /// Runs a command, and returns its screen if that is as shown.
-fn run(machine: &Machine, command: &str, shown: &str) -> Result<String> {
+pub(crate) fn run(machine: &Machine, command: &str, shown: &str) -> Result<String> {
     let script = format!(
         "mkdir -p {HOME}; cd {HOME}; stty cols 200 rows 50; {}",
         in_the_lab(command)
@@ -203,18 +228,34 @@ fn run(machine: &Machine, command: &str, shown: &str) -> Result<String> {
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
         .spawn()?;
-    // the end of the input would appear on the screen
-    let _keyboard = terminal.stdin.take();
-    let output = terminal.wait_with_output()?;
-    let screen = screen(&String::from_utf8_lossy(&output.stdout));
-    if output.status.success() == command.ends_with("# fails") {
-        bail!("{}:\n{screen}", output.status);
+    let screen = screen(&answer_questions(&mut terminal)?);
+    let status = terminal.wait()?;
+    println!("{}$ {command}\n{screen}", machine.name());
+    if status.success() == command.ends_with("# fails") {
+        bail!("{status}:\n{screen}");
     }
     ensure!(
         shown.trim().is_empty() || matches(&in_the_lab(shown), &screen),
         "prints:\n{screen}"
     );
     Ok(screen)
+}
+
+/// Reads the output of a terminal until its command ends, and answers each question in it.
+fn answer_questions(terminal: &mut Child) -> Result<String> {
+    let mut keyboard = terminal.stdin.take().context("no input")?;
+    let mut display = terminal.stdout.take().context("no output")?;
+    let (mut output, mut answered, mut buffer) = (Vec::new(), 0, [0; 4096]);
+    while let length @ 1.. = display.read(&mut buffer)? {
+        output.extend(&buffer[..length]);
+        let line = output[answered..].rsplit(|byte| *byte == b'\n').next();
+        let line = String::from_utf8_lossy(line.unwrap_or_default());
+        if let Some((_, answer)) = ANSWERS.iter().find(|(question, _)| line.contains(question)) {
+            writeln!(keyboard, "{answer}")?;
+            answered = output.len();
+        }
+    }
+    Ok(String::from_utf8_lossy(&output).into_owned())
 }
 
 /// Returns what remains on a terminal after lines were redrawn.

@@ -1,7 +1,6 @@
 //! The parts of `cargo xtask test --all`. Each installs and builds what it needs.
 
 use std::fmt;
-use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
@@ -9,7 +8,7 @@ use integration::Version;
 
 use super::crates::{self, Inputs};
 use super::{SEEDS, check_format, programs, run_demo_and_chaos, simulate};
-use crate::build::{cargo, run_in_workspace};
+use crate::build::cargo;
 use crate::steps::all_passed;
 use crate::stories::{self, Story};
 use crate::{chaos, deps, earlier_stories, package, previous_release};
@@ -58,6 +57,8 @@ pub(super) enum Part {
     Containers,
     /// Long stories: the commands of the manual
     Manual,
+    /// Long stories: the Vagrantfile, and the examples for Ansible and cloud-init
+    Provisioning,
     /// Long stories: earlier releases, beside this one
     Upgrades,
     /// Long stories: the variants with an external etcd
@@ -78,8 +79,6 @@ pub(super) enum Part {
     VolumeChaos,
     /// The packages, installed on four Debian releases
     Packages,
-    /// The syntax of the Vagrantfile
-    Vagrantfile,
 }
 
 impl Part {
@@ -95,6 +94,7 @@ impl Part {
             "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
             "quadlets" | "twin" => Part::Containers,
             "guides" | "recipes" | "openapi" => Part::Manual,
+            "provisioning" => Part::Provisioning,
             _ => Part::OtherStories,
         }
     }
@@ -118,6 +118,7 @@ impl Part {
             | Part::Network
             | Part::Containers
             | Part::Manual
+            | Part::Provisioning
             | Part::Upgrades
             | Part::Etcd
             | Part::OtherStories => stories::run_on(None, &self.prepare_stories()?),
@@ -149,10 +150,6 @@ impl Part {
             Part::Chaos => all_passed([false, true].map(|etcd| self.run_chaos(etcd))),
             Part::VolumeChaos => self.run_chaos(false),
             Part::Packages => package::run(&package::WITH_TESTS),
-            Part::Vagrantfile => {
-                deps::ensure(&[deps::VAGRANT])?;
-                run_in_workspace(Command::new("vagrant").args(["validate", "--ignore-provider"]))
-            }
         }
     }
 
@@ -167,6 +164,7 @@ impl Part {
         }
         match self {
             Part::Data | Part::Manual => drop(integration::backup_programs()?),
+            Part::Provisioning => deps::ensure(&[deps::VAGRANT])?,
             Part::Upgrades => previous_release::build(&Version::RELEASED)?,
             Part::VirtualMachines => deps::ensure(&[deps::VIRTUAL_MACHINE])?,
             _ => {}

@@ -4,8 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
-
-use crate::readable::Readable;
+use os::readable::Readable;
 
 /// A timer on [`boot_time`](crate::boot_time). Unlike tokio's timers and the lifetimes of addresses, it
 /// also counts the time for which the machine was suspended.

@@ -6,10 +6,10 @@ use std::os::fd::AsRawFd;
 
 use nix::libc;
 use nix::sys::socket::{LinkAddr, bind};
+use os::readable::Readable;
 use socket2::{Domain, Protocol, Socket, Type};
 
 use crate::mac::Mac;
-use crate::readable::Readable;
 
 const BROADCAST: Mac = [0xff; 6];
 /// The beginning of a packet about IPv4 on Ethernet, after the Ethernet header.

@@ -4,38 +4,23 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
-
-use crate::readable::Readable;
+use os::file_watch::{AddWatchFlags, FileWatch};
 
 /// A watch on the directory with the grants.
-pub(crate) struct GrantWatch {
-    inotify: Inotify,
-    readable: Readable,
-}
+pub(crate) struct GrantWatch(FileWatch);
 
 impl GrantWatch {
     pub(crate) fn start(directory: &Path) -> io::Result<GrantWatch> {
         std::fs::create_dir_all(directory)?;
-        let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        let watch = FileWatch::new()?;
         let changes = AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE;
-        inotify.add_watch(directory, changes)?;
-        Ok(GrantWatch {
-            readable: Readable::new(&inotify)?,
-            inotify,
-        })
+        watch.add(directory, changes)?;
+        Ok(GrantWatch(watch))
     }
 
     /// Waits until the grant of an address changes.
     pub(crate) async fn changed(&self, ip: IpAddr) -> io::Result<()> {
         let name = ip.to_string();
-        loop {
-            let events = self.readable.read(|| Ok(self.inotify.read_events()?));
-            let mut names = events.await?.into_iter().map(|event| event.name);
-            // without a name, events were lost
-            if names.any(|changed| changed.is_none_or(|changed| *changed == *name)) {
-                return Ok(());
-            }
-        }
+        self.0.entry_changed(|changed| *changed == *name).await
     }
 }

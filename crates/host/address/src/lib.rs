@@ -18,7 +18,7 @@
 //! | `interfaces` | the machine's interfaces, with its own addresses and those of units |
 //! | `network_watch` | tells fleetd for which addresses the machine has lost the network |
 //! | `netlink` | reads and changes addresses and routes |
-//! | `grant_watch`, `alarm`, `readable` | wait for a grant, a time or a socket |
+//! | `grant_watch`, `alarm` | wait for a grant or a time |
 
 mod alarm;
 mod announcements;
@@ -33,10 +33,8 @@ mod neighbours;
 pub mod netlink;
 mod network_watch;
 mod plan;
-mod readable;
 
 pub use files::{AddressFiles, Grant, Report, boot_time};
 pub use hold::hold;
 pub use interfaces::Interfaces;
 pub use network_watch::NetworkWatch;
-pub use readable::Readable;

@@ -4,11 +4,11 @@ use std::io::{self, Read};
 use std::net::{Ipv6Addr, SocketAddrV6};
 use std::time::Duration;
 
+use os::readable::Readable;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::{Instant, sleep};
 
 use crate::mac::Mac;
-use crate::readable::Readable;
 
 const SOLICITATION: u8 = 135;
 const ADVERTISEMENT: u8 = 136;

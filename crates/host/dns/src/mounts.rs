@@ -5,17 +5,17 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::ffi::OsStr;
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use address::Readable;
 use futures_util::stream::{self, StreamExt as _};
 use model::names::{RELAY_LINK_SERVICE, RESOLVER_SOCKET};
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 use os::file::replace;
+use os::file_watch::{AddWatchFlags, FileWatch};
 use systemd::Tools;
 use tokio::time::timeout;
 
@@ -34,37 +34,23 @@ const PARALLEL_MOUNTS: usize = 8;
 /// The file cannot be watched, that of the services cannot be written, or systemd does not answer.
 #[boxed::future]
 pub async fn follow_resolv_conf(tools: Tools, files: NameFiles) -> io::Result<Infallible> {
-    let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
-    let readable = Readable::new(&inotify)?;
+    let watch = FileWatch::new()?;
     loop {
         let paths = [
-            PATH.into(),
+            PathBuf::from(PATH),
             fs::canonicalize(PATH).unwrap_or_else(|_| PATH.into()),
         ];
         let events =
             AddWatchFlags::IN_CLOSE_WRITE | AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_CREATE;
         for directory in paths.iter().filter_map(|path| path.parent()) {
-            inotify.add_watch(directory, events)?;
+            watch.add(directory, events)?;
         }
         restore_mounts(&tools, &files).await?;
         update_resolver_files(&tools, &files).await?;
         files.update_views()?;
-        if let Ok(changed) = timeout(CHECK_INTERVAL, changed(&inotify, &readable, &paths)).await {
+        let is_watched = |name: &OsStr| paths.iter().any(|path| path.file_name() == Some(name));
+        if let Ok(changed) = timeout(CHECK_INTERVAL, watch.entry_changed(is_watched)).await {
             changed?;
-        }
-    }
-}
-
-async fn changed(inotify: &Inotify, readable: &Readable, paths: &[PathBuf]) -> io::Result<()> {
-    loop {
-        let events = readable.read(|| Ok(inotify.read_events()?)).await?;
-        let is_watched = |name| paths.iter().any(|path| path.file_name() == Some(name));
-        // an event without a name says that others were lost
-        if events
-            .iter()
-            .any(|it| it.name.as_deref().is_none_or(is_watched))
-        {
-            return Ok(());
         }
     }
 }

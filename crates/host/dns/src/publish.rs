@@ -6,9 +6,8 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
-use address::Readable;
 use model::names::Zone;
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use os::file_watch::{AddWatchFlags, FileWatch};
 use records::Registry;
 use tokio::time::{Instant, sleep};
 
@@ -27,13 +26,12 @@ const RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// The directory of the files cannot be watched.
 #[boxed::future]
 pub async fn wait_until_used(files: &NameFiles) -> io::Result<()> {
-    let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
-    inotify.add_watch(&files.directory, AddWatchFlags::IN_CREATE)?;
+    let watch = FileWatch::new()?;
+    watch.add(&files.directory, AddWatchFlags::IN_CREATE)?;
     os::file::replace(&files.zone_request(), b"")?;
-    let request = inotify.add_watch(&files.zone_request(), AddWatchFlags::IN_OPEN)?;
-    let readable = Readable::new(&inotify)?;
+    let request = watch.add(&files.zone_request(), AddWatchFlags::IN_OPEN)?;
     while !files.demand().exists() {
-        let events = readable.read(|| Ok(inotify.read_events()?)).await?;
+        let events = watch.events().await?;
         if events.iter().any(|event| event.wd == request) {
             os::file::replace(&files.demand(), b"")?;
         }

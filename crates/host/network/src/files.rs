@@ -5,12 +5,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
-use address::Readable;
 use model::address::IpNetwork;
 use model::network::NetworkState;
 use model::requirements::Exposure;
 use network_plan::{Holders, Mesh, Paths};
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use os::file_watch::{AddWatchFlags, FileWatch};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
@@ -104,38 +103,20 @@ impl NetworkFiles {
         Ok(())
     }
 
-    /// Follows all files.
+    /// Starts a watch that reports when any of the files is replaced or removed.
     ///
     /// # Errors
     /// Their directories cannot be created or watched.
     pub fn watch(self) -> io::Result<FileWatch> {
-        let inotify = Inotify::init(InitFlags::IN_NONBLOCK | InitFlags::IN_CLOEXEC)?;
+        let watch = FileWatch::new()?;
         for directory in [LASTING, RUNTIME] {
             fs::create_dir_all(directory)?;
-            inotify.add_watch(
-                directory,
+            watch.add(
+                Path::new(directory),
                 AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
             )?;
         }
-        Ok(FileWatch {
-            readable: Readable::new(&inotify)?,
-            inotify,
-        })
-    }
-}
-
-/// Notices changes of the files.
-pub struct FileWatch {
-    inotify: Inotify,
-    readable: Readable,
-}
-
-impl FileWatch {
-    /// Waits until a file was replaced or removed.
-    pub async fn changed(&self) -> io::Result<()> {
-        self.readable
-            .read(|| Ok(self.inotify.read_events().map(drop)?))
-            .await
+        Ok(watch)
     }
 }
 

@@ -31,7 +31,7 @@ mod wireguard;
 use std::time::Duration;
 
 pub use bridges::is_inside;
-pub use files::{FileWatch, JsonFile, NetworkFiles};
+pub use files::{JsonFile, NetworkFiles};
 pub use listeners::Listeners;
 pub use service::serve;
 pub use sockets::FIRST_EPHEMERAL_PORT;

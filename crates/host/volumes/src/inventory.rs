@@ -9,11 +9,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use address::Readable;
 use model::volume::{
     DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName, VolumeRecords,
 };
-use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
+use os::file_watch::{AddWatchFlags, FileWatch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
@@ -137,7 +136,7 @@ impl Volumes {
     }
 
     /// Returns what reports the next change.
-    async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<Inotify>> {
+    async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<FileWatch>> {
         self.note_users().await?;
         let entries = self.ledger.entries.borrow().clone();
         let records = self.records.borrow().clone();
@@ -226,22 +225,22 @@ impl Volumes {
     }
 }
 
-async fn has_event(inotify: Option<&Inotify>) -> Option<()> {
-    Readable::new(inotify?).ok()?.read(|| Ok(())).await.ok()
+async fn has_event(inotify: Option<&FileWatch>) -> Option<()> {
+    inotify?.changed().await.ok()
 }
 
 /// Lists the volumes. Each directory is watched before it is read.
 fn scan(
     entries: &Entries,
     records: &VolumeRecords,
-) -> (BTreeMap<VolumeName, InventoryEntry>, Option<Inotify>) {
-    let inotify = Inotify::init(InitFlags::IN_CLOEXEC | InitFlags::IN_NONBLOCK).ok();
+) -> (BTreeMap<VolumeName, InventoryEntry>, Option<FileWatch>) {
+    let inotify = FileWatch::new().ok();
     let watch = |path: &Path| {
         let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
         // the nearest directory that exists reports the next one
         let _ = path
             .ancestors()
-            .find(|path| inotify.iter().all(|it| it.add_watch(*path, flags).is_ok()));
+            .find(|path| inotify.iter().all(|it| it.add(path, flags).is_ok()));
     };
     // a replica creates its image without its keeper
     watch(images::DIRECTORY.as_ref());

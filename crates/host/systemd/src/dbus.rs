@@ -1,5 +1,7 @@
 //! Calls systemd's manager over D-Bus (org.freedesktop.systemd1(5)).
 
+mod job_calls;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -18,7 +20,6 @@ use zbus::wire::Type;
 use zbus::{Message, OwnedObjectPath, OwnedVariant};
 
 use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD};
-use crate::job::OpenCall;
 use crate::journal::{self, Subject};
 use crate::references::References;
 use crate::{
@@ -169,30 +170,11 @@ impl Systemd for DbusSystemd {
     }
 
     async fn stop(&self, name: &UnitName) -> Result<Job, SystemdError> {
-        let ((), stopped) = tokio::join!(
-            self.remove_reference(name),
-            self.connection
-                .repeat_after_loss(|| self.queue_job("StopUnit", name)),
-        );
-        match stopped {
-            Err(error) if error.is_no_such_unit() => Ok(Job::ended(JobResult::Done)),
-            stopped => stopped,
-        }
+        self.queue_stop(name).await
     }
 
     async fn try_restart(&self, name: &UnitName) -> Result<(), SystemdError> {
-        let unit = name.as_str();
-        // systemd 247 ignores `TryRestartUnit` for a unit that starts or waits for `RestartSec=`
-        let status = self.status(std::slice::from_ref(name)).await?;
-        let method = match status.get(name).map(Status::active_state) {
-            Some(ActiveState::Activating | ActiveState::Restarting) => "RestartUnit",
-            _ => "TryRestartUnit",
-        };
-        let (_, restarted) = tokio::join!(
-            self.call_manager::<()>("ResetFailedUnit", &unit),
-            self.queue_job(method, name),
-        );
-        restarted.map(drop)
+        self.queue_restart(name).await
     }
 
     async fn reload_unit(&self, name: &UnitName) -> Result<Job, SystemdError> {
@@ -324,45 +306,6 @@ impl DbusSystemd {
             Some((name, row.into_status()))
         });
         Ok(named.collect())
-    }
-
-    async fn queue_start(&self, name: &UnitName, resets_limit: bool) -> Result<Job, SystemdError> {
-        self.check_triggered_unit(name).await?;
-        let start = || async {
-            let reset = async {
-                if resets_limit {
-                    // fails for a unit that is not in memory, which has no starts to forget
-                    _ = self
-                        .call_once::<()>(MANAGER_PATH, MANAGER, "ResetFailedUnit", &name.as_str())
-                        .await;
-                }
-            };
-            // without a wait for each reply: systemd receives the calls in this order
-            let ((), (), started) = tokio::join!(
-                reset,
-                self.add_reference(name),
-                self.queue_job("StartUnit", name)
-            );
-            started
-        };
-        match self.connection.repeat_after_loss(start).await {
-            Ok(job) => Ok(job),
-            Err(error) => Err(self.explain_refusal(name, error).await),
-        }
-    }
-
-    async fn queue_job(&self, method: &'static str, name: &UnitName) -> Result<Job, SystemdError> {
-        // the semaphore is never closed
-        let _permit = self.job_calls.acquire().await.ok();
-        let call = JobCall::open(&self.connection);
-        let arguments = (name.as_str(), REPLACE);
-        let requested_at = SystemTime::now();
-        let path: OwnedObjectPath = self
-            .call_once(MANAGER_PATH, MANAGER, method, &arguments)
-            .await?;
-        let mut job = call.succeeded(&path);
-        job.requested_at = requested_at;
-        Ok(job)
     }
 
     /// Returns since when a unit has this active state, as `systemctl status` does; none if it has
@@ -498,35 +441,6 @@ where
         .try_filter_map(|found| async move { Ok(found) })
         .try_collect()
         .await
-}
-
-/// A pending call whose reply names a job. Dropping it counts as a failure.
-struct JobCall<'a> {
-    connection: &'a BusConnection,
-    open: Option<OpenCall>,
-}
-
-impl<'a> JobCall<'a> {
-    fn open(connection: &'a BusConnection) -> Self {
-        let open = Some(connection.jobs().call_opened());
-        JobCall { connection, open }
-    }
-
-    fn succeeded(mut self, path: &str) -> Job {
-        let job = self.close(Some(path));
-        job.unwrap_or_else(|| Job::ended(JobResult::Lost))
-    }
-
-    fn close(&mut self, path: Option<&str>) -> Option<Job> {
-        let call = self.open.take()?;
-        self.connection.jobs().call_closed(call, path)
-    }
-}
-
-impl Drop for JobCall<'_> {
-    fn drop(&mut self) {
-        self.close(None);
-    }
 }
 
 /// A row of `ListUnitsByNames` and `ListUnitsByPatterns`.

@@ -23,13 +23,6 @@ const MEMBER_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum size of that answer.
 const MAX_BYTES: usize = 8 << 20;
 
-/// For how long clients that poll share the answers of many machines. In a large cluster, good news is shared
-/// for longer, so that asking takes a small part of the time. Bad news is always checked again soon.
-pub(crate) fn shared_for(machines: usize, is_all_well: bool) -> Duration {
-    let seconds = if is_all_well { 2 * machines as u64 } else { 0 };
-    Duration::from_secs(seconds.clamp(10, 45))
-}
-
 /// A response with items from several machines, and the errors of the others.
 pub(crate) trait Answer: DeserializeOwned {
     /// The path below `/fleet/v2/`.

@@ -1,20 +1,29 @@
 //! The state that all handlers share, and the ways in which they read the registry.
+//!
+//! Handlers import this module, and it imports no handler. State that outlives a request therefore
+//! belongs here, even if only one route uses it.
+
+mod flawless_units;
+mod member_reports;
+pub(crate) mod restart_compat;
+pub(crate) mod shared_answers;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use agent::{Containers, Executor, UnitHistory};
-use api_types::v1;
+use api_types::{v1, v2};
 use file_store::Contents;
 use members::ClusterHandle;
 use members::fencing::FenceAgent;
+use meter::Meter;
 use model::MachineId;
 use records::{MemberRecord, RecordKind, Registry, UnitSnapshot};
 use scheduler::PlanContext;
 use systemd::Tools;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use unitfile::UnitName;
 
@@ -22,11 +31,18 @@ use super::error::ApiError;
 use super::mirror::{MirrorClosed, MirrorHandle, SharedMirror};
 use super::page_cache::PageCache;
 use super::snapshot::Snapshot;
-use super::v1::RestartCompat;
-use super::v2::check::flawless::FlawlessUnits;
 use crate::metrics::{Page, RequestMetrics};
-use crate::v2::cluster::reports::Reports;
-use crate::v2::load::LoadState;
+use flawless_units::FlawlessUnits;
+use member_reports::Reports;
+use restart_compat::RestartCompat;
+
+/// The measurements that `/fleet/v2/load` keeps between requests.
+#[derive(Default)]
+pub(crate) struct LoadState {
+    pub(crate) meter: std::sync::Mutex<Meter>,
+    /// The latest summary of the whole cluster, and when it was collected.
+    pub(crate) summary: tokio::sync::Mutex<Option<(Instant, v2::Load)>>,
+}
 
 /// What is wrong with an external etcd, and what to do about it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

@@ -4,114 +4,11 @@
 //! of the units and, on the leader, the records.
 
 mod cluster;
+pub(crate) mod handler;
 mod page;
 mod requests;
 mod sets;
 mod volumes;
 
-use std::sync::Arc;
-use std::time::Duration;
-
-use api_types::v2::UnitUsage;
-use axum::extract::State;
-use axum::http::header;
-use axum::response::{IntoResponse, Response};
-use members::ClusterHandle;
-use tokio::time::timeout;
-
-use crate::error::ApiError;
-use crate::selection::Selection;
-use crate::v2::cluster::status::describe_store;
-use crate::v2::usage;
-use crate::{Api, worker};
-use cluster::ClusterMetrics;
-use page::CONTENT_TYPE;
-
 pub use page::Page;
 pub(crate) use requests::RequestMetrics;
-
-/// Maximum time for reading the records: half of Prometheus' default timeout. The other metrics
-/// matter most while the records are unavailable.
-const RECORDS_TIMEOUT: Duration = Duration::from_secs(5);
-
-pub(super) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
-    let _turn = Arc::clone(&api.scrapes).acquire_owned().await;
-    let mut cluster = None;
-    if (api.is_leader)() {
-        let read = timeout(RECORDS_TIMEOUT, ClusterMetrics::read(&api)).await;
-        cluster = read.ok().and_then(Result::ok);
-    }
-    let usage = usage::measure(&api, Selection::default()).await;
-    let text = worker::measure(move || {
-        let page = Page::new();
-        (api.write_component_metrics)(&page);
-        api.request_metrics.write(&page);
-        write_usage(&page, &usage.unwrap_or_default());
-        if let Some(contents) = &api.contents {
-            write_contents(&page, contents.usage());
-        }
-        if let Some(cluster) = &api.cluster {
-            write_store(&page, cluster);
-        }
-        if let Some(cluster) = cluster {
-            cluster.write(&page);
-        }
-        page.encode()
-    });
-    Ok(([(header::CONTENT_TYPE, CONTENT_TYPE)], text.await?).into_response())
-}
-
-fn write_usage(page: &Page, units: &[UnitUsage]) {
-    page.gauges(
-        "fleet_agent_unit_memory_bytes",
-        "Memory of a unit's processes",
-        &["unit"],
-        units.iter().map(|it| ([&it.unit], it.memory_bytes as f64)),
-    );
-    page.counters(
-        "fleet_agent_unit_cpu_seconds_total",
-        "Processor time of a unit since its start",
-        &["unit"],
-        units
-            .iter()
-            .map(|it| ([&it.unit], it.cpu_microseconds as f64 / 1e6)),
-    );
-}
-
-fn write_contents(page: &Page, usage: file_store::Usage) {
-    page.gauge(
-        "fleet_content_bytes",
-        "Disk space of this machine's copies of files",
-        usage.bytes as f64,
-    );
-    page.gauge(
-        "fleet_content_quota_bytes",
-        "Limit of the disk space of this machine's copies of files",
-        usage.quota as f64,
-    );
-    page.counter(
-        "fleet_content_damaged_total",
-        "Copies of files that were found damaged and discarded",
-        usage.damaged as f64,
-    );
-}
-
-fn write_store(page: &Page, cluster: &ClusterHandle) {
-    let Some(store) = &cluster.store else {
-        return;
-    };
-    if let Some(failures) = describe_store(cluster, store.as_ref()).tolerated_failures() {
-        page.gauge(
-            "fleet_store_tolerated_failures",
-            "Machines that may still fail before the cluster takes no changes",
-            failures as f64,
-        );
-    }
-    page.gauge(
-        "fleet_store_backup_age_seconds",
-        "Age of this machine's latest automatic backup; +Inf if there is none",
-        store
-            .backup_age()
-            .map_or(f64::INFINITY, |age| age.as_secs_f64()),
-    );
-}

@@ -57,7 +57,7 @@ pub(super) fn routes(api: Arc<Api>) -> Router {
     router
         .route("/fleet/v1", refuse(StatusCode::METHOD_NOT_ALLOWED, ""))
         .route("/v1-alpha", refuse(StatusCode::METHOD_NOT_ALLOWED, ""))
-        .route("/metrics", any(metrics::get))
+        .route("/metrics", any(metrics::handler::get))
         .route("/livez", get(health::live))
         .route("/readyz", get(health::ready))
         .route("/", refuse(StatusCode::METHOD_NOT_ALLOWED, ""))

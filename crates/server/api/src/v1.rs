@@ -3,8 +3,5 @@
 pub(super) mod convert;
 pub(super) mod discovery;
 pub(super) mod machines;
-mod restart_compat;
 pub(super) mod state;
 pub(super) mod units;
-
-pub(super) use restart_compat::RestartCompat;

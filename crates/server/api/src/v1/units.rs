@@ -10,9 +10,10 @@ use model::{Cluster, DesiredState};
 use records::RecordKind;
 use unitfile::UnitName;
 
-use super::{convert, restart_compat};
+use super::convert;
 use crate::Api;
 use crate::author::Author;
+use crate::context::restart_compat;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::page_token::PageToken;

@@ -1,7 +1,5 @@
 //! `POST /fleet/v2/check`: what this machine's systemd says about unit files. Nothing is stored.
 
-pub(crate) mod flawless;
-
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

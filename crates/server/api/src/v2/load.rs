@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use api_types::v2::{Load, MachineLoad, UnitLoad};
@@ -15,7 +15,8 @@ use model::MachineId;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines, shared_for};
+use crate::ask_machines::{Answer, Errors, ask_machines, selected_machines};
+use crate::context::shared_answers::shared_for;
 use crate::error::ApiError;
 use crate::query::{Parameters, Query, param};
 use crate::reach::Reach;
@@ -27,14 +28,6 @@ use crate::{Api, clock, worker};
 const HISTORY_MACHINES: usize = 8;
 /// For how many units each of them sends it.
 const HISTORY_UNITS: usize = 10;
-
-/// What the API keeps between requests.
-#[derive(Default)]
-pub(crate) struct LoadState {
-    meter: Mutex<Meter>,
-    /// The latest summary of the whole cluster.
-    summary: tokio::sync::Mutex<Option<(Instant, Load)>>,
-}
 
 /// How much a request asks for.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -17,11 +17,11 @@ const MAX_VERSIONS: usize = 100_000;
 pub(crate) struct FlawlessUnits(Arc<Mutex<HashSet<Digest>>>);
 
 /// Units, each with a digest of its name and of all files that systemd reads for it.
-pub(super) type Versions = BTreeMap<UnitName, Digest>;
+pub(crate) type Versions = BTreeMap<UnitName, Digest>;
 
 impl FlawlessUnits {
     /// Selects the units that need a check. `files` are texts by their paths.
-    pub(super) fn unknown(
+    pub(crate) fn unknown(
         &self,
         units: Vec<UnitName>,
         files: &BTreeMap<String, String>,
@@ -49,7 +49,7 @@ impl FlawlessUnits {
     }
 
     /// Remembers the checked units that no problem is about, and that none names.
-    pub(super) fn remember(&self, checked: Versions, problems: &BTreeSet<FileProblem>) {
+    pub(crate) fn remember(&self, checked: Versions, problems: &BTreeSet<FileProblem>) {
         let places = problems.iter().map(|it| source_of(&it.path));
         // as in "Found ordering cycle on db.service/start"
         let words = problems

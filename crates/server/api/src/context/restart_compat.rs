@@ -36,14 +36,14 @@ struct StoppedUnit {
 }
 
 /// Returns whether the request comes from a client that was built with fleet 1.0's libraries.
-pub(super) fn is_affected(headers: &HeaderMap) -> bool {
+pub(crate) fn is_affected(headers: &HeaderMap) -> bool {
     let user_agent = headers.get(header::USER_AGENT);
     user_agent.is_some_and(|value| value.as_bytes().starts_with(b"google-api-go-client/"))
 }
 
 impl RestartCompat {
     /// Records that the desired state of a launched unit was set to `loaded`.
-    pub(super) fn unit_stopped(&self, unit: UnitName) {
+    pub(crate) fn unit_stopped(&self, unit: UnitName) {
         let mut units = self.lock();
         units.retain(|_, unit| unit.stopped_at.elapsed() < FIRST_POLL_TIMEOUT);
         let stopped = StoppedUnit {
@@ -54,12 +54,12 @@ impl RestartCompat {
     }
 
     /// Drops the unit after any other change.
-    pub(super) fn forget(&self, unit: &UnitName) {
+    pub(crate) fn forget(&self, unit: &UnitName) {
         self.lock().remove(unit);
     }
 
     /// Returns whether this poll of the unit must still report `launched`.
-    pub(super) fn reports_launched(&self, unit: &UnitName) -> bool {
+    pub(crate) fn reports_launched(&self, unit: &UnitName) -> bool {
         let mut units = self.lock();
         let Some(unit) = units.get_mut(unit) else {
             return false;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::rollout::{RolloutPhase, TargetId, TargetState, TargetUpdate};
-use model::{Cluster, DesiredState, Rollout, UnitRecord};
+use model::rollout::{RolloutPhase, TargetId, TargetUpdate};
+use model::{Cluster, DesiredState, Progress, Rollout, UnitRecord};
 use records::{Error, Precondition, Registry, UnitWrite};
 use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
@@ -138,7 +138,7 @@ pub(crate) fn find_excess(cluster: &Cluster) -> Option<String> {
 }
 
 fn updates_in_progress(rollout: &Rollout) -> u32 {
-    let in_progress = [TargetState::Updating, TargetState::Restoring];
+    let in_progress = [Progress::InProgress, Progress::RollingBack];
     let targets = rollout.targets.values();
     targets
         .map(|it| u32::from(in_progress.contains(&it.state)))

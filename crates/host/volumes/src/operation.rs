@@ -6,7 +6,7 @@ use anyhow::{Context, Result, anyhow, bail};
 use api_types::v2::VolumeAction;
 use model::MachineId;
 use model::event::MAX_REASON_LENGTH;
-use model::operation::{self, Action, Kind, Operation, State, Step};
+use model::operation::{Action, Kind, Operation, State, Step};
 use records::{RecordKind, Registry};
 use tokio::time::{sleep, timeout};
 
@@ -158,8 +158,8 @@ impl<'a> OwnOperation<'a> {
     /// Records the outcome of this machine's open step, if it is selected.
     async fn report(&self, selects: fn(Action) -> bool, result: &Result<String>) {
         let (progress, text) = match result {
-            Ok(text) => (operation::Progress::Done, text.clone()),
-            Err(error) => (operation::Progress::Failed, format!("{error:#}")),
+            Ok(text) => (model::Progress::Done, text.clone()),
+            Err(error) => (model::Progress::Failed, format!("{error:#}")),
         };
         let change = |record: &mut Operation| {
             if let Some(step) = record.step_of(self.machine).filter(|it| selects(it.action)) {

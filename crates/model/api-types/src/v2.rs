@@ -30,6 +30,7 @@ mod order;
 mod overrides;
 mod paths;
 mod problem;
+mod progress;
 mod proposal;
 mod quadlet;
 mod reboot;

@@ -13,7 +13,7 @@
 
 mod content;
 mod data;
-pub(crate) mod names;
+mod names;
 mod progress;
 mod set;
 mod step;
@@ -23,8 +23,6 @@ pub use content::{
     Parts,
 };
 pub use data::{BackupPolicy, DataStep, DataTask, StepOutcome, UnitBackup};
-pub use names::UnknownName;
-pub use progress::Progress;
 pub use set::{
     Deployment, Failure, GroupState, MAX_FAILURES, Phase, Refused, SetRecord, VariableNames,
 };

@@ -10,6 +10,7 @@
 //! | [`spec`] | what a unit file means for the cluster: its kind, dependencies and credentials |
 //! | [`requirements`] | the `[X-Fleet]` section of unit files |
 //! | [`credentials`] | the cluster's credentials that a unit file names |
+//! | [`progress`] | how far a unit is in an operation, a rollout or a deployment |
 //! | [`namespace`] | the prefix under which a directory runs once more |
 //! | [`content`] | the contents of the files of units, named by their SHA-256 |
 //! | [`files`] | the files that travel with a unit (`Files=`), and their manifest |
@@ -49,6 +50,7 @@ pub mod deployment;
 pub mod domain;
 pub mod encoding;
 pub mod endpoints;
+mod enum_names;
 pub mod escape;
 pub mod event;
 mod expanded;
@@ -71,6 +73,7 @@ pub mod network;
 pub mod operation;
 pub mod order;
 mod pending_reason;
+pub mod progress;
 pub mod protocol;
 pub mod quadlet;
 mod record_change;
@@ -96,6 +99,7 @@ pub use change::{Change, EvictionReason};
 pub use change_set::{ChangeSet, ChangedItem};
 pub use claim_expiry::ClaimExpiry;
 pub use cluster::Cluster;
+pub use enum_names::UnknownName;
 pub use event::{Event, EventKind};
 pub use expanded::expanded;
 pub use health::{Health, HealthStatus};
@@ -106,6 +110,7 @@ pub use machine_states::MachineStates;
 pub use namespace::Namespace;
 pub use order::{Order, OrderResult, Verb};
 pub use pending_reason::{is_skipped, pending_reason};
+pub use progress::Progress;
 pub use protocol::Protocols;
 pub use record_change::{FileRecord, RecordChange, ScheduleHeader};
 pub use refusal::Refusal;

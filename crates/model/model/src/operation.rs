@@ -7,20 +7,17 @@
 mod step;
 mod write;
 
-use std::fmt;
-use std::str::FromStr;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use crate::deployment::UnknownName;
-use crate::deployment::names::names;
 use crate::encoding::{is_default, millis, seconds};
+use crate::enum_names::names;
 use crate::protocol::NUMBERED_OPERATIONS;
-use crate::{Cluster, MachineId, UnknownFields};
+use crate::{Cluster, MachineId, Progress, UnknownFields};
 
-pub use step::{Action, Progress, Step};
+pub use step::{Action, Step};
 pub use write::{Edit, OperationWrite, RecordWrite, Write};
 
 /// The subject of a rebalance. A change of the number of instances has its template as the subject.

@@ -13,8 +13,6 @@ mod request;
 mod step;
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,8 +20,9 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
 use crate::encoding::{is_default, lenient_option, seconds, shared};
+use crate::enum_names::names;
 use crate::limits::{self, LimitExceeded};
-use crate::{MachineId, Order, UnknownFields};
+use crate::{MachineId, Order, Progress, UnknownFields};
 
 pub use progress::RolloutProgress;
 pub use request::{joins_rollout, needs_rollout};
@@ -139,29 +138,10 @@ pub struct TargetUpdate {
     /// The version that the target is to run now. It is neither `from` nor `to` if this rollout has
     /// replaced an unfinished one.
     pub current: Hash,
-    /// How far the update is.
-    pub state: TargetState,
+    /// How far the update is: one of the values in [`Spelling::ROLLOUT`](crate::progress::Spelling::ROLLOUT).
+    pub state: Progress,
     /// What a later release has added to the record.
     pub unknown_fields: UnknownFields,
-}
-
-/// How far the update of one target is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum TargetState {
-    /// The target has not had its turn.
-    Waiting,
-    /// It got the new version and is not healthy yet.
-    Updating,
-    /// It got the new version, and no machine has been able to run it since.
-    Pending,
-    /// It was healthy with the new version.
-    Updated,
-    /// It got the previous version back and is not healthy yet.
-    Restoring,
-    /// It has the previous version again.
-    Restored,
-    /// Another client has replaced or destroyed the unit meanwhile.
-    Skipped,
 }
 
 impl Rollout {
@@ -216,7 +196,7 @@ impl Rollout {
         let targets = self.targets.range(first..);
         targets
             .take_while(move |(id, _)| self.is_active() && id.unit == *unit)
-            .filter(|(_, target)| target.state != TargetState::Skipped)
+            .filter(|(_, target)| target.state != Progress::Superseded)
     }
 
     /// The target that stands for a unit on a machine in an unfinished rollout.
@@ -228,7 +208,7 @@ impl Rollout {
             })
         };
         let target = find(None).or_else(|| find(Some(machine.clone())));
-        target.filter(|it| self.is_active() && it.state != TargetState::Skipped)
+        target.filter(|it| self.is_active() && it.state != Progress::Superseded)
     }
 
     /// The version that a unit has when the rollout has ended; none if the rollout does not change
@@ -262,7 +242,7 @@ impl Rollout {
             return;
         }
         let is_withdrawn = previous.phase == RolloutPhase::Restoring;
-        let is_part = |target: &TargetUpdate| target.state != TargetState::Skipped;
+        let is_part = |target: &TargetUpdate| target.state != Progress::Superseded;
         for (id, earlier) in previous
             .targets
             .iter()
@@ -277,7 +257,7 @@ impl Rollout {
             let state = if to == earlier.to && !is_withdrawn {
                 earlier.state
             } else {
-                TargetState::Waiting
+                Progress::Waiting
             };
             let continued = TargetUpdate {
                 to,
@@ -289,16 +269,6 @@ impl Rollout {
     }
 }
 
-impl TargetState {
-    /// Whether the target has had its turn, and is yet to become healthy.
-    pub fn is_on_trial(self) -> bool {
-        matches!(
-            self,
-            TargetState::Updating | TargetState::Pending | TargetState::Restoring
-        )
-    }
-}
-
 impl TargetUpdate {
     /// The update of a target that runs the version `from`.
     pub fn new(from: Hash, to: Hash) -> Self {
@@ -306,48 +276,11 @@ impl TargetUpdate {
             from,
             to,
             current: from,
-            state: TargetState::Waiting,
+            state: Progress::Waiting,
             unknown_fields: UnknownFields::default(),
         }
     }
 }
-
-/// A text that is not the name of a phase or state.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("unknown rollout state {0:?}")]
-pub struct RolloutStateError(String);
-
-macro_rules! names {
-    ($type:ty: $($variant:ident $name:literal),+ $(,)?) => {
-        impl $type {
-            /// The name in records and in the API.
-            pub fn as_str(self) -> &'static str {
-                match self {
-                    $(Self::$variant => $name),+
-                }
-            }
-        }
-
-        impl fmt::Display for $type {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.pad(self.as_str())
-            }
-        }
-
-        impl FromStr for $type {
-            type Err = RolloutStateError;
-
-            fn from_str(text: &str) -> Result<Self, RolloutStateError> {
-                match text {
-                    $($name => Ok(Self::$variant),)+
-                    _ => Err(RolloutStateError(text.to_owned())),
-                }
-            }
-        }
-    };
-}
-
-unitfile::serde_as_text!(RolloutPhase, TargetState);
 
 names! { RolloutPhase:
     Requested "requested",
@@ -355,14 +288,4 @@ names! { RolloutPhase:
     Restoring "restoring",
     Succeeded "succeeded",
     Failed "failed",
-}
-
-names! { TargetState:
-    Waiting "waiting",
-    Updating "updating",
-    Pending "pending",
-    Updated "updated",
-    Restoring "restoring",
-    Restored "restored",
-    Skipped "skipped",
 }

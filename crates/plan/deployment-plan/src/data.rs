@@ -2,11 +2,11 @@
 
 use model::deployment::{
     Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, Phase,
-    Progress, UnitBackup,
+    UnitBackup,
 };
 use model::protocol::{DATA_STEPS, SET_ASIDE};
 use model::volume::State;
-use model::{Cluster, DesiredState, Kind, Requirements};
+use model::{Cluster, DesiredState, Kind, Progress, Requirements};
 
 use crate::request::Files;
 use crate::{PlanError, Request, UndoError};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use model::rollout::{RolloutPhase, TargetState};
-use model::{Cluster, MachineId, Rollout};
+use model::rollout::RolloutPhase;
+use model::{Cluster, MachineId, Progress, Rollout};
 use unitfile::UnitName;
 
 /// What stops a unit.
@@ -82,6 +82,6 @@ fn changes_all_at_once(rollout: &Rollout) -> bool {
     let parallelism = usize::try_from(rollout.parallelism).unwrap_or(usize::MAX);
     let targets = rollout.targets.iter();
     let mut targets =
-        targets.filter(|(id, it)| !id.unit.is_template() && it.state != TargetState::Skipped);
+        targets.filter(|(id, it)| !id.unit.is_template() && it.state != Progress::Superseded);
     parallelism > 1 && !rollout.is_paused() && targets.nth(parallelism).is_none()
 }

@@ -9,9 +9,9 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use model::deployment::{Content, DeployedUnit, GroupState};
-use model::rollout::{RolloutPhase, TargetState, TargetUpdate};
+use model::rollout::{RolloutPhase, TargetUpdate};
 use model::{
-    Activity, Cluster, DesiredState, MachineId, Readiness, Rollout, Unit, UnitState, Verb,
+    Activity, Cluster, DesiredState, MachineId, Progress, Readiness, Rollout, Unit, UnitState, Verb,
 };
 use unitfile::{UnitName, UnitType};
 
@@ -212,7 +212,7 @@ impl<'a> Instances<'a> {
                 RolloutPhase::Restoring => target.current != target.from,
                 // it follows another restart, which may be the one that asks
                 RolloutPhase::Requested if rollout.turn > 0 => false,
-                _ => target.state == TargetState::Waiting && !rollout.is_paused(),
+                _ => target.state == Progress::Waiting && !rollout.is_paused(),
             })
     }
 

@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Rollout, RolloutFailure, RolloutUnit};
-use model::rollout::{RolloutPhase, TargetState};
+use model::Progress;
+use model::rollout::RolloutPhase;
 
 /// A rollout, and the units of a request in it.
 #[derive(Debug, Default)]
@@ -70,7 +71,7 @@ impl FollowedRollout {
             if rollout.verb.known().is_none() {
                 events.push(RolloutEvent::RolledBack(units));
             } else {
-                units.retain(|unit| has(unit, TargetState::Waiting));
+                units.retain(|unit| has(unit, Progress::Waiting));
                 let has_global = units.iter().any(|unit| targets_of(unit).len() > 1);
                 events.extend(
                     (!units.is_empty()).then_some(RolloutEvent::NotReached(units, has_global)),
@@ -79,7 +80,7 @@ impl FollowedRollout {
         } else if rollout.state == RolloutPhase::Succeeded {
             let remaining = self.remaining.iter().cloned();
             let (pending, others): (Vec<_>, _) =
-                remaining.partition(|it| has(it, TargetState::Pending));
+                remaining.partition(|it| has(it, Progress::Pending));
             events.extend((!pending.is_empty()).then_some(RolloutEvent::Pending(pending)));
             events.extend((!others.is_empty()).then_some(RolloutEvent::Superseded(others)));
         }
@@ -94,9 +95,9 @@ impl FollowedRollout {
 
 /// The machines of a unit, once it has had its turn on all that are not lost.
 fn machines_after_turn(targets: &[&RolloutUnit]) -> Option<Vec<String>> {
-    use TargetState::{Pending, Skipped, Updated};
-    let is_over = |it: &&RolloutUnit| matches!(it.state.known(), Some(Updated | Pending | Skipped));
-    let updated = targets.iter().filter(|it| it.state == Updated);
+    use Progress::{Done, Pending, Superseded};
+    let is_over = |it: &&RolloutUnit| matches!(it.state.known(), Some(Done | Pending | Superseded));
+    let updated = targets.iter().filter(|it| it.state == Done);
     let machines = Vec::from_iter(updated.map(|it| it.machine_id.clone()));
     (!machines.is_empty() && targets.iter().all(is_over)).then_some(machines)
 }
@@ -104,6 +105,7 @@ fn machines_after_turn(targets: &[&RolloutUnit]) -> Option<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use api_types::v2::Extensible;
+    use model::progress::Spelling;
 
     use super::*;
 
@@ -121,7 +123,7 @@ mod tests {
         let unit = |(name, state): (&str, &str)| RolloutUnit {
             name: name.to_owned(),
             machine_id: "m1".to_owned(),
-            state: Extensible::from_name(state),
+            state: Extensible::from_spelling(&Spelling::ROLLOUT, state),
             ..RolloutUnit::default()
         };
         Rollout {

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use api_types::v2;
 use model::credentials::{UsedCredential, used_credentials, without_credential_versions};
-use model::deployment::{Action, Content, DeployedUnit, Deployment, Progress};
+use model::deployment::{Action, Content, DeployedUnit, Deployment};
 use model::files::{files_version, without_files_version};
-use model::{Activity, Cluster, DesiredState, Kind, Requirements, requirements, text};
+use model::{Activity, Cluster, DesiredState, Kind, Progress, Requirements, requirements, text};
 use unitfile::{Hash, UnitFile, UnitName};
 
 /// A recorded deployment with all its units. `None` if the records have lost its content.

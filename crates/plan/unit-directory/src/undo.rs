@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Credential, Deployment, Rollout, UnitUndo, UnitUndoRequest, UnitVersion};
 use api_types::warning::Warning;
+use model::Progress;
 use model::credentials::{used_credentials, with_credential_versions};
-use model::deployment::Progress;
 use model::rollout::RolloutPhase;
 use unitfile::{UnitFile, UnitName};
 
@@ -170,7 +170,7 @@ impl ServiceHistory {
     /// Whether an attempt to change the unit after `since` was withdrawn, did not get its turn, or was
     /// refused.
     fn is_withdrawn(&self, name: &UnitName, since: u64) -> bool {
-        use Progress::{Skipped, Withdrawing, Withdrawn};
+        use Progress::{NotReached, RolledBack, RollingBack};
         let by_rollout = self.rollout.iter().any(|rollout| {
             let mut changed = rollout.units.iter().filter(|unit| unit.from != unit.to);
             (rollout.state == RolloutPhase::Failed || rollout.state == RolloutPhase::Restoring)
@@ -185,7 +185,10 @@ impl ServiceHistory {
             !latest.failures.is_empty()
                 && (!latest.has_ended() || latest.ended >= since)
                 && units.any(|it| {
-                    matches!(it.progress.known(), Some(Skipped | Withdrawing | Withdrawn))
+                    matches!(
+                        it.progress.known(),
+                        Some(NotReached | RollingBack | RolledBack)
+                    )
                 })
         });
         by_rollout || by_deployment || (self.refused > 0 && self.refused >= since)

@@ -6,7 +6,7 @@ use anyhow::Context;
 use api_types::v2::{Deployment, Rollout, UnitVersion};
 use clap::Args;
 use client::{Client, ClientError};
-use model::rollout::TargetState;
+use model::Progress;
 use terminal::format::or_dash;
 use terminal::{output, table};
 use unitfile::UnitName;
@@ -129,7 +129,7 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
 fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Option<[String; 4]> {
     let (failure, present) = (rollout.failure.as_ref()?, versions.first()?);
     let target = rollout.units.iter().find(|it| {
-        let has_returned = it.state == TargetState::Restoring || it.state == TargetState::Restored;
+        let has_returned = it.state == Progress::RollingBack || it.state == Progress::RolledBack;
         it.name == unit && has_returned && it.from == present.hash && it.to != it.from
     })?;
     let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);

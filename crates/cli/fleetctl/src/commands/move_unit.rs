@@ -8,7 +8,7 @@ use anyhow::{Context, bail};
 use api_types::v2::{MoveRequest, Proposal};
 use clap::Args;
 use client::Client;
-use model::operation::Progress;
+use model::Progress;
 use terminal::{output, warnings};
 use tokio::time::sleep;
 

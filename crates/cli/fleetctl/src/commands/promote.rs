@@ -5,7 +5,7 @@ use std::process::ExitCode;
 use anyhow::Context;
 use clap::Args;
 use client::Client;
-use model::deployment::Progress;
+use model::Progress;
 use terminal::output;
 
 use super::exit_code;

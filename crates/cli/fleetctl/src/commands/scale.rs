@@ -8,7 +8,8 @@ use anyhow::{Context, ensure};
 use api_types::v2::{ScaleRequest, Scaled};
 use clap::Args;
 use client::{Client, ClientError};
-use model::operation::{Action, Progress};
+use model::Progress;
+use model::operation::Action;
 use terminal::output;
 use unitfile::UnitName;
 

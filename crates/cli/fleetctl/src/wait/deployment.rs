@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
 use client::{Client, ClientError};
-use model::DesiredState;
-use model::deployment::{Action, Phase, Progress};
+use model::deployment::{Action, Phase};
+use model::{DesiredState, Progress};
 use outcome::{FailureCause, Reason, Success, machine_count};
 use terminal::format::{self, MachineAddresses, names};
 use terminal::output;
@@ -27,8 +27,8 @@ const BEGUN: [Progress; 5] = [
     Progress::InProgress,
     Progress::Done,
     Progress::Failed,
-    Progress::Withdrawing,
-    Progress::Withdrawn,
+    Progress::RollingBack,
+    Progress::RolledBack,
 ];
 
 /// Waits briefly until the leader has begun, so that the next command of a script finds the new units.
@@ -139,7 +139,7 @@ impl<'a> Report<'a> {
         self.report_done(with(&[Progress::Done]).collect()).await;
         self.report_failures(&change.failures).await;
         let mut restored = BTreeSet::new();
-        for unit in with(&[Progress::Withdrawn]) {
+        for unit in with(&[Progress::RolledBack]) {
             let service = service_of(&unit.name);
             let line = if unit.action != Action::Add {
                 if !restored.insert(service.clone()) {
@@ -264,7 +264,7 @@ impl<'a> Report<'a> {
 
     /// Says what the units in progress are waiting for.
     async fn explain_stall(&mut self) {
-        let active = self.names_with(&[Progress::InProgress, Progress::Withdrawing]);
+        let active = self.names_with(&[Progress::InProgress, Progress::RollingBack]);
         let active = active.into_iter().filter(|name| !is_template(name));
         self.stalls.explain(self.client, active).await;
         let removing = self.names_with(&[Progress::Removing]);
@@ -276,7 +276,7 @@ impl<'a> Report<'a> {
 
     /// Names the units that a failure has kept from their turn.
     fn finish(&self) {
-        let skipped = self.names_with(&[Progress::Skipped]).into_iter();
+        let skipped = self.names_with(&[Progress::NotReached]).into_iter();
         let is_removal = |name: &&str| {
             let action = self.units[name].0.action.known();
             action.is_some_and(Action::is_removal)

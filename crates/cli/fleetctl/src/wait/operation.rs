@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use api_types::v2::{Operation, OperationStep, UnitStatus, WaitKind};
 use client::{Client, ClientError};
-use model::operation::{Action, Kind, Progress, State};
+use model::Progress;
+use model::operation::{Action, Kind, State};
 use outcome::{FailureCause, Reason};
 use terminal::format::{MachineAddresses, names};
 use terminal::output;

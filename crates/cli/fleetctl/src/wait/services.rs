@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::DeploymentUnit;
-use model::DesiredState;
-use model::deployment::{Action, Progress};
+use model::deployment::Action;
+use model::{DesiredState, Progress};
 use terminal::format::names;
 
 use crate::unit_argument::{is_template, service_of};
@@ -59,10 +59,10 @@ fn describe_units(changes: &[Change<'_>], machines: &BTreeMap<&str, String>) -> 
     );
     let is_instance = service_of(&model.name) != model.name;
     Some(match () {
-        () if count(Progress::Withdrawing) > 0 => "failed, rolling back".to_owned(),
-        () if count(Progress::Withdrawn) > 0 => "rolled back".to_owned(),
+        () if count(Progress::RollingBack) > 0 => "failed, rolling back".to_owned(),
+        () if count(Progress::RolledBack) > 0 => "rolled back".to_owned(),
         () if count(Progress::Failed) > 0 => "failed".to_owned(),
-        () if count(Progress::Skipped) == all => format!("not {finished}"),
+        () if count(Progress::NotReached) == all => format!("not {finished}"),
         () if count(Progress::Waiting) == all => format!("waiting to be {finished}"),
         () if done < all && is_instance => format!("{ongoing}, {done} of {all} done"),
         () if done < all => ongoing.to_owned(),
@@ -106,8 +106,8 @@ mod tests {
         let units = [
             ("cron.timer", Action::Add, 3, Progress::Waiting),
             ("db.service", Action::Add, 1, Progress::Done),
-            ("mail.service", Action::Reload, 2, Progress::Withdrawing),
-            ("old.service", Action::Remove, 0, Progress::Skipped),
+            ("mail.service", Action::Reload, 2, Progress::RollingBack),
+            ("old.service", Action::Remove, 0, Progress::NotReached),
             ("web@.service", Action::Change, 2, Progress::InProgress),
             ("web@1.service", Action::Restart, 2, Progress::Done),
             ("web@2.service", Action::Restart, 2, Progress::InProgress),

@@ -8,7 +8,8 @@ use std::time::Duration;
 use api_types::v2::Deployment;
 use api_types::warning::WarningKind;
 use client::{Client, ClientError, Watch};
-use model::deployment::{Action, Progress};
+use model::Progress;
+use model::deployment::Action;
 use terminal::{output, warnings};
 use tokio::time::timeout;
 

@@ -3,11 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::UnknownFields;
 use model::rollout::{
-    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, TargetUpdate, VersionChange,
+    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetUpdate, VersionChange,
 };
 use model::{Cluster, Rollout, Version};
+use model::{Progress, UnknownFields};
 use records::{Leadership, Mirror, Precondition, RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
 
@@ -80,7 +80,7 @@ async fn rollout_is_written_with_its_files(server: Server) {
     });
     let update = TargetUpdate {
         current: new.hash(),
-        state: TargetState::Updating,
+        state: Progress::InProgress,
         ..TargetUpdate::new(old.hash(), new.hash())
     };
     expected.targets.insert(global, update);
@@ -237,9 +237,7 @@ async fn steps_of_a_large_rollout_are_stored_as_their_changes(server: Server) {
         ..rollout(id, old.hash(), new.hash())
     };
     let finish = |number| {
-        move |it: &mut Rollout| {
-            it.targets.get_mut(&on(number)).unwrap().state = TargetState::Updated
-        }
+        move |it: &mut Rollout| it.targets.get_mut(&on(number)).unwrap().state = Progress::Done
     };
     assert!(put(&registry, 0, &requested("1"), &new).await);
     let (writer, mut mirror) = ((&registry, &leadership), registry.mirror().await);

@@ -6,10 +6,10 @@ use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
 use crate::warning::{Warning, WarningKind};
-use model::DesiredState;
 use model::deployment::{
-    self, Action, BackupPolicy, CredentialAction, DataStep, Phase, Progress, VariableNames,
+    self, Action, BackupPolicy, CredentialAction, DataStep, Phase, VariableNames,
 };
+use model::{DesiredState, Progress};
 
 /// The content of a directory, which becomes the next deployment of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -217,6 +217,8 @@ pub struct DeploymentUnit {
     /// The name of the unit.
     pub name: String,
     /// How far the unit is.
+    #[serde(with = "super::progress::in_deployment")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
     pub progress: Extensible<Progress>,
     /// What happens to it.
     #[serde(skip_serializing_if = "Extensible::is_absent")]

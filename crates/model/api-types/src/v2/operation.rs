@@ -2,7 +2,8 @@
 
 use std::ops::Not;
 
-use model::operation::{self, Action, Kind, Progress, State, Step};
+use model::Progress;
+use model::operation::{self, Action, Kind, State, Step};
 use serde::{Deserialize, Serialize};
 
 use super::{Extensible, Rebalance, is_zero};

@@ -6,8 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::v1;
-use model::Verb;
-use model::rollout::{RolloutPhase, TargetState};
+use model::rollout::RolloutPhase;
+use model::{Progress, Verb};
 
 /// The latest rollout of a service: the update of its units, a few at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -53,7 +53,9 @@ pub struct RolloutUnit {
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
     /// How far its update is.
-    pub state: Extensible<TargetState>,
+    #[serde(with = "super::progress::in_rollout")]
+    #[cfg_attr(feature = "schema", schemars(with = "String"))]
+    pub state: Extensible<Progress>,
     /// The hash of the previous unit file.
     pub from: String,
     /// The hash of the new unit file.

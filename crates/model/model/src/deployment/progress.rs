@@ -1,33 +1,8 @@
 //! How far each unit of a deployment is.
 
 use super::{Action, DeployedUnit, Deployment, GroupState, Phase};
-use crate::rollout::{RolloutPhase, TargetState};
-use crate::{Cluster, Rollout};
-
-/// How far a unit of a deployment is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Progress {
-    /// The deployment does not change it.
-    Unchanged,
-    /// It has not had its turn.
-    Waiting,
-    /// Its service is being changed, and is not healthy yet.
-    InProgress,
-    /// Its service is healthy with the new version.
-    Done,
-    /// Its service has failed, and keeps the new version.
-    Failed,
-    /// Its service gets the previous version back.
-    Withdrawing,
-    /// Its service has the previous version again; a new unit is removed.
-    Withdrawn,
-    /// It stays as it was, because another unit has failed.
-    Skipped,
-    /// It is being removed.
-    Removing,
-    /// It was removed.
-    Removed,
-}
+use crate::rollout::RolloutPhase;
+use crate::{Cluster, Progress, Rollout};
 
 impl Deployment {
     /// The group that changes a unit or, if the unit is pruned, takes its place.
@@ -55,13 +30,13 @@ impl Deployment {
                 Phase::Preparing | Phase::Running | Phase::Paused => Progress::Waiting,
                 Phase::Pruning if self.removes(unit) => Progress::Removing,
                 Phase::Succeeded | Phase::Failed if self.removes(unit) => Progress::Removed,
-                _ => Progress::Skipped,
+                _ => Progress::NotReached,
             };
         }
         match unit.group.map(|group| self.group_state(group)) {
             None => Progress::Unchanged,
             Some(GroupState::Waiting) if self.phase.is_active() => Progress::Waiting,
-            Some(GroupState::Waiting | GroupState::Skipped) => Progress::Skipped,
+            Some(GroupState::Waiting | GroupState::Skipped) => Progress::NotReached,
             Some(
                 GroupState::TakingOver
                 | GroupState::Starting
@@ -70,8 +45,8 @@ impl Deployment {
             ) => Progress::InProgress,
             Some(GroupState::Succeeded) => Progress::Done,
             Some(GroupState::Failed) => Progress::Failed,
-            Some(GroupState::Withdrawing) => Progress::Withdrawing,
-            Some(GroupState::Withdrawn) => Progress::Withdrawn,
+            Some(GroupState::Withdrawing) => Progress::RollingBack,
+            Some(GroupState::Withdrawn) => Progress::RolledBack,
         }
     }
 }
@@ -89,8 +64,7 @@ impl Cluster {
         let targets = rollout.into_iter().flat_map(|it| it.targets_of(&unit.name));
         let mut states = targets.map(|(_, target)| target.state);
         match states.next().filter(|first| states.all(|it| it == *first)) {
-            Some(TargetState::Waiting) => Progress::Waiting,
-            Some(TargetState::Updated) => Progress::Done,
+            Some(progress @ (Progress::Waiting | Progress::Done)) => progress,
             _ => of_service,
         }
     }

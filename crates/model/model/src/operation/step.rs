@@ -1,15 +1,11 @@
 //! The steps of operations.
 
-use std::fmt;
-use std::str::FromStr;
-
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use crate::MachineId;
-use crate::deployment::UnknownName;
-use crate::deployment::names::names;
 use crate::encoding::is_default;
+use crate::enum_names::names;
+use crate::{MachineId, Progress};
 
 /// What an operation does with one unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,29 +57,6 @@ pub enum Action {
     AwaitReady,
 }
 
-/// How far a step is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Progress {
-    /// It has not had its turn. After the end of the operation, it never will.
-    Waiting,
-    /// It has begun.
-    InProgress,
-    /// It has succeeded.
-    Done,
-    /// The new machine does not meet a condition of the unit. That is no failure.
-    Skipped,
-    /// The API has refused the unit, or the scheduler the move.
-    Refused,
-    /// No machine can run the unit. It starts as soon as one can.
-    Pending,
-    /// The unit has failed on its machine.
-    Failed,
-    /// Another client has stopped or destroyed the unit.
-    Superseded,
-    /// The unit has its previous version again.
-    RolledBack,
-}
-
 names! { Action:
     Add "add",
     Start "start",
@@ -101,18 +74,6 @@ names! { Action:
     AwaitReady "await-ready",
 }
 
-names! { Progress:
-    Waiting "waiting",
-    InProgress "in-progress",
-    Done "done",
-    Skipped "skipped",
-    Refused "refused",
-    Pending "pending",
-    Failed "failed",
-    Superseded "superseded",
-    RolledBack "rolled-back",
-}
-
 impl Action {
     /// Whether the machine of the step carries it out, and records its outcome.
     pub fn is_task(self) -> bool {
@@ -120,19 +81,6 @@ impl Action {
             self,
             Action::BackUp | Action::Verify | Action::Fetch | Action::Replace
         )
-    }
-}
-
-impl Progress {
-    /// Whether the step has no outcome yet.
-    pub fn is_open(self) -> bool {
-        matches!(self, Progress::Waiting | Progress::InProgress)
-    }
-
-    /// Whether the later steps are given up.
-    pub fn is_failure(self) -> bool {
-        use Progress::{Failed, Pending, Refused, Superseded};
-        matches!(self, Refused | Pending | Failed | Superseded)
     }
 }
 

@@ -9,8 +9,8 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use unitfile::{Hash, UnitName};
 
-use super::{MAX_LISTED_TARGETS, TargetId, TargetState, TargetUpdate};
-use crate::{MachineId, UnknownFields};
+use super::{MAX_LISTED_TARGETS, TargetId, TargetUpdate};
+use crate::{MachineId, Progress, UnknownFields};
 
 type Targets = BTreeMap<TargetId, TargetUpdate>;
 
@@ -26,7 +26,8 @@ struct Entry {
     /// Omitted while it is `from`.
     #[serde(skip_serializing_if = "Option::is_none")]
     current: Option<Hash>,
-    state: TargetState,
+    #[serde(with = "crate::progress::in_rollout")]
+    state: Progress,
     #[serde(skip_serializing_if = "Option::is_none")]
     template: Option<UnitName>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -115,7 +116,7 @@ mod tests {
             let unit = UnitName::parse(&format!("web.v2@{instance}.service")).unwrap();
             let mut update = TargetUpdate::new(Hash::of("1"), Hash::of("2"));
             if instance.ends_with('7') {
-                (update.current, update.state) = (update.to, TargetState::Updated);
+                (update.current, update.state) = (update.to, Progress::Done);
             }
             let machine = None;
             rollout.targets.insert(TargetId { unit, machine }, update);

@@ -1,8 +1,6 @@
 //! How the data of a volume is protected now, and why not better.
 
 use std::collections::BTreeSet;
-use std::fmt;
-use std::str::FromStr;
 use std::time::Duration;
 
 use unitfile::UnitName;
@@ -11,8 +9,7 @@ use super::{
     BackupRecord, Gap, Replica, Ties, VolumeMode, VolumeName, VolumeRecord, Volumes, shortfalls,
 };
 use crate::condition::Subject;
-use crate::deployment::UnknownName;
-use crate::deployment::names::names;
+use crate::enum_names::names;
 use crate::{Cluster, DesiredState, MachineId, Unit};
 
 /// What remains of a directory when its machine is lost.

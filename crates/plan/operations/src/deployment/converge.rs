@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use model::deployment::{DeployedUnit, Failure, Write};
-use model::rollout::{TargetId, TargetState, TargetUpdate, joins_rollout, needs_rollout};
-use model::{DesiredState, MachineId, Requirements, Rollout, Unit, UnitRecord, Version};
+use model::rollout::{TargetId, TargetUpdate, joins_rollout, needs_rollout};
+use model::{DesiredState, MachineId, Progress, Requirements, Rollout, Unit, UnitRecord, Version};
 use unitfile::{Hash, UnitFile, UnitName};
 
 use super::run::Run;
@@ -112,7 +112,7 @@ impl<'a> Run<'a, '_> {
         for (id, target) in &mut rollout.targets {
             let planned = self.layout.content.unit(id.unit.as_str());
             if planned.is_some_and(|planned| !planned.is_present()) {
-                (target.to, target.state) = (target.from, TargetState::Waiting);
+                (target.to, target.state) = (target.from, Progress::Waiting);
             }
         }
         Some(rollout)

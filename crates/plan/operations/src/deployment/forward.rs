@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use model::deployment::{Action, DeployedUnit, Failure, GroupState};
 use model::requirements::UpdatePolicy;
-use model::rollout::{Pause, TargetState, TargetUpdate};
-use model::{DesiredState, Kind, MachineId, Rollout};
+use model::rollout::{Pause, TargetUpdate};
+use model::{DesiredState, Kind, MachineId, Progress, Rollout};
 use unitfile::{UnitName, UnitType};
 
 use super::converge::{Direction, Goal, first_target};
@@ -288,7 +288,7 @@ impl<'a> Run<'a, '_> {
                 // say nothing about the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
                 let is_left =
-                    |it: &TargetUpdate| it.state == TargetState::Pending && !unit.is_global(false);
+                    |it: &TargetUpdate| it.state == Progress::Pending && !unit.is_global(false);
                 if target.is_some_and(|target| !is_left(target)) {
                     continue;
                 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::operation::{Action, Edit, Kind, Operation, Progress, Step, Write};
-use model::{Cluster, Cordon, Event, MachineId, Unit};
+use model::operation::{Action, Edit, Kind, Operation, Step, Write};
+use model::{Cluster, Cordon, Event, MachineId, Progress, Unit};
 use unitfile::UnitName;
 
 use crate::observe::{Observer, Verdict};

@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use gate::{Cause, Gate};
-use model::operation::{Action, Kind, Operation, Progress, Step};
+use model::operation::{Action, Kind, Operation, Step};
 use model::requirements::UpdatePolicy;
-use model::{DesiredState, Ending, FailedAttempt, MachineId, Unit};
+use model::{DesiredState, Ending, FailedAttempt, MachineId, Progress, Unit};
 
 use super::drain;
 use crate::observe::{Observer, Verdict};

@@ -9,9 +9,9 @@ use std::time::Duration;
 use model::deployment::{self, DataTask, Deployment, Phase};
 use model::event::{Event, EventKind};
 use model::maintenance::{REBOOT_JOB, Reboot};
-use model::operation::{Action, Edit, Kind, Operation, Progress, State, Step, Write};
-use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState};
-use model::{Cluster, Rollout, Verb};
+use model::operation::{Action, Edit, Kind, Operation, State, Step, Write};
+use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep};
+use model::{Cluster, Progress, Rollout, Verb};
 use unitfile::UnitName;
 
 use crate::deployment::withdrawn_credentials;
@@ -226,7 +226,7 @@ fn describe(rollout: &Rollout) -> (Kind, Action) {
 }
 
 fn deployment_steps(cluster: &Cluster, deployment: &Deployment) -> Vec<Step> {
-    use deployment::{Action as Planned, Progress as Reached};
+    use deployment::Action as Planned;
     let due = deployment.due_step().map(|(index, _)| index);
     let data_steps = deployment
         .steps
@@ -261,12 +261,8 @@ fn deployment_steps(cluster: &Cluster, deployment: &Deployment) -> Vec<Step> {
             _ => Action::Update,
         };
         let progress = match cluster.unit_progress(deployment, unit) {
-            Reached::Unchanged => return None,
-            Reached::Waiting | Reached::Skipped => Progress::Waiting,
-            Reached::InProgress | Reached::Withdrawing | Reached::Removing => Progress::InProgress,
-            Reached::Done | Reached::Removed => Progress::Done,
-            Reached::Failed => Progress::Failed,
-            Reached::Withdrawn => Progress::RolledBack,
+            Progress::Unchanged => return None,
+            progress => progress.of_step(),
         };
         Some(Step::new(unit.name.clone(), action).with(progress, ""))
     });
@@ -285,13 +281,8 @@ fn rollout_steps(rollout: &Rollout) -> impl Iterator<Item = Step> {
                 .iter()
                 .any(|it| it.unit == id.unit && it.machine.is_some());
         let progress = match target.state {
-            TargetState::Waiting => Progress::Waiting,
-            TargetState::Updating if has_failed => Progress::Failed,
-            TargetState::Updating | TargetState::Restoring => Progress::InProgress,
-            TargetState::Pending => Progress::Pending,
-            TargetState::Updated => Progress::Done,
-            TargetState::Restored => Progress::RolledBack,
-            TargetState::Skipped => Progress::Superseded,
+            Progress::InProgress if has_failed => Progress::Failed,
+            progress => progress.of_step(),
         };
         Step::new(id.unit.clone(), describe(rollout).1)
             .on(id.machine.as_ref())

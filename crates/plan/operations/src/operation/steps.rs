@@ -6,9 +6,9 @@
 use std::time::Duration;
 
 use gate::Cause;
-use model::Cluster;
 use model::event::Event;
-use model::operation::{Action, Edit, Kind, Operation, Progress, RecordWrite, State, Step};
+use model::operation::{Action, Edit, Kind, Operation, RecordWrite, State, Step};
+use model::{Cluster, Progress};
 
 use super::drain;
 use super::judge::judge;

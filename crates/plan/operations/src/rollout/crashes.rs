@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use model::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId, TargetState};
-use model::{Activity, Cluster, Rollout};
+use model::rollout::{MAX_SETTLE_TIME, RolloutFailure, TargetId};
+use model::{Activity, Cluster, Progress, Rollout};
 
 use crate::observe::condition::{failure_of, state_of};
 
@@ -27,7 +27,7 @@ impl Crashes {
             let target = rollout
                 .filter(|it| it.is_active())
                 .and_then(|it| it.targets.get(id));
-            target.is_some_and(|it| it.state == TargetState::Updated)
+            target.is_some_and(|it| it.state == Progress::Done)
         });
     }
 

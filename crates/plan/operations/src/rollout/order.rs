@@ -1,8 +1,8 @@
 //! The restart or reload of one service: which targets get the order in the next step.
 
 use model::activity::CLEAN_EXIT;
-use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetState, VersionChange};
-use model::{Order, Readiness, Verb};
+use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, VersionChange};
+use model::{Order, Progress, Readiness, Verb};
 
 use super::crashes::Crashes;
 use super::stand_in::StandIns;
@@ -55,7 +55,7 @@ impl Step<'_> {
         if self.has_cover(observer, stand_ins) {
             self.order_next_targets(order, observer);
         }
-        if self.count_units(TargetState::Waiting) + self.count_units(TargetState::Updating) == 0
+        if self.count_units(Progress::Waiting) + self.count_units(Progress::InProgress) == 0
             && self.is_without_stand_in(observer)
         {
             self.succeed();
@@ -77,20 +77,20 @@ impl Step<'_> {
             let is_changed = unit.is_none_or(|unit| unit.hash != target.from || unit.is_stand_in())
                 || (order.verb == Verb::Restart && !is_launched(cluster, id));
             match target.state {
-                TargetState::Waiting | TargetState::Updating if is_changed => {
-                    target.state = TargetState::Skipped;
+                Progress::Waiting | Progress::InProgress if is_changed => {
+                    target.state = Progress::Superseded;
                 }
-                TargetState::Updating => {
+                Progress::InProgress => {
                     match observer.judge_target(id, target, Some(order), settle_time) {
                         Verdict::Unsettled => {}
-                        Verdict::Healthy => target.state = TargetState::Updated,
-                        Verdict::Pending(_) => target.state = TargetState::Pending,
+                        Verdict::Healthy => target.state = Progress::Done,
+                        Verdict::Pending(_) => target.state = Progress::Pending,
                         Verdict::Failed(reason) => failure = failure.or(Some(reason)),
                     }
                 }
                 _ => {}
             }
-            if target.state == TargetState::Updated && !is_changed {
+            if target.state == Progress::Done && !is_changed {
                 let crash = crashes.find(cluster, id, now);
                 failure = failure.or(crash.filter(|it| it.reason != CLEAN_EXIT));
             }
@@ -102,19 +102,19 @@ impl Step<'_> {
     ///
     /// A target on a lost machine gets none: after a mass failure, all would restart at the same time.
     fn order_next_targets(&mut self, order: Order, observer: &mut Observer<'_>) {
-        let (cluster, busy) = (self.cluster, self.count_units(TargetState::Updating));
+        let (cluster, busy) = (self.cluster, self.count_units(Progress::InProgress));
         let mut free = self.max_updates().saturating_sub(busy).min(MAX_CHANGES);
         let targets = self.rollout.targets.iter();
-        let waiting = targets.filter(|(_, target)| target.state == TargetState::Waiting);
+        let waiting = targets.filter(|(_, target)| target.state == Progress::Waiting);
         let mut waiting = Vec::from_iter(waiting.map(|(id, target)| (id.clone(), target.from)));
         waiting.sort_by_cached_key(|(id, _)| readiness(cluster, id) == Readiness::Ready);
         for (id, from) in waiting {
             let state = if free == 0 {
                 break;
             } else if !has_machine(cluster, &id) {
-                TargetState::Pending
+                Progress::Pending
             } else if order.verb == Verb::Reload && !is_up(cluster, &id) {
-                TargetState::Skipped
+                Progress::Superseded
             } else if admit(observer, &self.rollout, &id) {
                 free -= 1;
                 // the machine of a global unit gets the order from the rollout's record
@@ -122,7 +122,7 @@ impl Step<'_> {
                     let change = VersionChange::Order { from, order };
                     self.versions.insert(id.unit.clone(), change);
                 }
-                TargetState::Updating
+                Progress::InProgress
             } else {
                 continue;
             };

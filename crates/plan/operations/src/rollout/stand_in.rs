@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use model::operation::Edit;
 use model::requirements::Exposure;
-use model::rollout::{RolloutFailure, RolloutPhase, TargetId, TargetState, TargetUpdate};
-use model::{Cluster, DesiredState, Readiness, Requirements, Unit, stand_in};
+use model::rollout::{RolloutFailure, RolloutPhase, TargetId, TargetUpdate};
+use model::{Cluster, DesiredState, Progress, Readiness, Requirements, Unit, stand_in};
 use unitfile::{Hash, UnitName};
 
 use super::step::Step;
@@ -34,7 +34,7 @@ impl Step<'_> {
             .rollout
             .targets
             .values()
-            .any(|it| matches!(it.state, TargetState::Updating | TargetState::Restoring));
+            .any(|it| matches!(it.state, Progress::InProgress | Progress::RollingBack));
         let next = self.next_stop();
         // whatever its version, it may be all that serves
         if let Some(present) = present
@@ -92,9 +92,9 @@ impl Step<'_> {
     /// The version with which a target is yet to start.
     fn next_version(&self, target: &TargetUpdate) -> Option<Hash> {
         match (self.rollout.phase, target.state) {
-            (_, TargetState::Skipped) => None,
+            (_, Progress::Superseded) => None,
             (RolloutPhase::Restoring, _) => (target.current != target.from).then_some(target.from),
-            (_, TargetState::Waiting) if !self.is_paused() => Some(target.to),
+            (_, Progress::Waiting) if !self.is_paused() => Some(target.to),
             _ => None,
         }
     }

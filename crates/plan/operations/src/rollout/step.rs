@@ -5,10 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use model::event::{Event, EventKind};
-use model::rollout::{
-    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetState, VersionChange,
-};
-use model::{Cluster, Rollout, UnknownFields, Version};
+use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetId, VersionChange};
+use model::{Cluster, Progress, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
 
 /// How many units one step changes. A transaction has a limited size.
@@ -73,12 +71,12 @@ impl<'a> Step<'a> {
 
     pub(super) fn succeed(&mut self) {
         self.rollout.phase = RolloutPhase::Succeeded;
-        let done = self.count_units(TargetState::Updated);
+        let done = self.count_units(Progress::Done);
         let participle = self
             .rollout
             .order
             .map_or("updated", |it| it.verb.participle());
-        let reason = match self.count_units(TargetState::Pending) {
+        let reason = match self.count_units(Progress::Pending) {
             0 => format!("{done} {participle}"),
             pending => format!("{done} {participle}, {pending} pending"),
         };
@@ -127,7 +125,7 @@ impl<'a> Step<'a> {
         self.events.push(event.with_reason(reason));
     }
 
-    pub(super) fn targets_in(&self, state: TargetState) -> Vec<TargetId> {
+    pub(super) fn targets_in(&self, state: Progress) -> Vec<TargetId> {
         let targets = self.rollout.targets.iter();
         targets
             .filter(|(_, target)| target.state == state)
@@ -136,7 +134,7 @@ impl<'a> Step<'a> {
     }
 
     /// The number of targets in this state without templates.
-    pub(super) fn count_units(&self, state: TargetState) -> usize {
+    pub(super) fn count_units(&self, state: Progress) -> usize {
         let targets = self.targets_in(state).into_iter();
         targets.filter(|id| !id.unit.is_template()).count()
     }
@@ -148,14 +146,14 @@ impl<'a> Step<'a> {
         usize::try_from(self.rollout.parallelism).unwrap_or(usize::MAX)
     }
 
-    pub(super) fn set_state(&mut self, id: &TargetId, state: TargetState) {
+    pub(super) fn set_state(&mut self, id: &TargetId, state: Progress) {
         if let Some(target) = self.rollout.targets.get_mut(id) {
             target.state = state;
         }
     }
 
     /// Gives a target another version, unless the step is full.
-    pub(super) fn set_version(&mut self, id: &TargetId, version: Hash, state: TargetState) {
+    pub(super) fn set_version(&mut self, id: &TargetId, version: Hash, state: Progress) {
         let new_version = self.new_version(version);
         let Some(target) = self.rollout.targets.get_mut(id) else {
             return;

@@ -2,10 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::Readiness;
-use model::rollout::{
-    Pause, RolloutFailure, RolloutPhase, TargetId, TargetState, TargetUpdate, VersionChange,
-};
+use model::rollout::{Pause, RolloutFailure, RolloutPhase, TargetId, TargetUpdate, VersionChange};
+use model::{Progress, Readiness};
 use scheduler::{Retention, retention};
 use unitfile::{Hash, UnitName};
 
@@ -81,7 +79,7 @@ impl Step<'_> {
 
     /// The targets that are being changed.
     pub(super) fn slots_in_progress(&self) -> impl Iterator<Item = Slot> + '_ {
-        let in_progress = [TargetState::Updating, TargetState::Restoring];
+        let in_progress = [Progress::InProgress, Progress::RollingBack];
         let targets = self.rollout.targets.iter();
         targets
             .filter(move |(_, target)| in_progress.contains(&target.state))
@@ -98,7 +96,7 @@ impl Step<'_> {
             };
             let unit = self.cluster.units.get(&id.unit);
             if unit.is_none_or(|unit| unit.hash != expected || unit.is_stand_in()) {
-                target.state = TargetState::Skipped;
+                target.state = Progress::Superseded;
             }
         }
     }
@@ -107,7 +105,7 @@ impl Step<'_> {
     fn follow_machines(&mut self) {
         let targets = self.rollout.targets.iter();
         let versions: BTreeMap<UnitName, (Hash, Hash)> = targets
-            .filter(|(id, target)| id.machine.is_some() && target.state != TargetState::Skipped)
+            .filter(|(id, target)| id.machine.is_some() && target.state != Progress::Superseded)
             .map(|(id, target)| (id.unit.clone(), (target.from, target.to)))
             .collect();
         for (unit, (from, to)) in versions {
@@ -146,13 +144,13 @@ impl Step<'_> {
             target.state = match (target.state, health) {
                 (_, Verdict::Unsettled) => continue,
                 // the others get the previous version back even if this target fails with it, too
-                (TargetState::Restoring, _) => TargetState::Restored,
-                (_, Verdict::Healthy) => TargetState::Updated,
+                (Progress::RollingBack, _) => Progress::RolledBack,
+                (_, Verdict::Healthy) => Progress::Done,
                 (_, Verdict::Failed(reason)) => {
                     failure.get_or_insert(reason);
                     continue;
                 }
-                (TargetState::Pending, Verdict::Pending(_)) => {
+                (Progress::Pending, Verdict::Pending(_)) => {
                     self.long_pending.insert(id.clone());
                     continue;
                 }
@@ -161,12 +159,12 @@ impl Step<'_> {
                         failure.get_or_insert(reason);
                         continue;
                     }
-                    None => TargetState::Pending,
+                    None => Progress::Pending,
                 },
             };
         }
         let targets = self.rollout.targets.iter();
-        for (id, target) in targets.filter(|(_, target)| target.state == TargetState::Updated) {
+        for (id, target) in targets.filter(|(_, target)| target.state == Progress::Done) {
             let is_of_update = target.from != target.to
                 && state_of(cluster, id).is_some_and(|it| it.hash == target.to);
             let crash = crashes.find(cluster, id, self.now).filter(|_| is_of_update);
@@ -183,7 +181,7 @@ impl Step<'_> {
     fn missing_file(&self) -> Option<RolloutFailure> {
         let mut targets = self.rollout.targets.iter();
         let (id, _) = targets.find(|(_, target)| {
-            target.state == TargetState::Waiting && !self.cluster.files.contains_key(&target.to)
+            target.state == Progress::Waiting && !self.cluster.files.contains_key(&target.to)
         })?;
         let reason = "the new unit file is missing in the cluster's store";
         Some(failure(&id.unit, reason))
@@ -202,7 +200,7 @@ impl Step<'_> {
     /// The targets that have not had their turn. Those come first that lose nothing: they are not
     /// ready, or have a version that was replaced.
     fn waiting_targets(&self, slots: &BTreeSet<Slot>) -> Vec<TargetId> {
-        let mut waiting = self.targets_in(TargetState::Waiting);
+        let mut waiting = self.targets_in(Progress::Waiting);
         waiting.sort_by_cached_key(|id| {
             let target = &self.rollout.targets[id];
             let is_ready = readiness(self.cluster, id) == Readiness::Ready;
@@ -217,7 +215,7 @@ impl Step<'_> {
         let (cluster, targets) = (self.cluster, &self.rollout.targets);
         let has_canary = self.is_paused()
             || targets.iter().any(|(id, target)| {
-                let has_begun = target.state != TargetState::Waiting && target.current == target.to;
+                let has_begun = target.state != Progress::Waiting && target.current == target.to;
                 has_begun && target.from != target.to && !id.unit.is_template()
             });
         let mut candidates = if has_canary {
@@ -243,9 +241,9 @@ impl Step<'_> {
         {
             Some(id) => {
                 slots.insert(Slot::of(&id));
-                self.set_version(&id, self.rollout.targets[&id].to, TargetState::Updating);
+                self.set_version(&id, self.rollout.targets[&id].to, Progress::InProgress);
             }
-            None if !has_candidate && self.targets_in(TargetState::Updating).is_empty() => {
+            None if !has_candidate && self.targets_in(Progress::InProgress).is_empty() => {
                 self.rollout.pause = Some(Pause::Reached);
             }
             _ => {}
@@ -255,19 +253,19 @@ impl Step<'_> {
     /// Gives the new version to as many targets as may be updated at a time.
     fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
         let waiting = self.waiting_targets(slots);
-        let mut updating = self.targets_in(TargetState::Updating).len();
+        let mut updating = self.targets_in(Progress::InProgress).len();
         let is_on_trial = self.has_activated_target_to_judge();
         for id in waiting {
             let target = self.rollout.targets[&id].clone();
             if target.from == target.to && target.current == target.to {
-                self.set_state(&id, TargetState::Updated);
+                self.set_state(&id, Progress::Done);
             } else if !is_launched(self.cluster, &id) && !is_activated(self.cluster, &id) {
                 // an idle service of a socket may start at any time, so it follows those that run
                 if !(is_on_trial && is_loaded(self.cluster, &id)) {
-                    self.set_version(&id, target.to, TargetState::Updated);
+                    self.set_version(&id, target.to, Progress::Done);
                 }
             } else if is_pending(self.cluster, &id) {
-                self.set_version(&id, target.to, TargetState::Pending);
+                self.set_version(&id, target.to, Progress::Pending);
             } else if has_machine(self.cluster, &id)
                 && updating < self.max_updates()
                 && (slots.contains(&Slot::of(&id)) || slots.len() < self.max_updates())
@@ -275,7 +273,7 @@ impl Step<'_> {
             {
                 updating += 1;
                 slots.insert(Slot::of(&id));
-                self.set_version(&id, target.to, TargetState::Updating);
+                self.set_version(&id, target.to, Progress::InProgress);
             }
         }
     }
@@ -284,8 +282,8 @@ impl Step<'_> {
     fn has_activated_target_to_judge(&self) -> bool {
         let mut targets = self.rollout.targets.iter();
         targets.any(|(id, target)| match target.state {
-            TargetState::Waiting => is_activated(self.cluster, id) && has_machine(self.cluster, id),
-            TargetState::Updating => is_loaded(self.cluster, id),
+            Progress::Waiting => is_activated(self.cluster, id) && has_machine(self.cluster, id),
+            Progress::InProgress => is_loaded(self.cluster, id),
             _ => false,
         })
     }
@@ -297,15 +295,15 @@ impl Step<'_> {
     /// restart at the same time when the network is back.
     fn update_lost_targets(&mut self) {
         let is_last = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
-            TargetState::Waiting => !has_machine(self.cluster, id),
-            state => state != TargetState::Updating,
+            Progress::Waiting => !has_machine(self.cluster, id),
+            state => state != Progress::InProgress,
         };
         if !self.rollout.targets.iter().all(is_last) {
             return;
         }
-        for id in self.targets_in(TargetState::Waiting) {
+        for id in self.targets_in(Progress::Waiting) {
             if self.is_lost_alone(&id) {
-                self.set_version(&id, self.rollout.targets[&id].to, TargetState::Pending);
+                self.set_version(&id, self.rollout.targets[&id].to, Progress::Pending);
             }
         }
     }
@@ -324,8 +322,8 @@ impl Step<'_> {
     /// Whether all targets have the new version, apart from those that cannot run now.
     pub(super) fn is_updated(&self) -> bool {
         let is_done = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
-            TargetState::Pending => self.long_pending.contains(id),
-            state => matches!(state, TargetState::Updated | TargetState::Skipped),
+            Progress::Pending => self.long_pending.contains(id),
+            state => matches!(state, Progress::Done | Progress::Superseded),
         };
         self.rollout.targets.iter().all(is_done)
     }
@@ -335,7 +333,7 @@ impl Step<'_> {
     fn record_global_versions(&mut self) -> bool {
         let targets = self.rollout.targets.iter();
         let unrecorded: BTreeSet<(UnitName, Hash, Hash)> = targets
-            .filter(|(id, target)| id.machine.is_some() && target.state != TargetState::Skipped)
+            .filter(|(id, target)| id.machine.is_some() && target.state != Progress::Superseded)
             .filter(|(_, target)| target.from != target.to)
             .map(|(id, target)| (id.unit.clone(), target.from, target.to))
             .collect();

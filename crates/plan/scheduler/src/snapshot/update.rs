@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use model::condition::{Subject, TAKEN};
 use model::protocol::{CLOSED_NETWORK, NETWORK};
-use model::rollout::TargetState;
-use model::{Cluster, MachineId, Order, Protocols, Rollout, UnitRecord};
+use model::{Cluster, MachineId, Order, Progress, Protocols, Rollout, UnitRecord};
 use smallvec::SmallVec;
 use unitfile::{Hash, UnitName};
 
@@ -193,7 +192,7 @@ impl Snapshot {
         let orders: BTreeMap<MachineId, Order> = rollout
             .into_iter()
             .flat_map(|rollout| rollout.open_targets_of(name))
-            .filter(|(_, target)| target.state == TargetState::Updating)
+            .filter(|(_, target)| target.state == Progress::InProgress)
             .filter_map(|(id, _)| Some((id.machine.clone()?, rollout?.order?)))
             .collect();
         if orders.is_empty() {

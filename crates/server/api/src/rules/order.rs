@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use deployment_plan::WithdrawnJob;
 use model::requirements::UpdatePolicy;
-use model::rollout::{TargetId, TargetState, TargetUpdate};
+use model::rollout::{TargetId, TargetUpdate};
 use model::{
-    Cluster, DesiredState, Order, Rollout, Unit, UnitRecord, UnknownFields, Verb, Version,
+    Cluster, DesiredState, Order, Progress, Rollout, Unit, UnitRecord, UnknownFields, Verb, Version,
 };
 use records::StoredRollout;
 use unitfile::UnitName;
@@ -204,7 +204,7 @@ impl OrderRequest<'_> {
         };
         let previous = self.active_rollout(service).into_iter();
         for (id, target) in previous.flat_map(|it| &it.targets) {
-            if target.state == TargetState::Waiting {
+            if target.state == Progress::Waiting {
                 rollout.targets.insert(id.clone(), target.clone());
             }
         }

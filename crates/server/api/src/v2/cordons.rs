@@ -9,9 +9,9 @@ use api_types::v2;
 use axum::extract::{Path, State};
 use judgment::{Change, Edit};
 use model::limits::CORDON_REASON;
-use model::operation::{Action, Kind, Operation, Progress, Step};
+use model::operation::{Action, Kind, Operation, Step};
 use model::protocol::OPERATIONS;
-use model::{Cordon, MachineId};
+use model::{Cordon, MachineId, Progress};
 use records::RecordKind;
 
 use crate::Api;

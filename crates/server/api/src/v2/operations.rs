@@ -6,10 +6,10 @@ use std::sync::Arc;
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
 use judgment::{Change, Edit};
-use model::Cluster;
 use model::deployment::Phase;
-use model::operation::{Kind, Operation, Progress, Step};
+use model::operation::{Kind, Operation, Step};
 use model::protocol::OPERATIONS;
+use model::{Cluster, Progress};
 use records::RecordKind;
 use scheduler::Explainer;
 

@@ -4,9 +4,9 @@ use api_types::v2::StopWait;
 use gate::{Cause, Gate, Wait};
 use model::deployment::GroupState;
 use model::maintenance::RebootStep;
-use model::operation::{Action, Progress};
-use model::rollout::{RolloutPhase, TargetState};
-use model::{Cluster, Rollout};
+use model::operation::Action;
+use model::rollout::RolloutPhase;
+use model::{Cluster, Progress, Rollout};
 use scheduler::Explainer;
 use unitfile::UnitName;
 
@@ -54,7 +54,7 @@ fn of_rollout(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
         .open_targets_of(unit)
         .filter(|(_, target)| match rollout.phase {
             RolloutPhase::Restoring => target.current != target.from,
-            _ => target.state == TargetState::Waiting && !rollout.is_paused(),
+            _ => target.state == Progress::Waiting && !rollout.is_paused(),
         });
     let wait = due.find_map(|(id, _)| ::operations::may_change(cluster, rollout, id).err())?;
     Some(describe(Cause::Rollout(rollout), &wait))

@@ -9,9 +9,9 @@ use api_types::warning::{Warning, WarningKind};
 use axum::extract::{Path, State};
 use judgment::{Change, Edit};
 use model::limits::SET_NAME;
-use model::operation::{Action, Kind, Operation, Progress, Step};
+use model::operation::{Action, Kind, Operation, Step};
 use model::volume::shortfalls_of;
-use model::{Activity, Cluster, DesiredState, MachineId, Refusal, Unit, UnitState};
+use model::{Activity, Cluster, DesiredState, MachineId, Progress, Refusal, Unit, UnitState};
 use records::RecordKind;
 use unitfile::UnitName;
 

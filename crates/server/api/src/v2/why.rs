@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api_types::v2::{self, Explanation, FenceClaim, MachineFit, StickyUnit};
 use axum::extract::{Path, State};
 use model::event::EventKind;
-use model::rollout::{RolloutPhase, TargetState, TargetUpdate};
-use model::{Cluster, MachineId, Refusal, Rollout, requirements};
+use model::rollout::{RolloutPhase, TargetUpdate};
+use model::{Cluster, MachineId, Progress, Refusal, Rollout, requirements};
 use records::Registry;
 use unitfile::UnitName;
 
@@ -95,7 +95,7 @@ fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
     let service = Rollout::service(name);
     let rollout = cluster.rollouts.get(&service)?;
     let (_, target) = rollout.open_targets_of(name).next()?;
-    let updated = |target: &&TargetUpdate| target.state == TargetState::Updated;
+    let updated = |target: &&TargetUpdate| target.state == Progress::Done;
     let (updated, total) = (
         rollout.targets.values().filter(updated).count(),
         rollout.targets.len(),
@@ -111,18 +111,18 @@ fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
         (RolloutPhase::Restoring, _) => {
             format!("{service} returns to its previous version, for this unit {next}")
         }
-        (_, TargetState::Waiting) if rollout.is_paused() => {
+        (_, Progress::Waiting) if rollout.is_paused() => {
             format!(
                 "Version {next} waits for \"fleetctl promote\": only the canary of {service} runs it"
             )
         }
-        (_, TargetState::Updated) if rollout.is_paused() => {
+        (_, Progress::Done) if rollout.is_paused() => {
             format!("It is the canary of {service}, with version {next}")
         }
-        (_, TargetState::Waiting) => format!(
+        (_, Progress::Waiting) => format!(
             "Version {next} waits for its turn in the rollout of {service}: {updated} of {total} updated"
         ),
-        (_, TargetState::Updating) => format!(
+        (_, Progress::InProgress) => format!(
             "Version {next} is being checked in the rollout of {service}: {updated} of {total} updated"
         ),
         _ => return None,

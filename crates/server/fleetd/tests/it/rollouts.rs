@@ -5,8 +5,8 @@ use std::time::Duration;
 use api_types::v1;
 use api_types::v2::{OrderResponse, PutResults, PutUnits, Rollout, UnitVersion};
 use fleetd::daemon::Shutdown;
-use model::Cluster;
-use model::rollout::{RolloutPhase, TargetState};
+use model::rollout::RolloutPhase;
+use model::{Cluster, Progress};
 use tokio::time::Instant;
 
 use crate::http;
@@ -149,18 +149,14 @@ async fn failing_version_reaches_one_unit_only() {
     let failure = rollout.failure.as_ref().unwrap();
     assert_eq!(failure.unit.as_str(), UNITS[0]);
     assert!(!failure.reason.is_empty());
-    let states: Vec<TargetState> = rollout
+    let states: Vec<Progress> = rollout
         .targets
         .values()
         .map(|target| target.state)
         .collect();
     assert_eq!(
         states,
-        [
-            TargetState::Restored,
-            TargetState::Waiting,
-            TargetState::Waiting
-        ]
+        [Progress::RolledBack, Progress::Waiting, Progress::Waiting]
     );
     assert_eq!(cluster.records().units, before);
     cluster.wait_until("all units run", all_run).await;
@@ -274,7 +270,7 @@ async fn pending_unit_gets_the_version_of_the_others() {
         assert_eq!(versions(cluster.records()), 1, "{command}");
     }
     let targets = cluster.records().rollouts[SERVICE].targets.values();
-    assert!(targets.last().unwrap().state == TargetState::Pending);
+    assert!(targets.last().unwrap().state == Progress::Pending);
 }
 
 /// Requests an order. Returns the code and the message for each unit.

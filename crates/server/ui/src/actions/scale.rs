@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use client::Client;
 use maud::html;
-use model::operation::Progress;
+use model::Progress;
 use model::requirements::MAX_INSTANCES;
 use model::text::names;
 use unit_directory::Scaling;

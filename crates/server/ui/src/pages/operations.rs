@@ -4,7 +4,8 @@ use api_types::v2::{Operation, OperationStep};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
-use model::operation::{Action, Kind, Progress, State};
+use model::Progress;
+use model::operation::{Action, Kind, State};
 
 use crate::actions::{self, buttons};
 use crate::error::Result;

@@ -2,8 +2,8 @@
 
 use api_types::v2::{Rollout, RolloutUnit};
 use maud::{Markup, html};
-use model::rollout::{RolloutPhase, TargetState};
-use model::{Verb, format_time_span};
+use model::rollout::RolloutPhase;
+use model::{Progress, Verb, format_time_span};
 
 use crate::links::unit_link;
 use crate::machine_index::MachineIndex;
@@ -41,7 +41,7 @@ pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> M
     let targets = targets(rollout);
     let updated = targets
         .iter()
-        .filter(|unit| unit.state == TargetState::Updated)
+        .filter(|unit| unit.state == Progress::Done)
         .count();
     html! {
         (badge) " " b { (unit_link(&rollout.service)) }

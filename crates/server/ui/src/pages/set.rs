@@ -8,8 +8,9 @@ use api_types::v2::{Deployment, DeploymentUnit, Load};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, Render, html};
-use model::Rollout;
-use model::deployment::{Phase, Progress};
+use model::deployment::Phase;
+use model::progress::Spelling;
+use model::{Progress, Rollout};
 use serde::Deserialize;
 use unitfile::UnitName;
 
@@ -135,7 +136,7 @@ async fn details(visit: &Visit, set: &str, number: u64, machines: &MachineIndex)
         .filter(|unit| health(unit) == Health::Good)
         .count();
     let rows = units.iter().take(LISTED).map(|unit| {
-        let progress = health(unit).badge(&unit.progress.to_string());
+        let progress = health(unit).badge(unit.progress.name_in(&Spelling::DEPLOYMENT));
         let action = unit.action.to_string().render();
         [
             unit_link(&unit.name),
@@ -162,7 +163,7 @@ async fn details(visit: &Visit, set: &str, number: u64, machines: &MachineIndex)
 fn health(unit: &DeploymentUnit) -> Health {
     match unit.progress.known() {
         Some(Progress::Failed) => Health::Bad,
-        Some(Progress::Withdrawing | Progress::Withdrawn) => Health::Warning,
+        Some(Progress::RollingBack | Progress::RolledBack) => Health::Warning,
         Some(Progress::InProgress | Progress::Removing) => Health::Busy,
         Some(Progress::Done | Progress::Removed) => Health::Good,
         _ => Health::Idle,

@@ -12,8 +12,8 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use model::RecordChange;
-use model::operation::{Action, Operation, Progress, RecordWrite, Step, Write};
+use model::operation::{Action, Operation, RecordWrite, Step, Write};
+use model::{Progress, RecordChange};
 use operations::{Plan, Planner, Stage};
 use test_cluster::{TestCluster, machine_id};
 

@@ -17,9 +17,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use model::rollout::{RolloutStep, TargetId, TargetState, TargetUpdate};
+use model::rollout::{RolloutStep, TargetId, TargetUpdate};
 use model::{
-    Assignment, DesiredState, Ending, FileRecord, MachineId, RecordChange, Rollout, UnitRecord,
+    Assignment, DesiredState, Ending, FileRecord, MachineId, Progress, RecordChange, Rollout,
+    UnitRecord,
 };
 use model::{UnitState, Version};
 use operations::{RolloutPlan, RolloutPlanner};
@@ -258,7 +259,7 @@ impl TestRollouts {
             let version = self.version(target.current);
             format!(
                 "{now:>3}s {name:<20} {:<9} version {version}\n",
-                target.state
+                model::progress::Spelling::ROLLOUT.name(target.state)
             )
         });
         let events = step.events.iter().map(|event| {
@@ -375,7 +376,7 @@ impl TestRollouts {
 
 /// At most `UpdateParallelism=` targets may be changed at the same time.
 fn assert_parallelism(rollout: &Rollout) {
-    let in_progress = [TargetState::Updating, TargetState::Restoring];
+    let in_progress = [Progress::InProgress, Progress::RollingBack];
     let targets = rollout.targets.values();
     let count = targets
         .filter(|target| in_progress.contains(&target.state))

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow::{Break, Continue};
 
 use api_types::v2;
-use model::deployment::Progress;
+use model::Progress;
 
 use crate::Api;
 use crate::response::{Encoded, Lines};

@@ -5,7 +5,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
-use client::{Client, ClientError};
+use client::{Client, ClientError, Watch};
 use model::deployment::{Action, Phase};
 use model::{DesiredState, Progress};
 use outcome::{FailureCause, Reason, Success, machine_count};
@@ -14,7 +14,8 @@ use terminal::output;
 use tokio::time::{Instant, timeout};
 
 use super::failure::{self, Failure};
-use super::progress::{self, STALL_TIME};
+use super::follow::{Checks, Subject, follow};
+use super::stalls::{STALL_TIME, Stalls};
 use super::{Goal, services, statuses, wait_limit};
 use crate::connect::read_machine_names;
 use crate::unit_argument::{is_template, service_of};
@@ -42,7 +43,7 @@ pub(crate) async fn until_deployment_begins(client: &Client, plan: &Deployment) 
             }
         }
     };
-    // the deployment is recorded, whatever happens to this request
+    // ignore errors: the deployment is recorded, and runs in any case
     let _ = timeout(BEGIN_LIMIT, begun).await;
     let started = plan.units.iter().filter(|unit| needs_machine(unit));
     for unit in started {
@@ -60,37 +61,24 @@ pub(crate) async fn until_deployment_ends(
     plan: &Deployment,
     attempts: i64,
 ) -> Result<Option<Extensible<Phase>>, ClientError> {
-    let next_deadline = || wait_limit(attempts).map(|limit| Instant::now() + limit);
-    let (mut deadline, mut stage) = (next_deadline(), 1);
-    let mut changes = client.watch_deployment(&plan.set, plan.number).await?;
-    let mut report = Report::new(client, plan);
-    loop {
-        let remaining = deadline.map(|it| it.saturating_duration_since(Instant::now()));
-        if remaining.is_some_and(|remaining| remaining.is_zero()) {
-            report.explain_stall().await;
-            return Ok(None);
-        }
-        let limit = remaining.unwrap_or(STALL_TIME).min(STALL_TIME);
-        let Ok(received) = timeout(limit, changes.next()).await else {
-            report.explain_stall().await;
-            continue;
-        };
-        for change in received? {
-            report.update(&change).await;
-            if report.stage() > stage {
-                (deadline, stage) = (next_deadline(), report.stage());
-            }
-            if change.has_ended() || (plan.canary && change.is_paused()) {
-                report.finish();
-                return Ok(Some(change.state));
-            }
-        }
-    }
+    let watch = client.watch_deployment(&plan.set, plan.number).await?;
+    let mut followed = FollowedDeployment::new(client, plan, watch);
+    let result = follow(&mut followed, wait_limit(attempts)).await;
+    output::print(&followed.service_lines().unwrap_or_default().join("\n"));
+    result.map(|()| followed.outcome)
 }
 
-/// What has been printed about a deployment.
-struct Report<'a> {
+/// A deployment, and what has been printed about it.
+struct FollowedDeployment<'a> {
     client: &'a Client,
+    watch: Watch<Deployment>,
+    /// Whether the wait ends when the deployment pauses with its canaries.
+    ends_at_pause: bool,
+    /// The phase in which the deployment has ended or paused.
+    outcome: Option<Extensible<Phase>>,
+    /// The latest stage that has begun. The time limit applies to each stage.
+    stage: u64,
+    stage_began: Instant,
     /// The units that change, with their progress.
     units: BTreeMap<&'a str, (&'a DeploymentUnit, Progress)>,
     /// The services whose running units get another file.
@@ -98,24 +86,81 @@ struct Report<'a> {
     /// Lines that a repeated state must not print again.
     printed: BTreeSet<String>,
     failures: Vec<RolloutFailure>,
-    stalls: progress::Progress,
+    stalls: Stalls,
     /// On a terminal, where each unit that is done runs. The lines of services then replace those of units.
     machines: Option<BTreeMap<&'a str, String>>,
 }
 
-impl<'a> Report<'a> {
-    fn new(client: &'a Client, plan: &'a Deployment) -> Self {
+impl Subject for FollowedDeployment<'_> {
+    type Change = Vec<Deployment>;
+
+    const CHECKS: Checks = Checks::AfterSilence(STALL_TIME);
+
+    async fn next_change(&mut self) -> Result<Self::Change, ClientError> {
+        self.watch.next().await
+    }
+
+    async fn report(&mut self, changes: Self::Change) {
+        for change in changes {
+            self.update(&change).await;
+            let stage = self.latest_stage();
+            if stage > self.stage {
+                (self.stage, self.stage_began) = (stage, Instant::now());
+            }
+            if change.has_ended() || (self.ends_at_pause && change.is_paused()) {
+                self.report_not_reached();
+                self.outcome = Some(change.state);
+                return;
+            }
+        }
+    }
+
+    async fn explain_wait(&mut self) {
+        let active = self.names_with(&[Progress::InProgress, Progress::RollingBack]);
+        let active = active.into_iter().filter(|name| !is_template(name));
+        self.stalls.explain(self.client, active).await;
+        let removing = self.names_with(&[Progress::Removing]);
+        if !removing.is_empty() {
+            let line = format!("Waiting for {}: not stopped yet", names(&removing));
+            self.once(line, output::eprint);
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.outcome.is_some()
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.stage_began.elapsed()
+    }
+
+    fn status_lines(&self) -> Vec<String> {
+        self.service_lines().unwrap_or_else(|| {
+            let finished = self.names_with(&[Progress::Done, Progress::Removed]).len();
+            let all = format::unit_count(self.units.len());
+            vec![format!("apply: {finished} of {all} done")]
+        })
+    }
+}
+
+impl<'a> FollowedDeployment<'a> {
+    fn new(client: &'a Client, plan: &'a Deployment, watch: Watch<Deployment>) -> Self {
         let changed = plan.units.iter().filter(|unit| unit.action != Action::Keep);
         let updated = plan.units.iter().filter(|unit| is_update(unit));
-        Report {
+        FollowedDeployment {
             client,
+            watch,
+            ends_at_pause: plan.canary,
+            outcome: None,
             units: changed
                 .map(|unit| (unit.name.as_str(), (unit, Progress::Waiting)))
                 .collect(),
             updated_services: updated.map(|unit| service_of(&unit.name)).collect(),
             printed: BTreeSet::new(),
             failures: Vec::new(),
-            stalls: progress::Progress::new(),
+            stalls: Stalls::new(),
+            stage: 1,
+            stage_began: Instant::now(),
             machines: output::can_redraw().then(BTreeMap::new),
         }
     }
@@ -123,11 +168,11 @@ impl<'a> Report<'a> {
     async fn update(&mut self, change: &Deployment) {
         let mut changed: Vec<services::Change<'a>> = Vec::new();
         for unit in &change.units {
-            if let Some(known) = self.units.get_mut(unit.name.as_str())
-                && let Some(progress) = unit.progress.known().filter(|it| *it != known.1)
+            if let Some((planned, known)) = self.units.get_mut(unit.name.as_str())
+                && let Some(progress) = unit.progress.known().filter(|it| *it != *known)
             {
-                known.1 = progress;
-                changed.push(*known);
+                *known = progress;
+                changed.push((*planned, progress));
             }
         }
         let with = |selected: &'static [Progress]| {
@@ -156,12 +201,6 @@ impl<'a> Report<'a> {
         for unit in with(&[Progress::Removed]) {
             self.print_result(format!("Destroyed {}", unit.name));
         }
-        let lines = self.service_lines().unwrap_or_else(|| {
-            let finished = self.names_with(&[Progress::Done, Progress::Removed]).len();
-            let all = format::unit_count(self.units.len());
-            vec![format!("apply: {finished} of {all} done")]
-        });
-        output::set_status_lines(&lines);
     }
 
     fn service_lines(&self) -> Option<Vec<String>> {
@@ -185,7 +224,7 @@ impl<'a> Report<'a> {
                 || (is_template(&unit.name)
                     && unit.action != Action::Add
                     && self.updated_services.contains(&unit.name));
-            // a person would take the line for a failure
+            // omit the line on a terminal, where a person would take it for a failure
             if !is_in_rollout && !std::io::stdout().is_terminal() {
                 self.once(format!("Unit {} inactive", unit.name), output::print);
             }
@@ -262,20 +301,8 @@ impl<'a> Report<'a> {
         }
     }
 
-    /// Says what the units in progress are waiting for.
-    async fn explain_stall(&mut self) {
-        let active = self.names_with(&[Progress::InProgress, Progress::RollingBack]);
-        let active = active.into_iter().filter(|name| !is_template(name));
-        self.stalls.explain(self.client, active).await;
-        let removing = self.names_with(&[Progress::Removing]);
-        if !removing.is_empty() {
-            let line = format!("Waiting for {}: not stopped yet", names(&removing));
-            self.once(line, output::eprint);
-        }
-    }
-
     /// Names the units that a failure has kept from their turn.
-    fn finish(&self) {
+    fn report_not_reached(&self) {
         let skipped = self.names_with(&[Progress::NotReached]).into_iter();
         let is_removal = |name: &&str| {
             let action = self.units[name].0.action.known();
@@ -291,7 +318,7 @@ impl<'a> Report<'a> {
     }
 
     /// The latest stage that has begun.
-    fn stage(&self) -> u64 {
+    fn latest_stage(&self) -> u64 {
         let begun = self.units.values().filter(|(_, it)| BEGUN.contains(it));
         begun.map(|(unit, _)| unit.stage).max().unwrap_or_default()
     }
@@ -307,13 +334,6 @@ impl<'a> Report<'a> {
             print(&line);
             self.printed.insert(line);
         }
-    }
-}
-
-impl Drop for Report<'_> {
-    fn drop(&mut self) {
-        output::set_status_line("");
-        output::print(&self.service_lines().unwrap_or_default().join("\n"));
     }
 }
 

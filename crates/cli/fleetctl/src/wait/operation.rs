@@ -4,16 +4,17 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::v2::{Operation, OperationStep, UnitStatus, WaitKind};
-use client::{Client, ClientError};
+use client::{Client, ClientError, Watch};
 use model::Progress;
 use model::operation::{Action, Kind, State};
 use outcome::{FailureCause, Reason};
 use terminal::format::{MachineAddresses, names};
 use terminal::output;
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use super::failure::{self, Failure};
-use super::progress::{self, STALL_TIME};
+use super::follow::{Checks, Subject, follow};
+use super::stalls::{STALL_TIME, Stalls};
 use super::{Goal, statuses, success_message};
 use crate::handover::still_running_note;
 
@@ -27,99 +28,134 @@ const LEADER_LIMIT: Duration = Duration::from_secs(15);
 /// If the connection to the server is lost and cannot be restored.
 pub(crate) async fn until_operation_ends(
     client: &Client,
-    mut known: Operation,
+    known: Operation,
     limit: Option<Duration>,
     print: fn(&str),
 ) -> Result<Operation, ClientError> {
     if known.has_ended() {
         return Ok(known);
     }
-    let mut watch = client.watch_operation(&known.name()).await?;
-    let (mut stalls, started, mut changed_at) =
-        (progress::Progress::new(), Instant::now(), Instant::now());
-    let mut printed_wait = None;
-    while !known.has_ended() {
-        let remaining = limit.map_or(Duration::MAX, |it| it.saturating_sub(started.elapsed()));
-        let Ok(received) = timeout(remaining.min(STALL_TIME), watch.next()).await else {
-            explain_wait(client, &known, &mut stalls, &mut printed_wait).await;
-            let lacks_leader = known.wait.iter().any(|it| it.kind == WaitKind::Leader);
-            if known.kind == Kind::Move && lacks_leader && changed_at.elapsed() > LEADER_LIMIT {
-                output::eprint(&format!(
-                    "Unit {} has not moved yet; the request is recorded",
-                    known.subject
-                ));
-                break;
-            } else if remaining <= STALL_TIME {
-                break;
-            }
-            continue;
+    let mut followed = FollowedOperation {
+        client,
+        watch: client.watch_operation(&known.name()).await?,
+        known,
+        print,
+        stalls: Stalls::new(),
+        printed_wait: None,
+        started: Instant::now(),
+        changed_at: Instant::now(),
+        has_given_up: false,
+    };
+    follow(&mut followed, limit).await?;
+    report_end(&followed.known);
+    Ok(followed.known)
+}
+
+/// An operation, and what has been printed about it.
+struct FollowedOperation<'a> {
+    client: &'a Client,
+    watch: Watch<Operation>,
+    /// The latest state that has been reported.
+    known: Operation,
+    print: fn(&str),
+    stalls: Stalls,
+    /// What the last line "Waiting for ..." has named.
+    printed_wait: Option<String>,
+    started: Instant,
+    changed_at: Instant,
+    /// Whether a move has waited for a leader for longer than [`LEADER_LIMIT`].
+    has_given_up: bool,
+}
+
+impl Subject for FollowedOperation<'_> {
+    type Change = Vec<Operation>;
+
+    const CHECKS: Checks = Checks::AfterSilence(STALL_TIME);
+
+    async fn next_change(&mut self) -> Result<Self::Change, ClientError> {
+        self.watch.next().await
+    }
+
+    async fn report(&mut self, records: Self::Change) {
+        let Some(latest) = records
+            .into_iter()
+            .rfind(|record| record.id == self.known.id)
+        else {
+            // an operation without a number shares its record with the next request of its kind
+            self.known.state = State::Cancelled.into();
+            "another request has followed".clone_into(&mut self.known.cancellation);
+            return;
         };
-        // without a number, a later request may have replaced the record right after its end
-        let Some(latest) = received?.into_iter().rfind(|it| it.id == known.id) else {
-            known.state = State::Cancelled.into();
-            "another request has followed".clone_into(&mut known.cancellation);
-            break;
-        };
-        let state = |it: &OperationStep| {
+        let summary = |step: &OperationStep| {
             format!(
                 "{} {} {} {}",
-                it.unit, it.machine_id, it.action, it.progress
+                step.unit, step.machine_id, step.action, step.progress
             )
         };
-        let before = BTreeSet::from_iter(known.steps.iter().map(state));
-        let changed = Vec::from_iter(
-            latest
-                .steps
-                .iter()
-                .filter(|it| !before.contains(&state(it))),
-        );
-        report(client, &latest, &changed, print).await;
-        if latest.steps.len() > 1 && !latest.kind.is_absent() {
-            output::set_status_line(&format!("{}: {} done", latest.kind, latest.progress()));
-        }
-        stalls.record_outcome();
-        (known, changed_at) = (latest, Instant::now());
+        let before = BTreeSet::from_iter(self.known.steps.iter().map(summary));
+        let mut changed = Vec::from_iter(&latest.steps);
+        changed.retain(|step| !before.contains(&summary(step)));
+        report_steps(self.client, &latest, &changed, self.print).await;
+        self.stalls.record_outcome();
+        (self.known, self.changed_at) = (latest, Instant::now());
     }
-    output::set_status_line("");
-    report_end(&known);
-    Ok(known)
+
+    async fn explain_wait(&mut self) {
+        let operation = &self.known;
+        let starts_units = matches!(
+            operation.kind.known(),
+            None | Some(Kind::Scale | Kind::Move | Kind::Rebalance)
+        );
+        let wait = operation.wait.as_ref();
+        match wait.filter(|wait| wait.kind != WaitKind::Step || !starts_units) {
+            // print nothing: it is normal that the units of a drain wait for their turns
+            Some(wait) if wait.kind == WaitKind::Step && operation.kind == Kind::Drain => {}
+            Some(wait) if self.printed_wait.as_ref() == Some(&wait.awaited) => {}
+            Some(wait) => {
+                output::eprint(&format!("Waiting for {}", wait.awaited));
+                self.printed_wait = Some(wait.awaited.clone());
+            }
+            // look at the starting units, whose statuses say more than the operation does
+            None => {
+                let starting = units_with(operation, Progress::InProgress);
+                self.stalls.explain(self.client, starting.into_iter()).await;
+            }
+        }
+        let lacks_leader = wait.is_some_and(|wait| wait.kind == WaitKind::Leader);
+        if operation.kind == Kind::Move && lacks_leader && self.changed_at.elapsed() > LEADER_LIMIT
+        {
+            output::eprint(&format!(
+                "Unit {} has not moved yet; the request is recorded",
+                operation.subject
+            ));
+            self.has_given_up = true;
+        }
+    }
+
+    fn has_ended(&self) -> bool {
+        self.known.has_ended() || self.has_given_up
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    fn status_lines(&self) -> Vec<String> {
+        let operation = &self.known;
+        if operation.steps.len() <= 1 || operation.kind.is_absent() {
+            return Vec::new();
+        }
+        vec![format!("{}: {} done", operation.kind, operation.progress())]
+    }
 }
 
-/// The statuses of starting units say more than the operation does.
-async fn explain_wait(
+/// Prints the outcome of each of `steps` that has one.
+async fn report_steps(
     client: &Client,
     operation: &Operation,
-    stalls: &mut progress::Progress,
-    printed: &mut Option<String>,
+    steps: &[&OperationStep],
+    print: fn(&str),
 ) {
-    let starts_units = matches!(
-        operation.kind.known(),
-        None | Some(Kind::Scale | Kind::Move | Kind::Rebalance)
-    );
-    match operation
-        .wait
-        .as_ref()
-        .filter(|it| it.kind != WaitKind::Step || !starts_units)
-    {
-        // the units of a drain wait for their turns
-        Some(wait) if wait.kind == WaitKind::Step && operation.kind == Kind::Drain => {}
-        Some(wait) if printed.as_ref() == Some(&wait.awaited) => {}
-        Some(wait) => output::eprint(&format!(
-            "Waiting for {}",
-            printed.insert(wait.awaited.clone())
-        )),
-        None => {
-            stalls
-                .explain(
-                    client,
-                    units_with(operation, Progress::InProgress).into_iter(),
-                )
-                .await
-        }
-    }
-}
-
-async fn report(client: &Client, operation: &Operation, steps: &[&OperationStep], print: fn(&str)) {
     let existing = steps.iter().filter(|step| step.action != Action::Remove);
     let statuses = statuses(client, existing.map(|step| step.unit.as_str())).await;
     let (mut failures, unknown) = (Vec::new(), UnitStatus::default());

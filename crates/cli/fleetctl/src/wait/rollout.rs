@@ -1,4 +1,4 @@
-//! Follows the rollouts that a command has requested, and prints what becomes of their units.
+//! Prints what becomes of the units in the rollouts that a command has requested.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) struct FollowedRollouts {
     verb: Option<Verb>,
     /// Whether the units are loaded, and their sockets start them.
     is_loaded: bool,
-    /// The longest one of the rollouts.
+    /// The longest `UpdateSettleSec=` among the rollouts.
     settle_time: Duration,
     addresses: MachineAddresses,
     /// When a rollout last changed; none after a stall was reported.
@@ -202,23 +202,22 @@ impl FollowedRollouts {
         Some(began.elapsed().saturating_sub(self.settle_time))
     }
 
-    /// Reports a stall once, and gives the rollouts up if the command has timed out.
-    pub(super) fn check_time(&mut self, has_timed_out: bool) {
-        if self.have_ended() {
-            return;
-        }
-        let limit = self.settle_time + MAX_DELAY;
-        if has_timed_out {
+    /// Stops waiting for the unfinished rollouts, and counts their units as failed.
+    pub(super) fn give_up(&mut self) {
+        if !self.have_ended() {
             output::eprint("Stopped waiting for the rollout, which continues");
-            for (service, followed) in std::mem::take(&mut self.services) {
-                let units = followed.remaining.into_iter().chain(followed.updated);
-                self.failed.extend(units.chain([service]));
-            }
-        } else if self
-            .last_change
-            .take_if(|at| at.elapsed() > limit)
-            .is_some()
-        {
+        }
+        for (service, followed) in std::mem::take(&mut self.services) {
+            let units = followed.remaining.into_iter().chain(followed.updated);
+            self.failed.extend(units.chain([service]));
+        }
+    }
+
+    /// Says once that the rollouts have not changed for unusually long.
+    pub(super) fn report_stall(&mut self) {
+        let limit = self.settle_time + MAX_DELAY;
+        if !self.have_ended() && self.last_change.is_some_and(|time| time.elapsed() > limit) {
+            self.last_change = None;
             let services = names(&Vec::from_iter(self.services.keys()));
             let mut units = self
                 .services

@@ -1,4 +1,4 @@
-//! Progress messages of a wait, on stderr.
+//! Says on stderr why units are taking long.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,16 +20,16 @@ const MAX_MESSAGES: usize = 5;
 const MAX_EXPLAINED: usize = 100;
 
 /// Reports units that take long, each with its reason, and each reason once.
-pub(crate) struct Progress {
+pub(crate) struct Stalls {
     /// Pairs of unit and reason that have been reported.
     reported: BTreeSet<(String, String)>,
     last_outcome: Instant,
 }
 
-impl Progress {
+impl Stalls {
     /// Starts measuring the time without progress.
     pub(crate) fn new() -> Self {
-        Progress {
+        Stalls {
             reported: BTreeSet::new(),
             last_outcome: Instant::now(),
         }
@@ -45,7 +45,7 @@ impl Progress {
         self.last_outcome.elapsed() >= STALL_TIME
     }
 
-    /// Looks up and prints what units are waiting for that the cluster judges.
+    /// Looks up and prints what the units of a deployment or an operation are waiting for.
     pub(super) async fn explain(&mut self, client: &Client, units: impl Iterator<Item = &str>) {
         crate::connect::read_machine_names(client).await;
         let statuses = super::statuses(client, units.take(MAX_EXPLAINED)).await;
@@ -82,71 +82,5 @@ impl Progress {
                 output::eprint(&format!("Waiting for {}: {reason}", format::names(&names)));
             }
         }
-    }
-}
-
-/// A line on the terminal that counts the units in each state. It disappears when dropped.
-pub(crate) struct StatusLine {
-    goal: Goal,
-    total: usize,
-}
-
-impl StatusLine {
-    /// A status line for `total` units.
-    pub(crate) fn new(goal: Goal, total: usize) -> Self {
-        StatusLine { goal, total }
-    }
-
-    /// Updates the line. `units` have neither reached their goal nor failed. A single unit gets no
-    /// status line.
-    pub(crate) fn update(&self, units: &BTreeMap<String, TrackedUnit>, failed: usize) {
-        if self.total > 1 {
-            let pending = units.values().filter(|unit| unit.pending_time().is_some());
-            output::set_status_line(&self.format(units.len(), pending.count(), failed));
-        }
-    }
-
-    fn format(&self, remaining: usize, pending: usize, failed: usize) -> String {
-        let mut line = format!(
-            "{}: {} of {} {}",
-            self.goal.command(),
-            self.total - remaining - failed,
-            self.total,
-            self.goal.desired_state()
-        );
-        for (count, state) in [
-            (remaining - pending, "in progress"),
-            (pending, "pending"),
-            (failed, "failed"),
-        ] {
-            if count > 0 {
-                line += &format!(", {count} {state}");
-            }
-        }
-        line
-    }
-}
-
-impl Drop for StatusLine {
-    fn drop(&mut self) {
-        output::set_status_line("");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{Goal, StatusLine};
-
-    #[test]
-    fn the_status_line_counts_units_by_state() {
-        let line = |remaining, pending, failed| {
-            StatusLine::new(Goal::Started, 100).format(remaining, pending, failed)
-        };
-        assert_eq!(line(100, 0, 0), "start: 0 of 100 launched, 100 in progress");
-        assert_eq!(
-            line(43, 3, 1),
-            "start: 56 of 100 launched, 40 in progress, 3 pending, 1 failed"
-        );
-        assert_eq!(line(0, 0, 0), "start: 100 of 100 launched");
     }
 }

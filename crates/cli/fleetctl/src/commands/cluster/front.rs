@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::{FrontMachine, FrontSettings, FrontStatus, SiteChange};
 use clap::{Args, Subcommand};
 use client::Client;
 use model::address::IpNetwork;
+use model::domain::{Domain, standard_spelling};
 use terminal::{confirm, format, output, table};
 
 use crate::domains;
@@ -116,6 +117,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             directives,
             certificate,
         } => {
+            let host = &host_name(host)?;
             let change = SiteChange {
                 directives: read(directives.as_slice())?,
                 certificate: read(certificate)?,
@@ -131,12 +133,13 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
         }
         Command::Cat { host } => output::print(
             &client
-                .change_site(host, &SiteChange::default())
+                .change_site(&host_name(host)?, &SiteChange::default())
                 .await?
                 .directives
                 .unwrap_or_default(),
         ),
         Command::Renew { host } => {
+            let host = &host_name(host)?;
             client
                 .renew_certificate(host)
                 .await
@@ -154,7 +157,21 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Waits until all its machines serve.
+/// Returns the host name in an argument, which may have a scheme as in `Domain=http://HOST`.
+///
+/// A slash must not reach the server. It would answer that it has no such route, which the client
+/// takes for the answer of an earlier release.
+fn host_name(argument: &str) -> Result<String> {
+    if !argument.contains('/') {
+        return Ok(argument.to_owned());
+    }
+    match Domain::parse(&standard_spelling(argument)) {
+        Some(domain) if domain.path().is_empty() => Ok(domain.host().to_owned()),
+        _ => bail!("Invalid host name {argument:?}: expected a name such as shop.example.com"),
+    }
+}
+
+/// Enables the front or changes its settings, and waits until all its machines serve.
 pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
     let old = client.front().await?.settings;
     let settings = FrontSettings {
@@ -234,4 +251,21 @@ fn describe(front: &FrontStatus) -> String {
         "{machines}Certificates come from {authority}\n{}",
         domains::problem_lines(front)
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::host_name;
+
+    #[test]
+    fn a_host_may_have_a_scheme_but_no_path() {
+        for (argument, expected) in [
+            ("example.com", Some("example.com")),
+            ("https://example.com/", Some("example.com")),
+            ("http://192.0.2.1", None),
+            ("example.com/shop", None),
+        ] {
+            assert_eq!(host_name(argument).ok().as_deref(), expected);
+        }
+    }
 }

@@ -27,7 +27,7 @@ pub enum Wait {
     Dependency(UnitName, Box<Wait>),
     /// Another machine has the claim on the fenced unit.
     Claim(MachineId),
-    /// This machine is releasing or confirming the claim of the unit's previous run.
+    /// This machine is acquiring, confirming or releasing the claim on the fenced unit.
     ClaimChanging,
     /// A rollback of the records may have removed the claim of another machine.
     ClaimAfterRollback,
@@ -107,7 +107,7 @@ impl fmt::Display for Wait {
                 let machine = machine.short();
                 write!(f, "machine {machine} may still be running it (Fence=)")
             }
-            Wait::ClaimChanging => f.write_str("the claim of its previous run is changing (Fence=)"),
+            Wait::ClaimChanging => f.write_str("its machine is making sure that no other copy runs (Fence=)"),
             Wait::ClaimAfterRollback => f.write_str(
                 "the store was restored to an earlier state, and another machine may still be running the unit (Fence=)",
             ),

@@ -127,34 +127,7 @@ impl TestCluster {
     }
 
     pub(crate) fn running(&self, name: &str) -> UnitState {
-        UnitState {
-            load: "loaded".into(),
-            active: "active".into(),
-            sub: "running".into(),
-            hash: self
-                .cluster
-                .units
-                .get(name)
-                .map_or(Hash::of(""), |unit| unit.hash),
-            current_state: DesiredState::Launched,
-            starting: false,
-            problem: String::new(),
-            failures: 0,
-            unwritable: false,
-            fetch_failed: false,
-            rejected_hash: None,
-            crash: String::new(),
-            withdrawn: false,
-            start_failed: false,
-            health: None,
-            will_not_elapse: false,
-            ports: Default::default(),
-            start_request: 0,
-            since: 0,
-            ending: None,
-            restarts: 0,
-            wait: String::new(),
-            order: model::OrderResult::default(),
-        }
+        let unit = self.cluster.units.get(name);
+        UnitState::running(unit.map_or(Hash::of(""), |unit| unit.hash))
     }
 }

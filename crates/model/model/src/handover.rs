@@ -94,29 +94,10 @@ mod tests {
 
     fn state(active: &str, starting: bool) -> UnitState {
         UnitState {
-            load: "loaded".to_owned(),
             active: active.to_owned(),
             sub: String::new(),
-            hash: UnitFile::default().hash(),
-            current_state: DesiredState::Launched,
             starting,
-            problem: String::new(),
-            failures: 0,
-            unwritable: false,
-            fetch_failed: false,
-            rejected_hash: None,
-            crash: String::new(),
-            withdrawn: false,
-            start_failed: false,
-            health: None,
-            will_not_elapse: false,
-            ports: Default::default(),
-            start_request: 0,
-            since: 0,
-            ending: None,
-            restarts: 0,
-            wait: String::new(),
-            order: crate::OrderResult::default(),
+            ..UnitState::running(UnitFile::default().hash())
         }
     }
 

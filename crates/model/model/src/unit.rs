@@ -262,6 +262,35 @@ pub struct UnitState {
 }
 
 impl UnitState {
+    /// The state of a launched service that runs the version `hash` and has nothing else to report.
+    pub fn running(hash: Hash) -> Self {
+        UnitState {
+            hash,
+            load: "loaded".to_owned(),
+            active: "active".to_owned(),
+            sub: "running".to_owned(),
+            current_state: DesiredState::Launched,
+            starting: false,
+            problem: String::new(),
+            failures: 0,
+            unwritable: false,
+            fetch_failed: false,
+            rejected_hash: None,
+            crash: String::new(),
+            withdrawn: false,
+            start_failed: false,
+            health: None,
+            will_not_elapse: false,
+            ports: Default::default(),
+            start_request: 0,
+            since: 0,
+            ending: None,
+            restarts: 0,
+            wait: String::new(),
+            order: OrderResult::default(),
+        }
+    }
+
     /// Whether the start of the unit is postponed until another machine has stopped it. `problem`
     /// names the machine, and is no failure.
     pub fn is_waiting_to_start(&self) -> bool {

@@ -49,31 +49,7 @@ pub(crate) fn write<'a>(
 }
 
 pub(crate) fn running(hash: Hash) -> UnitState {
-    UnitState {
-        load: "loaded".to_owned(),
-        active: "active".to_owned(),
-        sub: "running".to_owned(),
-        hash,
-        current_state: DesiredState::Launched,
-        starting: false,
-        problem: String::new(),
-        failures: 0,
-        unwritable: false,
-        fetch_failed: false,
-        rejected_hash: None,
-        crash: String::new(),
-        withdrawn: false,
-        start_failed: false,
-        health: None,
-        will_not_elapse: false,
-        ports: Default::default(),
-        start_request: 0,
-        since: 0,
-        ending: None,
-        restarts: 0,
-        wait: String::new(),
-        order: model::OrderResult::default(),
-    }
+    UnitState::running(hash)
 }
 
 pub(crate) fn launched(hash: Hash) -> Assignment {

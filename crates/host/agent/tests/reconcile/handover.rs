@@ -110,29 +110,9 @@ async fn unit_waits_until_its_previous_machine_has_stopped_it() {
     let mut machine = TestMachine::start().await;
     let other = machine.join_other_machine().await;
     let stopping = UnitState {
-        load: "loaded".to_owned(),
         active: "deactivating".to_owned(),
         sub: "stop".to_owned(),
-        hash: file(SLEEP).hash(),
-        current_state: DesiredState::Launched,
-        starting: false,
-        problem: String::new(),
-        failures: 0,
-        unwritable: false,
-        fetch_failed: false,
-        rejected_hash: None,
-        crash: String::new(),
-        withdrawn: false,
-        start_failed: false,
-        health: None,
-        will_not_elapse: false,
-        ports: Default::default(),
-        start_request: 0,
-        since: 0,
-        ending: None,
-        restarts: 0,
-        wait: String::new(),
-        order: model::OrderResult::default(),
+        ..UnitState::running(file(SLEEP).hash())
     };
     let states = [(unit("web.service"), Some(stopping))];
     other.publish(&states).await.unwrap();

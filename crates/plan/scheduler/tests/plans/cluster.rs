@@ -15,29 +15,8 @@ fn cluster(lines: &[&str]) -> TestCluster {
 
 fn state(current: DesiredState) -> UnitState {
     UnitState {
-        load: "loaded".into(),
-        active: "active".into(),
-        sub: "running".into(),
-        hash: Hash::of(""),
         current_state: current,
-        starting: false,
-        problem: String::new(),
-        failures: 0,
-        unwritable: false,
-        fetch_failed: false,
-        rejected_hash: None,
-        crash: String::new(),
-        withdrawn: false,
-        start_failed: false,
-        health: None,
-        will_not_elapse: false,
-        ports: Default::default(),
-        start_request: 0,
-        since: 0,
-        ending: None,
-        restarts: 0,
-        wait: String::new(),
-        order: model::OrderResult::default(),
+        ..UnitState::running(Hash::of(""))
     }
 }
 

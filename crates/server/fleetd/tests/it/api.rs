@@ -137,26 +137,9 @@ impl TestApi {
                     load: (*load).into(),
                     active: (*active).into(),
                     sub: (*sub).into(),
-                    hash: self.file_hash(&UnitName::parse(unit).unwrap()).await,
                     current_state: current.parse().unwrap(),
                     starting: starting == ["starting"],
-                    problem: String::new(),
-                    failures: 0,
-                    unwritable: false,
-                    fetch_failed: false,
-                    rejected_hash: None,
-                    crash: String::new(),
-                    withdrawn: false,
-                    start_failed: false,
-                    health: None,
-                    will_not_elapse: false,
-                    ports: Default::default(),
-                    start_request: 0,
-                    since: 0,
-                    ending: None,
-                    restarts: 0,
-                    wait: String::new(),
-                    order: model::OrderResult::default(),
+                    ..UnitState::running(self.file_hash(&UnitName::parse(unit).unwrap()).await)
                 };
                 self.publish(unit, id, state).await;
             }

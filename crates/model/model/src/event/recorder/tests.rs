@@ -8,29 +8,12 @@ fn state(text: &str, problem: &str) -> Option<UnitState> {
         return None;
     };
     Some(UnitState {
-        load: "loaded".to_owned(),
         active: (*active).to_owned(),
         sub: (*sub).to_owned(),
-        hash: unitfile::UnitFile::default().hash(),
         current_state: current_state.parse().unwrap(),
         starting: !starting.is_empty(),
         problem: problem.to_owned(),
-        failures: 0,
-        unwritable: false,
-        fetch_failed: false,
-        rejected_hash: None,
-        crash: String::new(),
-        withdrawn: false,
-        start_failed: false,
-        health: None,
-        will_not_elapse: false,
-        ports: Default::default(),
-        start_request: 0,
-        since: 0,
-        ending: None,
-        restarts: 0,
-        wait: String::new(),
-        order: crate::OrderResult::default(),
+        ..UnitState::running(unitfile::UnitFile::default().hash())
     })
 }
 

@@ -306,7 +306,6 @@ impl TestRollouts {
         let crash = crash.or(self.order_crashes.get(name).filter(|_| serial > 0));
         let failure = self.order_failures.get(name).cloned().unwrap_or_default();
         UnitState {
-            load: "loaded".into(),
             active: active.into(),
             sub: if active == "activating" {
                 "start-pre"
@@ -314,26 +313,12 @@ impl TestRollouts {
                 ""
             }
             .into(),
-            hash: assignment.hash,
             current_state: assignment.desired,
-            starting: false,
-            problem: String::new(),
-            failures: 0,
-            unwritable: false,
-            fetch_failed: false,
-            rejected_hash: None,
             crash: crash.cloned().unwrap_or_default(),
-            withdrawn: false,
-            start_failed: false,
             health: self.health.get(&assignment.hash).cloned(),
-            will_not_elapse: false,
-            ports: Default::default(),
-            start_request: 0,
-            since: 0,
             ending,
-            restarts: 0,
-            wait: String::new(),
             order: model::OrderResult { serial, failure },
+            ..UnitState::running(assignment.hash)
         }
     }
 

@@ -86,12 +86,12 @@ pub(crate) async fn announce(client: &Client, set: &str, has_domains: bool) {
 pub(crate) async fn describe(client: &Client, unit: &str) -> String {
     let mut front = client.front().await.unwrap_or_default();
     front.domains.retain(|it| it.units.contains_key(unit));
-    let lines = front.domains.iter().map(|it| {
+    let lines = front.domains.iter().map(|domain| {
         format!(
             "Domain {}: {} units ready; certificate: {}\n",
-            it.url,
-            it.ready(),
-            certificate(it)
+            domain.url,
+            domain.ready(),
+            certificate(domain)
         )
     });
     String::from_iter(lines) + &problem_lines(&front)

@@ -91,12 +91,18 @@ impl<'a, Row> Listing<'a, Row> {
     }
 
     fn header(&self) -> Vec<String> {
-        self.columns.iter().map(|it| it.0.to_uppercase()).collect()
+        self.columns
+            .iter()
+            .map(|(name, _)| name.to_uppercase())
+            .collect()
     }
 
     fn cells(&self, row: &Row) -> Vec<String> {
         let full = self.options.full;
-        self.columns.iter().map(|it| it.1(row, full)).collect()
+        self.columns
+            .iter()
+            .map(|(_, cell)| cell(row, full))
+            .collect()
     }
 }
 

@@ -69,8 +69,8 @@ impl Machines {
     }
 
     pub(crate) fn new(mut all: Vec<MachineSummary>, lost: Vec<LostMachine>) -> Self {
-        all.extend(lost.iter().map(|it| MachineSummary {
-            machine_id: it.machine_id.clone(),
+        all.extend(lost.iter().map(|machine| MachineSummary {
+            machine_id: machine.machine_id.clone(),
             ..MachineSummary::default()
         }));
         all.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));

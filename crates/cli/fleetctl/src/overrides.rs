@@ -30,8 +30,8 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     let named = units.iter().filter(|_| units.len() <= MAX_SELECTED);
     let mut found = find(client, &Vec::from_iter(named.map(ToString::to_string))).await;
     found.retain(|it| units.contains(it.unit.as_str()));
-    for it in found.iter().take(MAX_NAMED) {
-        warnings::warn(&warning(it, false));
+    for overridden in found.iter().take(MAX_NAMED) {
+        warnings::warn(&warning(overridden, false));
     }
     if found.len() > MAX_NAMED {
         let more = found.len() - MAX_NAMED;

@@ -37,7 +37,7 @@ impl<'a> Submission<'a> {
         let cluster = client.capabilities().await.context(FAILED)?;
         let needs_backups = !cluster.has(DATA_STEPS)
             && earlier_release::sets::adapt(&mut request, cluster)
-                .map_err(|it| Refusal(vec![it.0]))?;
+                .map_err(|unsupported| Refusal(vec![unsupported.0]))?;
         Ok(Submission {
             client,
             request,

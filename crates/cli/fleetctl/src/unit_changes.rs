@@ -263,7 +263,13 @@ pub(crate) async fn send_changes(
     let (mut changes, mut sent) = (Vec::from_iter(to_send()), Sent::default());
     if rollout && changes.len() > BATCH_SIZE {
         // the first request must begin the rollout that the units of the later ones join
-        changes.sort_by_key(|it| !it.before.states.iter().any(|it| it.active_state().is_up()));
+        changes.sort_by_key(|change| {
+            !change
+                .before
+                .states
+                .iter()
+                .any(|state| state.active_state().is_up())
+        });
     }
     let request = PutUnits {
         units: changes.iter().map(|change| change.request(goal)).collect(),

@@ -176,41 +176,51 @@ pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String 
     let volumes = for_remark(client).await;
     let machine = |id: &str| format::machine_id(id, full);
     let time = timestamp::format_seconds;
-    let line = |it: &Volume| {
-        let mut details = vec![it.describe_state(machine, time)];
-        details.extend(it.is_managed().then(|| format!("VolumeMode={}", it.mode)));
+    let line = |volume: &Volume| {
+        let mut details = vec![volume.describe_state(machine, time)];
         details.extend(
-            (it.stays_behind() && !it.sticky).then(|| "stays behind if the unit moves".to_owned()),
+            volume
+                .is_managed()
+                .then(|| format!("VolumeMode={}", volume.mode)),
         );
-        details.extend(it.is_replicated().then(|| {
+        details.extend(
+            (volume.stays_behind() && !volume.sticky)
+                .then(|| "stays behind if the unit moves".to_owned()),
+        );
+        details.extend(volume.is_replicated().then(|| {
             format!(
                 "replicas: {}",
-                format::or_dash(&it.describe_replicas(machine))
+                format::or_dash(&volume.describe_replicas(machine))
             )
         }));
-        details.extend(it.backup_time.map(|it| format!("backup of {}", time(it))));
-        let limits = String::from_iter(it.limits.iter().map(|it| format!(" {it}")));
-        let protection = it
+        details.extend(
+            volume
+                .backup_time
+                .map(|seconds| format!("backup of {}", time(seconds))),
+        );
+        let limits = String::from_iter(volume.limits.iter().map(|limit| format!(" {limit}")));
+        let protection = volume
             .protection
             .known()
-            .filter(|_| it.is_managed())
+            .filter(|_| volume.is_managed())
             .map(|level| format!("Protection: {level}.{limits}\n"))
             .unwrap_or_default();
         let problems = String::from_iter(
-            it.problems
+            volume
+                .problems
                 .iter()
-                .map(|it| warnings::line(&WarningKind::DataAtRisk.says(it))),
+                .map(|problem| warnings::line(&WarningKind::DataAtRisk.says(problem))),
         );
         format!(
             "Volume {} on {}: {}.\n{protection}{problems}",
-            it.name,
-            machine(&it.machine_id),
+            volume.name,
+            machine(&volume.machine_id),
             details.join("; ")
         )
     };
     volumes
         .iter()
-        .filter(|it| it.path.is_empty() && it.units.iter().any(|it| it == unit))
+        .filter(|volume| volume.path.is_empty() && volume.units.iter().any(|user| user == unit))
         .map(line)
         .collect()
 }

@@ -101,7 +101,7 @@ impl Quadlets {
             let owner = problem
                 .path
                 .split_once(".d/")
-                .map_or(&*problem.path, |it| it.0);
+                .map_or(&*problem.path, |(owner, _)| owner);
             is_kept(Path::new(owner))
         });
     }
@@ -225,8 +225,8 @@ pub(crate) fn mounted_paths(file: &SourceFile) -> Vec<String> {
 /// The credentials that a source may need.
 pub(crate) fn named_credentials(file: &SourceFile) -> Vec<String> {
     let quadlet = parse_source(file).filter(|_| is_quadlet_source(file));
-    quadlet.map_or(Vec::new(), |it| {
-        [it.credentials(), vec![REGISTRY_LOGIN.to_owned()]].concat()
+    quadlet.map_or(Vec::new(), |quadlet| {
+        [quadlet.credentials(), vec![REGISTRY_LOGIN.to_owned()]].concat()
     })
 }
 

@@ -96,8 +96,8 @@ impl UsedVariables {
     /// Warns of the placeholders that the set has had a value for, and that are empty.
     pub fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
         let emptied = self.emptied_parts.iter();
-        for it in emptied.filter(|it| known.filled.contains(&it.name)) {
-            let (place, name) = (place(directory, it), &it.name);
+        for placeholder in emptied.filter(|it| known.filled.contains(&it.name)) {
+            let (place, name) = (place(directory, placeholder), &placeholder.name);
             warnings::warn(&WarningKind::EmptyVariable.says(format!(
                 "{place}: {{{{{name}}}}} is empty, but had a value in the last apply"
             )));
@@ -112,26 +112,26 @@ impl UsedVariables {
         allow_empty: bool,
     ) -> Vec<String> {
         let literal = self.literal.iter().filter(|it| known.contains(&it.name));
-        let literal = literal.map(|it| {
+        let literal = literal.map(|placeholder| {
             (
-                it,
+                placeholder,
                 "has no value",
-                format!("--var-file, or --var {}=VALUE", it.name),
+                format!("--var-file, or --var {}=VALUE", placeholder.name),
             )
         });
         let emptied = self
             .emptied
             .iter()
             .filter(|it| !allow_empty && known.filled.contains(&it.name));
-        let emptied = emptied.map(|it| {
+        let emptied = emptied.map(|placeholder| {
             (
-                it,
+                placeholder,
                 "is empty",
                 "--allow-empty if that is intended".to_owned(),
             )
         });
-        let line = |(it, problem, remedy): (&Placeholder, &str, String)| {
-            let (place, name) = (place(directory, it), &it.name);
+        let line = |(placeholder, problem, remedy): (&Placeholder, &str, String)| {
+            let (place, name) = (place(directory, placeholder), &placeholder.name);
             format!(
                 "{place}: error: {{{{{name}}}}} {problem}, but had a value in the last apply; add {remedy}"
             )
@@ -199,8 +199,12 @@ fn stands_for_secret(credential: &SourceFile, placeholder: &Placeholder) -> bool
     line.trim() == text.trim() || line.split_once('=').is_some_and(|(name, _)| is_name(name))
 }
 
-fn place(directory: &Path, it: &Placeholder) -> String {
-    format!("{}:{}", directory.join(&it.path).display(), it.line)
+fn place(directory: &Path, placeholder: &Placeholder) -> String {
+    format!(
+        "{}:{}",
+        directory.join(&placeholder.path).display(),
+        placeholder.line
+    )
 }
 
 /// The credentials that systemd reads as environment files.
@@ -322,8 +326,8 @@ impl Substitution {
                 || !SourceFile::new(path.clone()).is_ok_and(|it| is_credential(&it))
         };
         let mut warnings = BTreeSet::new();
-        for (it, reason) in self.altered.iter().filter(|(it, _)| is_parsed(&it.path)) {
-            let (place, name) = (place(directory, it), &it.name);
+        for (placeholder, reason) in self.altered.iter().filter(|(it, _)| is_parsed(&it.path)) {
+            let (place, name) = (place(directory, placeholder), &placeholder.name);
             warnings.insert(format!(
                 "{place}: systemd alters the value of {{{{{name}}}}}: {reason}"
             ));
@@ -382,10 +386,10 @@ impl Substitution {
             )));
             return Ok(self.used);
         }
-        let line = |it @ Placeholder { name, .. }: &Placeholder| {
+        let line = |placeholder @ Placeholder { name, .. }: &Placeholder| {
             format!(
                 "{}: error: {{{{{name}}}}} has no value; add --var {name}=VALUE",
-                place(it)
+                place(placeholder)
             )
         };
         bail!(Vec::from_iter(self.missing.iter().map(line)).join("\n"))

@@ -31,7 +31,9 @@ impl<W: Write> Output<W> {
         if recipients.is_empty() {
             return Ok(Output::Plain(file));
         }
-        let keys = recipients.iter().map(|it| &it.0 as &dyn age::Recipient);
+        let keys = recipients
+            .iter()
+            .map(|recipient| &recipient.0 as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(keys).map_err(io::Error::other)?;
         encryptor.wrap_output(file).map(Output::Encrypted)
     }
@@ -114,10 +116,18 @@ fn decrypt(
     if identities.is_empty() {
         return Err(DecryptError::NoIdentity);
     }
-    match decryptor.decrypt(identities.iter().map(|it| &it.0 as &dyn age::Identity)) {
+    match decryptor.decrypt(
+        identities
+            .iter()
+            .map(|identity| &identity.0 as &dyn age::Identity),
+    ) {
         Ok(stream) => Ok(Box::new(stream)),
         Err(age::DecryptError::NoMatchingKeys) => {
-            let tried = Vec::from_iter(identities.iter().map(|it| it.0.to_public().to_string()));
+            let tried = Vec::from_iter(
+                identities
+                    .iter()
+                    .map(|identity| identity.0.to_public().to_string()),
+            );
             Err(DecryptError::OtherRecipients(tried.join(" or ")))
         }
         Err(error) => Err(DecryptError::Damaged(error)),

@@ -135,7 +135,11 @@ impl Situation<'_> {
     fn is_chosen(&self, manifest: &Digest, ranking: &[&MachineId]) -> bool {
         let others = |machine: &&MachineId| *machine != self.machine;
         let holders: BTreeSet<_> = self.copies.holders(manifest).filter(others).collect();
-        let failed: BTreeSet<_> = self.copies.problems(manifest).map(|it| it.0).collect();
+        let failed: BTreeSet<_> = self
+            .copies
+            .problems(manifest)
+            .map(|(machine, _)| machine)
+            .collect();
         let missing = self.copies.desired(self.voters);
         let missing = missing.saturating_sub(holders.len());
         let mut records = self.copies.of(manifest);
@@ -200,12 +204,16 @@ pub fn lacks_copies(copies: &Copies, voters: usize) -> bool {
 pub fn sources(copies: &Copies, manifest: &Digest, machine: &MachineId) -> Vec<MachineId> {
     let has_any = |record: &CopyRecord| record.complete || record.problem.is_some();
     let records = copies.of(manifest);
-    let mut sources = Vec::from_iter(records.filter(|it| it.0 != machine && has_any(it.1)));
+    let mut sources =
+        Vec::from_iter(records.filter(|(holder, record)| *holder != machine && has_any(record)));
     sources.sort_by_cached_key(|(source, record)| {
         let order = Digest::of(format!("{manifest}{machine}{source}").as_bytes());
         (!record.complete, order)
     });
-    sources.into_iter().map(|it| it.0.clone()).collect()
+    sources
+        .into_iter()
+        .map(|(holder, _)| holder.clone())
+        .collect()
 }
 
 /// The machines to ask before a client sends contents: together with this machine, they have every

@@ -96,20 +96,20 @@ impl Keyspace {
         }
     }
 
-    fn compare(&self, it: Comparison) -> Result<Compare, Error> {
-        let key = self.key(&it.key)?;
-        let op = match it.result {
+    fn compare(&self, comparison: Comparison) -> Result<Compare, Error> {
+        let key = self.key(&comparison.key)?;
+        let op = match comparison.result {
             Relation::Equal => CompareOp::Equal,
             Relation::NotEqual => CompareOp::NotEqual,
             Relation::Greater => CompareOp::Greater,
             Relation::Less => CompareOp::Less,
         };
-        Ok(match it.target {
-            Target::Version => Compare::version(key, op, it.version.0),
-            Target::Create => Compare::create_revision(key, op, it.create_revision.0),
-            Target::Mod => Compare::mod_revision(key, op, it.mod_revision.0),
-            Target::Value => Compare::value(key, op, it.value.0),
-            Target::Lease => Compare::lease(key, op, it.lease.0),
+        Ok(match comparison.target {
+            Target::Version => Compare::version(key, op, comparison.version.0),
+            Target::Create => Compare::create_revision(key, op, comparison.create_revision.0),
+            Target::Mod => Compare::mod_revision(key, op, comparison.mod_revision.0),
+            Target::Value => Compare::value(key, op, comparison.value.0),
+            Target::Lease => Compare::lease(key, op, comparison.lease.0),
         })
     }
 }

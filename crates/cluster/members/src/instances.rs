@@ -75,7 +75,11 @@ impl Instances {
         published: Option<String>,
         ask: impl Fn(String) -> F,
     ) -> Result<CancellationToken, String> {
-        let previous = self.admitted.lock().get(machine).map(|it| it.0.clone());
+        let previous = self
+            .admitted
+            .lock()
+            .get(machine)
+            .map(|(instance, ..)| instance.clone());
         let is_known = previous.as_ref().is_some_and(|it| it.id == instance.id);
         let mut addresses = Vec::from_iter(published);
         addresses.extend(previous.map(|previous| previous.address));
@@ -125,7 +129,9 @@ impl Instances {
     /// The copies of members that are kept out, with their addresses.
     pub fn copies(&self) -> Vec<(MachineId, IpAddr)> {
         let copies = self.copies.lock();
-        let current = copies.iter().filter(|it| it.1.elapsed() < REPORT_LIFETIME);
+        let current = copies
+            .iter()
+            .filter(|(_, reported)| reported.elapsed() < REPORT_LIFETIME);
         current.map(|(copy, _)| copy.clone()).collect()
     }
 

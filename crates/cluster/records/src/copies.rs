@@ -172,8 +172,8 @@ impl Records {
         match keyspace.change(record, deleted) {
             Some(RecordChange::File(hash, file)) => {
                 match file
-                    .map(|it| Vec::from_iter(manifests(&it.file)))
-                    .filter(|it| !it.is_empty())
+                    .map(|record| Vec::from_iter(manifests(&record.file)))
+                    .filter(|manifests| !manifests.is_empty())
                 {
                     Some(named) => self.manifests.insert(hash, named),
                     None => self.manifests.remove(&hash),
@@ -226,7 +226,10 @@ impl Membership {
         let mut writes: Vec<TxnOp> = Vec::new();
         for (manifest, record) in desired {
             let id = (*manifest, machine.clone());
-            let stored = copies.records.get(manifest).and_then(|it| it.get(machine));
+            let stored = copies
+                .records
+                .get(manifest)
+                .and_then(|holders| holders.get(machine));
             if stored != Some(record) || leases.get(&id) != Some(&self.lease) {
                 writes.push(keyspace.put_on_lease(&id, record, self.lease));
             }

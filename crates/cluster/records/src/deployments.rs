@@ -95,7 +95,9 @@ impl Registry {
     pub async fn promote_deployment(&self, set: &str, number: u64) -> Result<(), Error> {
         let promote = |record: &mut SetRecord| {
             let latest = record.deployments.first_mut();
-            if let Some(latest) = latest.filter(|it| it.number == number && it.phase.is_active()) {
+            if let Some(latest) = latest
+                .filter(|deployment| deployment.number == number && deployment.phase.is_active())
+            {
                 latest.promote();
             }
         };
@@ -114,7 +116,7 @@ impl Registry {
             record
                 .deployments
                 .iter()
-                .map(|it| self.delete_content(&it.id)),
+                .map(|deployment| self.delete_content(&deployment.id)),
         );
         let txn = Txn::new()
             .when([compare::written_at(key, record.revision)])
@@ -162,7 +164,9 @@ impl Registry {
                 records.push((keyspace.key::<File>(hash), value));
             }
         }
-        for batch in batches(&records, MAX_TXN_OPS, MAX_TXN_BYTES, |it| it.1.len()) {
+        for batch in batches(&records, MAX_TXN_OPS, MAX_TXN_BYTES, |(_, value)| {
+            value.len()
+        }) {
             let puts = batch.iter().cloned();
             let puts: Vec<TxnOp> = puts
                 .map(|(key, value)| TxnOp::put(key, value, None))
@@ -180,10 +184,14 @@ impl Registry {
         loop {
             let mut record = self.read_set(set).await?;
             // the answer to an earlier attempt may have been lost
-            if record.deployments.iter().any(|it| it.id == deployment.id) {
+            if record
+                .deployments
+                .iter()
+                .any(|stored| stored.id == deployment.id)
+            {
                 return Ok(true);
             }
-            if record.latest().map_or(0, |it| it.number) != deployment.number - 1 {
+            if record.latest().map_or(0, |latest| latest.number) != deployment.number - 1 {
                 return Ok(false);
             }
             record.variables.clone_from(&plan.variables);
@@ -217,7 +225,7 @@ impl Registry {
         let stored = self.keyspace.decode::<SetRecord>(record);
         Ok(SetRecord {
             revision: record.mod_revision(),
-            ..stored.map(|it| it.value).unwrap_or_default()
+            ..stored.map(|decoded| decoded.value).unwrap_or_default()
         })
     }
 

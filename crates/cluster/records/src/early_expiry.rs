@@ -37,7 +37,7 @@ impl Registry {
                 self.keyspace.delete::<Machine>(machine),
             ]);
         let response = self.etcd.txn("ending a lease early", txn).await?;
-        let Some(lease) = txn_records(&response).first().map(|it| it.lease()) else {
+        let Some(lease) = txn_records(&response).first().map(|record| record.lease()) else {
             return Ok(false);
         };
         self.etcd.revoke_lease(lease).await.map(|()| true)

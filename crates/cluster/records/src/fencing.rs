@@ -102,7 +102,7 @@ impl Membership {
     pub async fn report_fence_failure(&self, lost: &MachineId, reason: &str) -> Result<(), Error> {
         let event = Event::new(EventKind::FenceFailed).on_machine(lost);
         let batch = self.event_batch(vec![event.with_reason(reason)]);
-        let txn = Txn::new().and_then(Vec::from_iter(batch.map(|it| it.put(&self.registry))));
+        let txn = Txn::new().and_then(Vec::from_iter(batch.map(|batch| batch.put(&self.registry))));
         self.registry.etcd.txn(FENCING, txn).await.map(drop)
     }
 }
@@ -147,7 +147,7 @@ impl Registry {
         for (unit, claim) in cluster
             .claims
             .iter()
-            .filter(|(_, it)| it.machine == *machine)
+            .filter(|(_, claim)| claim.machine == *machine)
         {
             let key = self.keyspace.key::<Claim>(unit);
             let delete = Txn::new()

@@ -40,7 +40,10 @@ impl HolderWatch {
             let Some(ip) = unit.as_ref().and_then(address_of_service) else {
                 continue;
             };
-            match change.written().and_then(|it| keyspace.decode::<Claim>(it)) {
+            match change
+                .written()
+                .and_then(|record| keyspace.decode::<Claim>(record))
+            {
                 Some(claim) => self.holders.insert(ip, claim.value.machine),
                 None => self.holders.remove(&ip),
             };

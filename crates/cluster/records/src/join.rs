@@ -91,7 +91,10 @@ impl Registry {
             let owner = self.registration_owner(&machine.id).await?;
             check_releases(machine, &self.first_machines(COMPARED_RELEASES).await?)?;
             let cluster = self.snapshot(&[RecordKind::Claims]).await?;
-            let of_twin = cluster.claims.values().filter(|it| it.is_of_twin(machine));
+            let of_twin = cluster
+                .claims
+                .values()
+                .filter(|claim| claim.is_of_twin(machine));
             let twin_stops_after = of_twin.map(|claim| claim.stopped_after).max();
             let no_new_claim = self.no_claim_since(cluster.revision);
             // the answer has shown whether etcd was rolled back

@@ -254,7 +254,8 @@ impl Registry {
         value: &R,
         revision: Option<i64>,
     ) -> Result<bool, Error> {
-        let unchanged = revision.map(|it| compare::written_at(self.keyspace.key::<R>(id), it));
+        let unchanged =
+            revision.map(|revision| compare::written_at(self.keyspace.key::<R>(id), revision));
         let txn = Txn::new()
             .when(Vec::from_iter(unchanged))
             .and_then([self.keyspace.put(id, value)])

@@ -51,7 +51,7 @@ impl Membership {
     pub async fn registration_overwritten(&self) {
         let key = self.registry.machine_key(&self.machine.id);
         self.registry
-            .wait_while(key, |it| it.lease() == self.lease)
+            .wait_while(key, |record| record.lease() == self.lease)
             .await;
     }
 
@@ -79,7 +79,9 @@ impl Membership {
     pub fn adopt_renewals(&mut self, earlier: &Membership) {
         if earlier.lease == self.lease {
             let renewed = *self.renewed.borrow();
-            earlier.renewed.send_modify(|it| *it = renewed.max(*it));
+            earlier
+                .renewed
+                .send_modify(|time| *time = renewed.max(*time));
             self.renewed = Arc::clone(&earlier.renewed);
         }
     }

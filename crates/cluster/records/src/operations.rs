@@ -46,7 +46,7 @@ impl Registry {
         let revision = cluster
             .operations
             .get(&new.key())
-            .map_or(0, |it| it.revision);
+            .map_or(0, |stored| stored.revision);
         if self
             .put_if_written_at(WRITING, &new.key(), new, Some(revision))
             .await?
@@ -97,8 +97,8 @@ impl Registry {
             if update.changes.is_empty() && !update.is_complete {
                 continue;
             }
-            let present = update.changes.last().filter(|it| !it.deleted);
-            let operation = self.later_state(known, present.map(|it| &it.record))?;
+            let present = update.changes.last().filter(|change| !change.deleted);
+            let operation = self.later_state(known, present.map(|change| &change.record))?;
             if condition(&operation) {
                 return Some(operation);
             }

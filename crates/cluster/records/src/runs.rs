@@ -21,7 +21,10 @@ impl Registry {
     /// Fails if etcd does not answer in time.
     #[boxed::future]
     pub async fn run_logs(&self, units: &[UnitName]) -> Result<RunLogs, Error> {
-        let ranges: Vec<Range> = units.iter().map(|it| self.keyspace.runs_of(it)).collect();
+        let ranges: Vec<Range> = units
+            .iter()
+            .map(|unit| self.keyspace.runs_of(unit))
+            .collect();
         let (_, found) = self.read_ranges("reading runs", 0, &ranges).await?;
         let mut logs = RunLogs::new();
         for record in found {

@@ -167,16 +167,18 @@ impl Registry {
         let (revision, found) = self.read_ranges("reading units", 0, &ranges).await?;
         let mut cluster = self.to_cluster(revision, &found);
         let files = BTreeSet::from_iter(cluster.units.values().map(|unit| unit.hash));
-        let files = files.iter().map(|it| self.key_range::<records::File>(it));
+        let files = files
+            .iter()
+            .map(|hash| self.key_range::<records::File>(hash));
         let states = cluster.targets.clone().into_iter();
         let states = states.map(|id| self.key_range::<UnitState>(&id));
         let ranges = Vec::from_iter(files.chain(states));
         let (_, found) = self.read_ranges("reading units", revision, &ranges).await?;
         self.add_records(&mut cluster, &found);
-        let requirements = cluster.units.values().flat_map(|it| &it.requirements);
-        let volumes = requirements.filter_map(|it| it.managed_volumes());
-        let names = volumes.flat_map(|it| &it.names);
-        let ranges = Vec::from_iter(names.map(|it| self.key_range::<VolumeRecord>(it)));
+        let requirements = cluster.units.values().flat_map(|unit| &unit.requirements);
+        let volumes = requirements.filter_map(|requirements| requirements.managed_volumes());
+        let names = volumes.flat_map(|volumes| &volumes.names);
+        let ranges = Vec::from_iter(names.map(|name| self.key_range::<VolumeRecord>(name)));
         let (_, found) = self
             .read_ranges("reading volumes", revision, &ranges)
             .await?;

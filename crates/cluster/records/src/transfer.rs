@@ -36,9 +36,9 @@ impl Registry {
         let (from, to) = (&source.keyspace, &self.keyspace);
         let mut public = source.read_below(from.prefix()).await?;
         let identity_prefix = from.identity_prefix();
-        public.retain(|it| {
-            !it.key().starts_with(identity_prefix.as_bytes())
-                && !from.is_in_range::<Claim>(it.key())
+        public.retain(|record| {
+            !record.key().starts_with(identity_prefix.as_bytes())
+                && !from.is_in_range::<Claim>(record.key())
         });
         let (own, other) = (self.credential_records(), source.credential_records());
         let identity = source.read_below(other.prefix()).await?;

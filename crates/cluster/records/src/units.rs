@@ -215,7 +215,9 @@ impl Registry {
         }
         if let Some(UnitEvents { writer, events }) = events {
             // the record takes the place that `batches` has left for a file
-            let events = batch.iter().filter_map(|&it| events.get(&writes[it].name));
+            let events = batch
+                .iter()
+                .filter_map(|&index| events.get(&writes[index].name));
             let events = EventBatch::new(self, writer, events.cloned().collect());
             puts.extend(events.map(|events| events.put(self)));
         }

@@ -52,7 +52,11 @@ impl LeaseMonitor {
             let readings = join_all(batch.iter().map(|lease| self.read(*lease))).await;
             self.readings.extend(readings.into_iter().flatten());
         }
-        let is_overdue = |lease| self.readings.get(lease).is_some_and(|it| it.is_overdue);
+        let is_overdue = |lease| {
+            self.readings
+                .get(lease)
+                .is_some_and(|reading| reading.is_overdue)
+        };
         let overdue = leases.iter().filter(|(_, lease)| is_overdue(*lease));
         overdue.map(|(machine, _)| machine.clone()).collect()
     }

@@ -46,7 +46,8 @@ impl Registry {
         holder: &MachineId,
         replicas: &[&MachineId],
     ) -> Result<Cluster, Error> {
-        let replica = |&it: &&MachineId| self.key_range::<Replica>(&(it.clone(), name.clone()));
+        let replica =
+            |&machine: &&MachineId| self.key_range::<Replica>(&(machine.clone(), name.clone()));
         let mut ranges: Vec<Range> = replicas.iter().map(replica).collect();
         ranges.push(self.key_range::<VolumeRecord>(name));
         ranges.push(self.key_range::<records::Machine>(holder));
@@ -127,8 +128,8 @@ impl VolumeWatch {
     }
 
     fn apply(&mut self, update: &RangeUpdate) {
-        for it in &update.changes {
-            if let Some(change) = self.registry.keyspace.change(&it.record, it.deleted) {
+        for event in &update.changes {
+            if let Some(change) = self.registry.keyspace.change(&event.record, event.deleted) {
                 self.cluster.apply(change);
             }
         }

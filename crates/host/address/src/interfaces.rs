@@ -172,9 +172,9 @@ impl Interfaces {
 
     fn networks(&self, state: LinkState) -> Networks {
         let of_interface = |interface: &Interface| {
-            let networks = interface.own_addresses().map(|it| IpNetwork {
-                ip: it.network.first_address(),
-                ..it.network
+            let networks = interface.own_addresses().map(|address| IpNetwork {
+                ip: address.network.first_address(),
+                ..address.network
             });
             let networks: BTreeSet<IpNetwork> = networks.filter(|it| !it.is_host()).collect();
             (interface.name.clone(), networks.into_iter().collect())

@@ -64,13 +64,13 @@ pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
 
 /// Makes an address the only permanent IPv4 address of an interface. Those of units stay.
 pub fn set_own_address(interface: u32, wanted: IpNetwork) -> io::Result<()> {
-    for it in addresses()? {
-        if it.interface == interface
-            && it.is_permanent
-            && it.network.ip.is_ipv4()
-            && it.network != wanted
+    for address in addresses()? {
+        if address.interface == interface
+            && address.is_permanent
+            && address.network.ip.is_ipv4()
+            && address.network != wanted
         {
-            apply(&Change::Delete(it), 0)?;
+            apply(&Change::Delete(address), 0)?;
         }
     }
     let message = RouteNetlinkMessage::NewAddress(address_message(wanted, interface));

@@ -73,7 +73,7 @@ impl Addresses {
 
     /// Returns why the machine does not have an address that it has claimed.
     pub(crate) fn problem(&self, ip: IpAddr) -> Option<String> {
-        let problem = self.with_grant(ip, |it| it.problem.clone())??;
+        let problem = self.with_grant(ip, |granted| granted.problem.clone())??;
         // systemd starts the unit as soon as the service has solved its problem, before the next check
         let is_solved = problem.is_from_service && self.files.report(ip).problem.is_empty();
         (!is_solved).then_some(problem.text)
@@ -101,7 +101,7 @@ impl Addresses {
         self.write_need(&need);
         let tenure = self.claims.tenure()?;
         // otherwise only the unit or the options of the address have changed
-        if self.with_grant(ip, |it| self.claims.is_current(&it.tenure)) != Some(true) {
+        if self.with_grant(ip, |granted| self.claims.is_current(&granted.tenure)) != Some(true) {
             let written = self.claims.write(&tenure, claim, assignment, false).await;
             let wait = written.as_ref().err().and_then(Failure::wait);
             if matches!(wait, Some(Wait::Address(..))) {
@@ -114,7 +114,7 @@ impl Addresses {
                 self.claims.check_rollback(claim)?;
             }
         }
-        let earlier = self.with_grant(ip, |it| (it.is_reported, it.problem.take()));
+        let earlier = self.with_grant(ip, |granted| (granted.is_reported, granted.problem.take()));
         let (is_reported, problem) = earlier.unwrap_or((self.files.report(ip).added, None));
         let granted = GrantedAddress {
             need,
@@ -143,7 +143,7 @@ impl Addresses {
     /// `on_problem` when its [problem](Self::problem) changes. Returns when the address must be claimed
     /// again.
     pub(crate) async fn serve(&self, ip: IpAddr, on_problem: impl Fn()) {
-        let Some(tenure) = self.with_grant(ip, |it| it.tenure.clone()) else {
+        let Some(tenure) = self.with_grant(ip, |granted| granted.tenure.clone()) else {
             return;
         };
         let mut renewals = tenure.membership.renewals();
@@ -154,7 +154,7 @@ impl Addresses {
                 self.report(ip, Some("the machine's lease was not renewed in time"));
             }
             let is_granted = || self.with_grant(ip, |_| ()).is_some();
-            let problem = match self.with_grant(ip, |it| self.files.grant(&it.grant())) {
+            let problem = match self.with_grant(ip, |granted| self.files.grant(&granted.grant())) {
                 None => return,
                 Some(Ok(())) => service.check(is_granted).await,
                 Some(Err(error)) => format!("cannot grant {ip}: {error}"),
@@ -170,7 +170,7 @@ impl Addresses {
                 is_from_service: report.problem == problem,
                 text: problem,
             });
-            if self.with_grant(ip, |it| it.set_problem(problem)) == Some(true) {
+            if self.with_grant(ip, |granted| granted.set_problem(problem)) == Some(true) {
                 on_problem();
             }
             tokio::select! {
@@ -184,7 +184,7 @@ impl Addresses {
     /// Records an event if the machine has got or lost an address since the previous one. `loss` is the
     /// reason for which it does not have the address.
     fn report(&self, ip: IpAddr, loss: Option<&str>) {
-        if let Some(event) = self.with_grant(ip, |it| it.event(loss)).flatten() {
+        if let Some(event) = self.with_grant(ip, |granted| granted.event(loss)).flatten() {
             self.publisher.push_event(event);
         }
     }
@@ -201,7 +201,7 @@ impl Addresses {
     pub(crate) async fn release_of(&self, unit: &UnitName) {
         let addresses = Vec::from_iter(self.needed.lock().keys().copied());
         for ip in addresses {
-            if self.with_grant(ip, |it| it.unit == *unit) == Some(true) {
+            if self.with_grant(ip, |granted| granted.unit == *unit) == Some(true) {
                 self.release(ip).await;
             }
         }

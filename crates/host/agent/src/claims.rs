@@ -59,7 +59,7 @@ impl Claims {
     }
 
     pub(crate) fn membership(&self) -> Result<Membership, Failure> {
-        let membership = self.memberships().map(|it| it.borrow().clone());
+        let membership = self.memberships().map(|receiver| receiver.borrow().clone());
         membership.ok_or_else(|| Failure::transient("this machine is not a member of the cluster"))
     }
 
@@ -76,8 +76,11 @@ impl Claims {
     }
 
     fn is_current_in(&self, state: &ClaimsState, tenure: &Tenure) -> bool {
-        let key = |it: &Membership| (it.lease, it.generation);
-        let present = state.memberships.as_ref().map(|it| key(&it.borrow()));
+        let key = |membership: &Membership| (membership.lease, membership.generation);
+        let present = state
+            .memberships
+            .as_ref()
+            .map(|receiver| key(&receiver.borrow()));
         present == Some(key(&tenure.membership)) && tenure.rollback == self.registry.last_rollback()
     }
 
@@ -85,7 +88,9 @@ impl Claims {
     pub(crate) fn held(&self) -> BTreeMap<UnitName, Option<Claim>> {
         let state = self.state.lock();
         let held = state.held.iter().map(|(name, used)| {
-            let current = used.as_ref().filter(|it| self.is_current_in(&state, &it.1));
+            let current = used
+                .as_ref()
+                .filter(|(_, tenure)| self.is_current_in(&state, tenure));
             (name.clone(), current.map(|(claim, _)| claim.clone()))
         });
         held.collect()
@@ -97,7 +102,10 @@ impl Claims {
 
     pub(crate) fn has_fenced_units(&self) -> bool {
         let state = self.state.lock();
-        state.held.keys().any(|it| address_of_service(it).is_none())
+        state
+            .held
+            .keys()
+            .any(|name| address_of_service(name).is_none())
     }
 
     /// Reads which claims the records have for this boot of the machine. An address stays until the

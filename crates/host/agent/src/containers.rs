@@ -97,7 +97,7 @@ impl Containers {
         );
         let services = self.podman.generate(&inputs).await?.into_iter();
         Ok(services
-            .map(|service| service.err().map(|it| self.rejection(&it)))
+            .map(|service| service.err().map(|error| self.rejection(&error)))
             .collect())
     }
 
@@ -117,7 +117,8 @@ impl Containers {
         };
         let required = version.spec.requirements.podman;
         let installed = self.version.borrow().clone();
-        let Some(podman) = installed.filter(|it| PodmanVersion::parse(it) >= required) else {
+        let Some(podman) = installed.filter(|version| PodmanVersion::parse(version) >= required)
+        else {
             let required = required.unwrap_or(PodmanVersion::EARLIEST);
             return Err(not_fetched(format!(
                 "this machine lacks podman {required} or later"
@@ -163,7 +164,8 @@ impl Containers {
                 .await
                 .map_err(|error| not_fetched(format!("cannot load {name}: {error}")));
         }
-        let Some(image) = quadlet.and_then(|it| it.image(unit).or_else(|| it.local_image(unit)))
+        let Some(image) =
+            quadlet.and_then(|quadlet| quadlet.image(unit).or_else(|| quadlet.local_image(unit)))
         else {
             return Ok(());
         };
@@ -236,7 +238,7 @@ impl Containers {
             image
                 .environment_files
                 .iter()
-                .filter_map(|it| it.strip_prefix("%d/")),
+                .filter_map(|path| path.strip_prefix("%d/")),
         );
         names.retain(|name| model::credentials::is_credential_name(name));
         let mut values = BTreeMap::new();
@@ -259,7 +261,7 @@ impl Containers {
         };
         let own_name = credential_name(file, name);
         let mut used = used_credentials(file).into_iter();
-        let own = used.find(|it| it.name == own_name);
+        let own = used.find(|credential| credential.name == own_name);
         let value = source.read(&own.unwrap_or_else(|| latest(&own_name))).await;
         let value = match value {
             // a namespace without a login of its own pulls as the rest of the cluster does

@@ -105,7 +105,7 @@ fn missing(credential: &UsedCredential) -> Failure {
     let UsedCredential { name, version } = credential;
     let version = version
         .as_ref()
-        .map(|it| format!(" (version {it})"))
+        .map(|version| format!(" (version {version})"))
         .unwrap_or_default();
     Failure::transient(format!(
         "credential {name}{version} does not exist; create it with \"fleetctl credential set {name}\""

@@ -137,7 +137,9 @@ impl Driver {
         };
         while let Some(result) = next {
             match result {
-                TaskResult::Observed(all) => all.into_iter().for_each(|it| self.observe(it)),
+                TaskResult::Observed(all) => all
+                    .into_iter()
+                    .for_each(|observation| self.observe(observation)),
                 // the task that asks may be gone
                 TaskResult::Probe(reply) => drop(reply.send(())),
             }

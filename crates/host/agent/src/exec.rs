@@ -76,10 +76,11 @@ impl Executor for Agent {
         Box::pin(async move {
             let version = self.version_to_enter(&unit)?;
             let opened = Streams::open(start.terminal.as_ref());
-            let (streams, ends) = opened.map_err(|it| ExecError::of(&it))?;
+            let (streams, ends) = opened.map_err(|error| ExecError::of(&error))?;
             let id = format!("{PREFIX}{:08x}", RandomState::new().hash_one(()) >> 32);
             // it keeps the instance and the end of the prefix, for `%i` and `%j`
-            let name = UnitName::parse(&format!("{id}-{unit}")).map_err(|it| ExecError::of(&it))?;
+            let name =
+                UnitName::parse(&format!("{id}-{unit}")).map_err(|error| ExecError::of(&error))?;
             let service = Service {
                 unit: &version.spec.names.systemd,
                 id: &id,
@@ -87,7 +88,8 @@ impl Executor for Agent {
                 stream_options: &ends.options,
             };
             let text = self.service_text(&service, &version).await?;
-            fs::write(service_path(&self.files, &name), text).map_err(|it| ExecError::of(&it))?;
+            fs::write(service_path(&self.files, &name), text)
+                .map_err(|error| ExecError::of(&error))?;
             tokio::spawn(async move {
                 let run = |killed| self.run_service(&name, &version, ends, killed);
                 Box::pin(relay::relay(streams, input, output, run)).await;
@@ -104,7 +106,9 @@ impl Agent {
             return Err(ExecError("only a service runs commands".to_owned()));
         }
         let found = self.files.is_managed(unit).then(|| self.files.find(unit));
-        let version = found.flatten().and_then(|it| it.file.version().cloned());
+        let version = found
+            .flatten()
+            .and_then(|found| found.file.version().cloned());
         let missing = "the machine does not have its files yet; \"fleetctl why\" says why";
         version.ok_or_else(|| ExecError(missing.to_owned()))
     }
@@ -115,7 +119,7 @@ impl Agent {
         version: &Version,
     ) -> Result<String, ExecError> {
         let execution = self.systemd.execution(service.unit).await;
-        let execution = execution.map_err(|it| ExecError::of(&it))?;
+        let execution = execution.map_err(|error| ExecError::of(&error))?;
         let drop_ins = read_drop_ins(&execution.drop_ins).map_err(ExecError)?;
         let Some(quadlet) = Quadlet::of(&version.file) else {
             let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
@@ -134,7 +138,8 @@ impl Agent {
         let generated = generated.map_err(|failure| ExecError(failure.problem))?;
         // the unit may start meanwhile, and must keep its own secrets
         let generated = generated.replace(SECRET_PREFIX, &format!("{}-", service.id));
-        let generated = UnitFile::parse(generated.as_bytes()).map_err(|it| ExecError::of(&it))?;
+        let generated =
+            UnitFile::parse(generated.as_bytes()).map_err(|error| ExecError::of(&error))?;
         let files = Vec::from_iter([&generated].into_iter().chain(&drop_ins));
         Ok(service.in_new_container(&files, &execution))
     }
@@ -206,7 +211,7 @@ impl Agent {
                 .unwrap_or_default();
             result = match status
                 .get(service)
-                .filter(|it| !it.starting)
+                .filter(|status| !status.starting)
                 .map(model::Status::active_state)
             {
                 Some(ActiveState::Active) => JobResult::Done,
@@ -233,10 +238,10 @@ impl Agent {
             }
         }
         let status = self.systemd.exit_status(service).await;
-        let status = status.map_err(|it| with_causes(&it))?;
+        let status = status.map_err(|error| with_causes(&error))?;
         let status = status.ok_or("systemd has not run the command")?;
         if SETUP_FAILURES.contains(&status)
-            && let Some(line) = explanation().await.filter(|it| it.contains("Failed "))
+            && let Some(line) = explanation().await.filter(|line| line.contains("Failed "))
         {
             return Err(line);
         }

@@ -39,7 +39,7 @@ impl Agent {
             // after a rollback, the earlier files must look newer than those that they replace
             let replaced = previous
                 .as_ref()
-                .and_then(|it| it.time()?.checked_add(Duration::from_secs(1)));
+                .and_then(|tree| tree.time()?.checked_add(Duration::from_secs(1)));
             time = time.max(submitted).max(replaced);
         }
         let time = time.unwrap_or_else(SystemTime::now);

@@ -60,8 +60,9 @@ impl FileBatch {
         check::check_files(files, &self.checks, &mut results).await;
 
         let versions = self.writes.iter().chain(&self.checks);
-        let with_ports = Vec::from_iter(versions.filter(|it| {
-            !it.spec.requirements.auto_ports.is_empty() && !it.spec.names.record.is_template()
+        let with_ports = Vec::from_iter(versions.filter(|version| {
+            !version.spec.requirements.auto_ports.is_empty()
+                && !version.spec.names.record.is_template()
         }));
         self.must_reload |=
             ports::replace_taken(systemd, files, &with_ports, &self.restarts, &mut results).await;
@@ -70,7 +71,11 @@ impl FileBatch {
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
         let mut changed = results.changed();
         // an earlier batch may have ended between the change of a port and the reload
-        changed.extend(with_ports.iter().map(|it| it.spec.names.record.clone()));
+        changed.extend(
+            with_ports
+                .iter()
+                .map(|version| version.spec.names.record.clone()),
+        );
         match reload::reload_if_needed(systemd, &agent.counters, &changed, &new_links, must_reload)
             .await
         {
@@ -92,7 +97,7 @@ impl FileBatch {
             let timers = self
                 .harmful_stamps
                 .iter()
-                .filter(|it| results.continues(it));
+                .filter(|timer| results.continues(timer));
             timers.for_each(|timer| remove_stamp(stamps, timer));
         }
         for (name, outcome) in Box::pin(resume(
@@ -113,7 +118,7 @@ impl FileBatch {
     /// has accepted the restart, or the unit has reloaded: if fleetd ends in between, the next agent
     /// restarts the unit.
     fn mark_outdated(&self, files: &UnitFiles) {
-        for unit in self.writes.iter().map(|it| &it.spec.names.record) {
+        for unit in self.writes.iter().map(|version| &version.spec.names.record) {
             let is_outdated = self.restarts.contains(unit) || self.running.get(unit) == Some(&true);
             // without its mark, the unit is updated all the same
             if let Err(error) = files.mark_outdated(unit, is_outdated) {

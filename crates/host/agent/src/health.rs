@@ -72,10 +72,14 @@ impl Checks {
     ) -> Vec<CheckTask> {
         let listed = machine
             .checks()
-            .map(|it| (&it.version.spec.names.record, it));
+            .map(|check| (&check.version.spec.names.record, check));
         let listed = BTreeMap::from_iter(listed);
         self.0.retain(|name, running| {
-            if running.subject != listed.get(name).map(|it| (it.run, it.version.hash)) {
+            if running.subject
+                != listed
+                    .get(name)
+                    .map(|check| (check.run, check.version.hash))
+            {
                 (running.subject, running.keep) = (None, None);
             }
             running.subject.is_some()
@@ -83,7 +87,11 @@ impl Checks {
         });
         let mut tasks = Vec::new();
         for (name, check) in listed {
-            if self.0.get(name).is_some_and(|it| it.subject.is_some()) {
+            if self
+                .0
+                .get(name)
+                .is_some_and(|running| running.subject.is_some())
+            {
                 continue;
             }
             let ((keep, kept), (end, ended)) = (oneshot::channel(), oneshot::channel());
@@ -93,7 +101,10 @@ impl Checks {
                 ended,
             };
             tasks.push(CheckTask {
-                previous: self.0.insert(name.clone(), running).map(|it| it.ended),
+                previous: self
+                    .0
+                    .insert(name.clone(), running)
+                    .map(|previous| previous.ended),
                 kept,
                 _end: end,
                 job: CheckJob {

@@ -27,13 +27,15 @@ impl Agent {
             return Ok(());
         }
         let mut driver = Driver::adopt(self, None).await?;
-        let files = saved.iter().map(|it| (it.hash, Arc::clone(&it.file)));
+        let files = saved
+            .iter()
+            .map(|version| (version.hash, Arc::clone(&version.file)));
         driver.known_files = files.collect();
         let intents = driver.machine.intents_alone(&saved);
         let to_start = intents
             .units
             .iter()
-            .filter(|(_, it)| matches!(it, Intent::Run { .. }));
+            .filter(|(_, intent)| matches!(intent, Intent::Run { .. }));
         let units = Vec::from_iter(to_start.map(|(name, _)| name));
         if !units.is_empty() {
             tracing::warn!(

@@ -128,7 +128,7 @@ impl LastSchedule {
     ) -> Self {
         let entry = |(name, version): (UnitName, Option<Arc<Version>>)| {
             let present = version
-                .filter(|it| !it.is_edited())
+                .filter(|version| !version.is_edited())
                 .map(|version| SavedFile {
                     hash: version.hash.to_string(),
                     text: version.file.to_string(),

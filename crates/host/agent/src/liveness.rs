@@ -28,7 +28,8 @@ impl Liveness {
     pub(crate) async fn probe(&self) {
         let (reply, answer) = oneshot::channel();
         let reconciler = self.reconciler.lock().clone();
-        let is_asked = reconciler.is_some_and(|it| it.send(TaskResult::Probe(reply)).is_ok());
+        let is_asked =
+            reconciler.is_some_and(|sender| sender.send(TaskResult::Probe(reply)).is_ok());
         if is_asked {
             tokio::select! {
                 // an error means that the reconciler has ended; its component starts it again

@@ -137,7 +137,12 @@ impl Asker {
                 .into_iter()
                 .flat_map(model::MachineStates::values);
             let ready = states.filter(|state| state.is_ready());
-            let times = ready.map(|state| state.health.as_ref().map_or(state.since, |it| it.since));
+            let times = ready.map(|state| {
+                state
+                    .health
+                    .as_ref()
+                    .map_or(state.since, |health| health.since)
+            });
             Answer::ReadySince(times.min())
         };
         Ok(units.iter().map(answer).collect())
@@ -147,8 +152,10 @@ impl Asker {
         let services = units.iter().map(Rollout::service);
         let stored = self.registry.rollouts(services.clone().collect()).await?;
         let answer = |service| {
-            let rollout = stored.get(&service).and_then(|it| it.rollout.as_ref());
-            Answer::Urgent(rollout.is_some_and(|it| it.urgent && it.is_active()))
+            let rollout = stored
+                .get(&service)
+                .and_then(|stored| stored.rollout.as_ref());
+            Answer::Urgent(rollout.is_some_and(|rollout| rollout.urgent && rollout.is_active()))
         };
         Ok(services.map(answer).collect())
     }

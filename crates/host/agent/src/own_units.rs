@@ -75,7 +75,7 @@ impl OwnUnitGuard {
             let is_alias = self
                 .other_directories
                 .iter()
-                .any(|it| link.parent() == Some(it));
+                .any(|directory| link.parent() == Some(directory));
             let name = link
                 .file_name()
                 .and_then(|name| UnitName::parse(name.to_str()?).ok());
@@ -143,7 +143,8 @@ impl OwnUnitGuard {
         }
         self.find_own_file(name, ignored).or_else(|| {
             let template = templates.entry(name.template().or_else(|| template_of_slice(name))?);
-            let found = template.or_insert_with_key(|it| self.find_own_file(it, ignored));
+            let found =
+                template.or_insert_with_key(|template| self.find_own_file(template, ignored));
             found.clone()
         })
     }

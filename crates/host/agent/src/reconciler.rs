@@ -167,7 +167,8 @@ impl Reconciler {
         let removed = removed.map(|name| (name.clone(), Intent::Remove));
         self.intents.units = assigned.chain(removed).collect();
         let assigned = self.schedule.assignments.iter();
-        let orders = assigned.filter_map(|(name, it)| Some((name.clone(), it.order?)));
+        let orders =
+            assigned.filter_map(|(name, assignment)| Some((name.clone(), assignment.order?)));
         self.intents.orders = orders.collect();
     }
 

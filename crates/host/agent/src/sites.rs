@@ -49,7 +49,7 @@ impl Agent {
             let has_addresses = requirements
                 .addresses
                 .iter()
-                .all(|it| addresses.get(&it.ip()) == Some(&true));
+                .all(|address| addresses.get(&address.ip()) == Some(&true));
             (is_active && has_addresses).then_some((requirements, availability))
         });
         Ok(sites.collect())

@@ -126,9 +126,14 @@ impl StartStop {
         );
         let in_memory = self.agent.systemd.in_memory(&names).await;
         let in_memory = &in_memory.unwrap_or_else(|_| BTreeSet::from_iter(names));
-        let is_trigger = |it: &Arc<Version>| it.spec.kind.activated_unit().is_some();
+        let is_trigger = |version: &Arc<Version>| version.spec.kind.activated_unit().is_some();
         let (triggers, others): (Vec<_>, Vec<_>) = versions.into_iter().partition(is_trigger);
-        let queued = join_all(triggers.iter().map(|it| self.queue_start(it, in_memory))).await;
+        let queued = join_all(
+            triggers
+                .iter()
+                .map(|trigger| self.queue_start(trigger, in_memory)),
+        )
+        .await;
         let triggers = triggers.iter().zip(queued);
         tokio::join!(
             run_all(triggers.map(|(version, queued)| self.report_outcome(version, queued))),

@@ -70,11 +70,13 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
         let name = option.name.as_str();
         let value = with_names_of(unit, &option.value, name == "Environment");
         match name {
-            _ if LIFE_CYCLE.iter().any(|it| name.starts_with(it)) => {}
+            _ if LIFE_CYCLE.iter().any(|prefix| name.starts_with(prefix)) => {}
             // systemd would remove them at the end of this service
             "RuntimeDirectory" if !keeps_directories && value.is_empty() => directories.clear(),
             "RuntimeDirectory" if !keeps_directories => {
-                let names = value.split_whitespace().flat_map(|it| it.split(':').next());
+                let names = value
+                    .split_whitespace()
+                    .flat_map(|word| word.split(':').next());
                 directories.extend(names.map(|name| format!("%t/{}", name.trim_matches('"'))));
             }
             _ => add(name, &value),

@@ -21,7 +21,9 @@ impl VolumeLink {
         let volumes = user.version.spec.requirements.managed_volumes();
         if let Some(volumes) = volumes.filter(|_| !user.is_up) {
             self.access.send_modify(|all| {
-                all.retain(|name, it| *it != Access::Granted || !volumes.names.contains(name))
+                all.retain(|name, access| {
+                    *access != Access::Granted || !volumes.names.contains(name)
+                })
             });
         }
     }
@@ -33,12 +35,12 @@ impl VolumeLink {
                 known
                     .iter()
                     .flatten()
-                    .any(|it| it.is_assigned && it.version == user.version)
+                    .any(|other| other.is_assigned && other.version == user.version)
             };
             users
                 .iter()
-                .filter(|it| it.is_assigned && !is_known(it))
-                .for_each(|it| self.ask_again(it));
+                .filter(|user| user.is_assigned && !is_known(user))
+                .for_each(|user| self.ask_again(user));
             *known = Some(users);
             is_new
         });

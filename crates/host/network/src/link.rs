@@ -36,11 +36,13 @@ pub(crate) fn collision(mesh: &Mesh, has_used: bool) -> io::Result<Option<IpNetw
     // the interface may vanish in between, so its index is read first
     let own = index().map(RouteAttribute::Oif);
     let mut routes = routes()?;
-    routes.retain(|it| {
+    routes.retain(|route| {
         !matches!(
-            it.header.kind,
+            route.header.kind,
             RouteType::Unreachable | RouteType::BlackHole | RouteType::Prohibit
-        ) && own.as_ref().is_none_or(|own| !it.attributes.contains(own))
+        ) && own
+            .as_ref()
+            .is_none_or(|own| !route.attributes.contains(own))
     });
     Ok(routes
         .iter()

@@ -130,7 +130,10 @@ impl Service {
         let named = |error| io::Error::other(format!("cannot set up {INTERFACE}: {error}"));
         link::guard(Some(mesh.network.range)).map_err(named)?;
         let index = link::set_up(mesh).await.map_err(named)?;
-        let is_new = self.echo.as_ref().is_none_or(|it| it.0 != index);
+        let is_new = self
+            .echo
+            .as_ref()
+            .is_none_or(|(interface, ..)| *interface != index);
         if is_new {
             self.echo = Some((index, Echo::open(index)?));
         }

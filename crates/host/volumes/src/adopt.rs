@@ -27,10 +27,13 @@ impl Volumes {
         for volume in subject.volumes() {
             let found = self.select(&cluster, &volume, wish)?;
             texts.push(found.as_ref().map_or("without data".to_owned(), describe));
-            let base = found.as_ref().and_then(|it| it.state);
-            let upkeep = found.map_or(Upkeep::PrepareEmpty, |it| Upkeep::Prepare(it.location));
-            sources
-                .extend(prepared(Task::Upkeep(volume, upkeep).run().await?).map(|it| (it, base)));
+            let base = found.as_ref().and_then(|found| found.state);
+            let upkeep = found.map_or(Upkeep::PrepareEmpty, |found| {
+                Upkeep::Prepare(found.location)
+            });
+            sources.extend(
+                prepared(Task::Upkeep(volume, upkeep).run().await?).map(|source| (source, base)),
+            );
         }
         self.keep_backups(&subject.unit, self.holds(subject))
             .await?;
@@ -46,8 +49,8 @@ impl Volumes {
     fn select(&self, cluster: &Cluster, volume: &Volume, wish: Wish<'_>) -> Result<Option<Found>> {
         let mut all = find_states(cluster, &volume.name).into_iter();
         let newest = all
-            .find(|it| it.machine == self.machine)
-            .filter(|it| it.location != Location::Directory);
+            .find(|found| found.machine == self.machine)
+            .filter(|found| found.location != Location::Directory);
         Ok(match wish {
             Wish::Empty => None,
             Wish::SetAside(paths) => {

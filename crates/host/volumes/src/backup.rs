@@ -73,7 +73,7 @@ impl Volumes {
         let has_left = access.wait_for(|all| {
             subject
                 .names()
-                .any(|it| all.get(&it) != Some(&Access::Granted))
+                .any(|name| all.get(&name) != Some(&Access::Granted))
         });
         let result = tokio::select! {
             result = Box::pin(self.store(subject, progress)) => result,
@@ -84,8 +84,10 @@ impl Volumes {
             Err(error) => {
                 let problem = format!("{error:#}");
                 let event = Event::new(EventKind::BackupFailed).with_reason(&problem);
-                self.update_backup_record(unit, Some(event), |it| it.backup.problem = problem)
-                    .await?;
+                self.update_backup_record(unit, Some(event), |record| {
+                    record.backup.problem = problem
+                })
+                .await?;
                 return Err(error);
             }
         };
@@ -95,7 +97,7 @@ impl Volumes {
         let event = Event::new(EventKind::BackedUp).with_reason(&made.text);
         let note = |record: &mut BackupRecord| {
             if let Some(machine) = self.keeper_of(&made.repository) {
-                record.machines.retain(|it| *it != machine);
+                record.machines.retain(|keeper| *keeper != machine);
                 record.machines.insert(0, machine);
             }
             record.outside = self.keeper_of(&made.repository).is_none();
@@ -140,7 +142,7 @@ impl Volumes {
         let mut record = before.clone();
         let result = change(&mut record);
         if record != before || event.is_some() {
-            let event = event.map(|it| it.for_unit(unit).on_machine(&self.machine));
+            let event = event.map(|event| event.for_unit(unit).on_machine(&self.machine));
             let is_written = self
                 .membership()?
                 .put_backup_record(unit, &record, event)
@@ -185,8 +187,8 @@ impl Volumes {
         let begin = |record: &mut BackupRecord| {
             let parent = present
                 .iter()
-                .rfind(|it| it.is_own(record))
-                .map(|it| it.id.clone());
+                .rfind(|backup| backup.is_own(record))
+                .map(|backup| backup.id.clone());
             (backups::begin(record, &present, &target, &random), parent)
         };
         let (position, parent) = self.update_backup_record(unit, None, begin).await?;
@@ -213,7 +215,7 @@ impl Volumes {
         let backup = listing
             .backups()
             .into_iter()
-            .rfind(|it| it.position == position);
+            .rfind(|backup| backup.position == position);
         let backup = backup.context("restic has stored no snapshot")?;
         let text = format!("backup {:.8} {place}{remarks}", backup.id);
         Ok(Made {
@@ -226,15 +228,15 @@ impl Volumes {
 
     /// The machine's units that have one of the subject's volumes.
     fn writers(&self, subject: &Subject) -> Vec<Writer> {
-        let mut all = Vec::from_iter(subject.names().flat_map(|it| self.users_of(&it)).map(
+        let mut all = Vec::from_iter(subject.names().flat_map(|name| self.users_of(&name)).map(
             |user| Writer {
                 unit: user.version.spec.names.systemd.clone(),
                 is_container: user.version.spec.requirements.is_quadlet,
                 is_up: user.is_up,
             },
         ));
-        all.sort_by_key(|it| (it.unit.clone(), !it.is_up));
-        all.dedup_by_key(|it| it.unit.clone());
+        all.sort_by_key(|writer| (writer.unit.clone(), !writer.is_up));
+        all.dedup_by_key(|writer| writer.unit.clone());
         all
     }
 }

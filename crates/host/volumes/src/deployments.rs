@@ -23,9 +23,12 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 impl Volumes {
     /// Only a machine that holds a volume watches the deployments.
     pub(crate) async fn serve_deployments(&self) -> Infallible {
-        let is_own = |it: &VolumeRecord| it.machine == self.machine && !it.ended;
+        let is_own = |record: &VolumeRecord| record.machine == self.machine && !record.ended;
         let holds_any = |records: &VolumeRecords| records.all.values().any(is_own);
-        let holds = |it: &UnitBackup| self.record(&it.volume).is_some_and(|it| is_own(&it));
+        let holds = |backup: &UnitBackup| {
+            self.record(&backup.volume)
+                .is_some_and(|record| is_own(&record))
+        };
         let mut records = self.records.subscribe();
         loop {
             let _ = records.wait_for(holds_any).await;
@@ -33,11 +36,11 @@ impl Volumes {
             while holds_any(&records.borrow_and_update()) {
                 let due = watch
                     .steps()
-                    .filter(|it| it.task.backup().is_some_and(holds));
+                    .filter(|step| step.task.backup().is_some_and(holds));
                 let due = Vec::from_iter(due.cloned());
                 running.retain(|(step, _)| due.contains(step));
                 for step in due {
-                    if running.iter().all(|(it, _)| *it != step) {
+                    if running.iter().all(|(started, _)| *started != step) {
                         let task = tokio::spawn(self.clone().complete_step(step.clone()));
                         running.push((step, AbortOnDropHandle::new(task)));
                     }

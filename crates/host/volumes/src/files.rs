@@ -52,10 +52,10 @@ pub(crate) fn size(directory: &Path, deadline: Instant) -> Option<u64> {
 
 /// The space of the file system with `path`.
 pub(crate) fn space(path: &Path) -> io::Result<Space> {
-    let it = nix::sys::statvfs::statvfs(path)?;
+    let stats = nix::sys::statvfs::statvfs(path)?;
     Ok(Space {
-        free: it.blocks_available() * it.fragment_size(),
-        total: it.blocks() * it.fragment_size(),
+        free: stats.blocks_available() * stats.fragment_size(),
+        total: stats.blocks() * stats.fragment_size(),
     })
 }
 
@@ -78,7 +78,7 @@ pub(crate) fn visit_all(
 
 /// Whether a directory exists and has entries.
 pub(crate) fn has_entries(directory: &Path) -> bool {
-    fs::read_dir(directory).is_ok_and(|mut it| it.next().is_some())
+    fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
 }
 
 /// Counts a file with several names once.

@@ -26,7 +26,9 @@ pub(crate) fn file(volume: &VolumeName) -> PathBuf {
 
 /// The size of the image of a volume, if it has one.
 pub(crate) fn size(volume: &VolumeName) -> Option<u64> {
-    fs::metadata(file(volume)).ok().map(|it| it.len())
+    fs::metadata(file(volume))
+        .ok()
+        .map(|metadata| metadata.len())
 }
 
 /// Whether the directory is a link that leads out of fleetd's sandbox, as into `/home`. Only tasks then
@@ -40,8 +42,8 @@ pub(crate) fn may_exist(volume: &VolumeName) -> bool {
 }
 
 pub(crate) fn is_mounted(volume: &VolumeName) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
-    device(&root(volume)).is_some_and(|it| Some(it) != device(DIRECTORY.as_ref()))
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    device(&root(volume)).is_some_and(|root_device| Some(root_device) != device(DIRECTORY.as_ref()))
 }
 
 /// Whether btrfs has made the image read-only, as it does after an error of the disk.
@@ -52,7 +54,9 @@ pub(crate) fn has_failed(volume: &VolumeName) -> bool {
     String::from_utf8_lossy(&mounts).lines().any(|line| {
         let mut fields = line.split(' ');
         fields.nth(4).map(Path::new) == root.as_deref()
-            && fields.next_back().is_some_and(|it| it.starts_with("ro,"))
+            && fields
+                .next_back()
+                .is_some_and(|options| options.starts_with("ro,"))
     })
 }
 
@@ -60,6 +64,6 @@ pub(crate) fn has_failed(volume: &VolumeName) -> bool {
 pub(crate) fn disk() -> Option<Space> {
     Path::new(DIRECTORY)
         .ancestors()
-        .find_map(|it| space(it).ok())
+        .find_map(|path| space(path).ok())
         .filter(|_| !are_hidden())
 }

@@ -83,7 +83,7 @@ impl Volumes {
                 .inventories
                 .get(&self.machine)
                 .cloned();
-            for (name, entry) in inventory.iter().flat_map(|it| &it.volumes) {
+            for (name, entry) in inventory.iter().flat_map(|inventory| &inventory.volumes) {
                 if let Err(error) = self.free_space(name, entry).await {
                     tracing::warn!(volume = %name, %error, "cannot free space");
                 }
@@ -96,7 +96,7 @@ impl Volumes {
         let entries = self.ledger.entries.borrow().clone();
         for name in entries
             .keys()
-            .filter(|it| images::may_exist(it) && !images::is_mounted(it))
+            .filter(|name| images::may_exist(name) && !images::is_mounted(name))
         {
             if let Err(error) = Task::Upkeep(self.ledger.volume(name), Upkeep::Inspect)
                 .run()
@@ -116,8 +116,8 @@ impl Volumes {
         let mut times = entry
             .old
             .iter()
-            .filter_map(|it| it.expires(record.as_ref()));
-        if times.any(|it| it <= now.as_secs()) {
+            .filter_map(|old| old.expires(record.as_ref()));
+        if times.any(|expiry| expiry <= now.as_secs()) {
             // an operator may be adopting the directory
             let _request = self.lock([Lock::Request(name.clone())]).await;
             let expired = volume_plan::expired(&self.read_cluster().await?, name, &entry.old, now);
@@ -147,17 +147,19 @@ impl Volumes {
             .entries
             .borrow()
             .keys()
-            .filter_map(|it| Some((it.clone(), images::size(it)?)))
+            .filter_map(|name| Some((name.clone(), images::size(name)?)))
             .collect();
         let is_known = |name: &VolumeName| volumes.contains_key(name) || images::may_exist(name);
         let forget = |all: &mut Entries| {
-            all.retain(|name, it| it.is_in_use || it.is_managed() || is_known(name))
+            all.retain(|name, entry| entry.is_in_use || entry.is_managed() || is_known(name))
         };
         self.ledger.update_all(forget).await?;
         // a copy of this machine, which is kept out, must not speak for it
         let boot_id = self.membership()?.machine.boot_id;
         let disk = images::disk().filter(|_| can_replicate);
-        let room = disk.map(|it| it.room_to_publish(published.as_ref().and_then(|it| it.room)));
+        let room = disk.map(|disk| {
+            disk.room_to_publish(published.as_ref().and_then(|inventory| inventory.room))
+        });
         let inventory = Inventory {
             volumes,
             can_replicate,
@@ -180,13 +182,13 @@ impl Volumes {
         };
         let note = |all: &mut Entries| {
             let mut in_use = BTreeSet::new();
-            for user in users.iter().filter(|it| it.is_assigned || it.is_up) {
+            for user in users.iter().filter(|user| user.is_assigned || user.is_up) {
                 let spec = &user.version.spec;
                 for name in spec
                     .requirements
                     .volume_names()
                     .iter()
-                    .filter(|it| in_use.insert(*it))
+                    .filter(|name| in_use.insert(*name))
                 {
                     let entry = all.entry(name.clone()).or_default();
                     if !entry.is_in_use {
@@ -238,9 +240,11 @@ fn scan(
     let watch = |path: &Path| {
         let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
         // the nearest directory that exists reports the next one
-        let _ = path
-            .ancestors()
-            .find(|path| inotify.iter().all(|it| it.add(path, flags).is_ok()));
+        let _ = path.ancestors().find(|path| {
+            inotify
+                .iter()
+                .all(|inotify| inotify.add(path, flags).is_ok())
+        });
     };
     // a replica creates its image without its keeper
     watch(images::DIRECTORY.as_ref());
@@ -287,19 +291,24 @@ fn possible_names(watch: &impl Fn(&Path)) -> impl Iterator<Item = VolumeName> {
     let children = |directory: PathBuf| {
         watch(&directory);
         let entries = os::file::entries(directory);
-        let directories = entries.filter(|it| it.path().is_dir());
-        let names = directories.filter_map(|it| it.file_name().into_string().ok());
-        names.filter(|it| !it.starts_with('.'))
+        let directories = entries.filter(|entry| entry.path().is_dir());
+        let names = directories.filter_map(|entry| entry.file_name().into_string().ok());
+        names.filter(|name| !name.starts_with('.'))
     };
     let paths = [DATA_DIRECTORY, "/srv", STATE_DIRECTORY].map(|root| {
-        children(root.into()).filter_map(move |it| VolumeName::path(&format!("{root}/{it}")))
+        children(root.into()).filter_map(move |name| VolumeName::path(&format!("{root}/{name}")))
     });
-    let named = children(podman_volumes()).filter_map(|it| VolumeName::podman(&it));
+    let named = children(podman_volumes()).filter_map(|name| VolumeName::podman(&name));
     // podman names an anonymous volume with 64 digits
     let is_anonymous = |name: &str| {
-        name.len() > 64 && name.bytes().rev().take(64).all(|it| it.is_ascii_hexdigit())
+        name.len() > 64
+            && name
+                .bytes()
+                .rev()
+                .take(64)
+                .all(|byte| byte.is_ascii_hexdigit())
     };
     named
-        .filter(move |it| !is_anonymous(&it.to_string()))
+        .filter(move |name| !is_anonymous(&name.to_string()))
         .chain(paths.into_iter().flatten())
 }

@@ -90,8 +90,8 @@ impl Keeper {
             let retry = self
                 .failure
                 .as_ref()
-                .map(|it| it.retry_at)
-                .filter(|it| *it > Instant::now());
+                .map(|failure| failure.retry_at)
+                .filter(|time| *time > Instant::now());
             let times = [retry, self.peers.next_look(), self.pulling.next_check()];
             let wake_at = times
                 .into_iter()
@@ -123,12 +123,13 @@ impl Keeper {
         let _custody = self.volumes.lock([Lock::Custody(self.name.clone())]).await;
         let record = self.volumes.record(&self.name);
         let Plan { access, step } = self.plan(record.as_ref());
-        self.failure.take_if(|it| Some(&it.step) != step.as_ref());
+        self.failure
+            .take_if(|failure| Some(&failure.step) != step.as_ref());
         // a unit may have started until now, so the step needs another look
-        if self
-            .volumes
-            .set_access(&self.name, access.map(|it| self.with_details(it)).as_ref())
-        {
+        if self.volumes.set_access(
+            &self.name,
+            access.map(|access| self.with_details(access)).as_ref(),
+        ) {
             return true;
         }
         if !matches!(step, Some(Step::Write(_) | Step::Pull(_))) {
@@ -137,7 +138,7 @@ impl Keeper {
         let is_due = self
             .failure
             .as_ref()
-            .is_none_or(|it| it.retry_at <= Instant::now());
+            .is_none_or(|failure| failure.retry_at <= Instant::now());
         let Some(step) = step.filter(|_| is_due) else {
             return false;
         };
@@ -158,14 +159,14 @@ impl Keeper {
             machine: &volumes.machine,
             now: unix_time(),
             record,
-            is_after_rollback: rollback.is_some_and(|it| it.elapsed() < ROLLBACK_TIME),
+            is_after_rollback: rollback.is_some_and(|time| time.elapsed() < ROLLBACK_TIME),
             custody: &custody,
             directory: self.directory(custody.size.is_some()),
             is_open: self.is_open(),
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
             demand: volumes.demand(name),
             copied: self.pulling.copied,
-            replica: self.pulling.replica().and_then(|it| it.state()),
+            replica: self.pulling.replica().and_then(|replica| replica.state()),
             succession: &findings.succession,
             replicas: findings.replicas.as_ref(),
             growth: findings.growth,
@@ -190,14 +191,14 @@ impl Keeper {
         let users = self.volumes.users_of(&self.name);
         let options = users
             .iter()
-            .filter(|it| it.is_assigned)
-            .filter_map(|it| it.version.spec.requirements.volumes.as_ref());
+            .filter(|user| user.is_assigned)
+            .filter_map(|user| user.version.spec.requirements.volumes.as_ref());
         let mut options = options
-            .filter(|it| it.state_directories.contains(&self.name))
+            .filter(|options| options.state_directories.contains(&self.name))
             .peekable();
         place.counterpart().is_some()
             && options.peek().is_some()
-            && options.all(|it| it.is_private != place.is_private())
+            && options.all(|options| options.is_private != place.is_private())
     }
 
     fn with_details(&self, mut access: Access) -> Access {
@@ -225,7 +226,10 @@ impl Keeper {
         }
         let (volumes, name) = (&self.volumes, &self.name);
         if matches!(step, Step::Pull(_) | Step::Pack(_)) {
-            volumes.ledger.update(name, |it| it.has_copy = true).await?;
+            volumes
+                .ledger
+                .update(name, |entry| entry.has_copy = true)
+                .await?;
         }
         volumes.note_users().await?;
         let volume = volumes.ledger.volume(name);
@@ -286,8 +290,13 @@ impl Keeper {
             .put_volume(&self.name, next, event)
             .await?;
         let mut records = self.volumes.records.subscribe();
-        let changed = records
-            .wait_for(|it| it.all.get(&self.name).map_or(0, |it| it.revision) != next.revision);
+        let changed = records.wait_for(|records| {
+            records
+                .all
+                .get(&self.name)
+                .map_or(0, |record| record.revision)
+                != next.revision
+        });
         let is_seen = timeout(IDLE_INTERVAL, changed).await.is_ok();
         anyhow::ensure!(is_seen, "the cluster's store has not taken its record");
         Ok(())
@@ -295,7 +304,11 @@ impl Keeper {
 
     fn note_failure(&mut self, step: Step, error: &anyhow::Error) {
         let problem = format!("{error:#}");
-        if self.failure.as_ref().is_none_or(|it| it.problem != problem) {
+        if self
+            .failure
+            .as_ref()
+            .is_none_or(|failure| failure.problem != problem)
+        {
             tracing::warn!(volume = %self.name, problem, "a step for a volume has failed: retrying");
         }
         let [shortest, longest] = RETRY_DELAYS;
@@ -305,10 +318,11 @@ impl Keeper {
         } else {
             longest
         };
-        let earlier = self.failure.take().filter(|it| it.step == step);
-        let (attempts, mut backoff) = earlier.map_or((0, Backoff::new(shortest, longest)), |it| {
-            (it.attempts, it.backoff)
-        });
+        let earlier = self.failure.take().filter(|failure| failure.step == step);
+        let (attempts, mut backoff) = earlier
+            .map_or((0, Backoff::new(shortest, longest)), |failure| {
+                (failure.attempts, failure.backoff)
+            });
         self.is_broken |= step == Step::Mount && attempts + 1 >= MAX_ATTEMPTS;
         let retry_at = Instant::now() + backoff.next_delay();
         self.failure = Some(Failure {
@@ -330,15 +344,19 @@ impl Keeper {
         let is_hopeless = self
             .failure
             .as_ref()
-            .is_some_and(|it| it.attempts >= MAX_ATTEMPTS)
+            .is_some_and(|failure| failure.attempts >= MAX_ATTEMPTS)
             && *self.peers.succession() == Succession::HolderOnline;
         let machine = &self.volumes.machine;
-        let is_moving =
-            |it: &VolumeRecord| it.transfer.as_ref().is_some_and(|it| it.to == *machine);
+        let is_moving = |record: &VolumeRecord| {
+            record
+                .transfer
+                .as_ref()
+                .is_some_and(|transfer| transfer.to == *machine)
+        };
         if let Some(mut record) = self
             .volumes
             .record(&self.name)
-            .filter(|it| is_hopeless && is_moving(it))
+            .filter(|record| is_hopeless && is_moving(record))
         {
             let problem = format!("{error:#}");
             let event = events::of_failure(&self.volumes, &self.name, &problem);

@@ -30,7 +30,7 @@ pub(crate) struct Running {
 impl Task {
     pub(crate) async fn start(&self) -> Result<Running> {
         let program = own_program().display().to_string();
-        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
+        let mut options = Vec::from(PROPERTIES.map(|property| format!("--property={property}")));
         options.push(format!("--unit=fleet-volume-{}", crate::random_text(4)?));
         if matches!(self, Task::Restic(..)) {
             let program = unitfile::quote_argument(&program);

@@ -61,10 +61,10 @@ impl Ledger {
     pub(crate) fn load(&self) -> io::Result<()> {
         let entries = match fs::read(&self.path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Entries::new()),
-            bytes => bytes.and_then(|it| Ok(serde_json::from_slice(&it)?)),
+            bytes => bytes.and_then(|json| Ok(serde_json::from_slice(&json)?)),
         };
         self.entries
-            .send_replace(entries.map_err(|it| self.error("read", &it))?);
+            .send_replace(entries.map_err(|error| self.error("read", &error))?);
         Ok(())
     }
 
@@ -99,7 +99,7 @@ impl Ledger {
             let (path, text) = (self.path.clone(), serde_json::to_vec_pretty(&entries)?);
             let written =
                 tokio::task::spawn_blocking(move || replace_durably(&path, text, 0o644)).await?;
-            written.map_err(|it| self.error("write", &it))?;
+            written.map_err(|error| self.error("write", &error))?;
             self.entries.send_replace(entries);
         }
         Ok(())
@@ -139,7 +139,7 @@ mod tests {
         let ledger = Ledger::new(path.clone());
         ledger.load().unwrap();
         let name = "/var/lib/db".parse().unwrap();
-        ledger.update(&name, |it| it.used += 1).await.unwrap();
+        ledger.update(&name, |entry| entry.used += 1).await.unwrap();
 
         let parse = |text: &str| serde_json::from_str::<serde_json::Value>(text).unwrap();
         let expected = STORED.replace("1798344000", "1798344001");

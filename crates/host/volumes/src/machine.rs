@@ -179,27 +179,34 @@ impl Shared {
         let mut names = BTreeSet::from_iter(
             entries
                 .into_iter()
-                .filter(|it| it.1.is_managed())
-                .map(|it| it.0),
+                .filter(|(_, entry)| entry.is_managed())
+                .map(|(name, _)| name),
         );
         for user in self.link.users.borrow().iter().flatten() {
             let managed = user.version.spec.requirements.managed_volumes();
-            names.extend(managed.into_iter().flat_map(|it| it.names.clone()));
+            names.extend(
+                managed
+                    .into_iter()
+                    .flat_map(|volumes| volumes.names.clone()),
+            );
         }
-        let names_this_machine = |it: &VolumeRecord| {
-            let others = it
+        let names_this_machine = |record: &VolumeRecord| {
+            let others = record
                 .replicas
                 .iter()
-                .chain(it.transfer.as_ref().map(|it| &it.to));
-            !it.ended && others.chain([&it.machine]).any(|it| *it == self.machine)
+                .chain(record.transfer.as_ref().map(|transfer| &transfer.to));
+            !record.ended
+                && others
+                    .chain([&record.machine])
+                    .any(|machine| *machine == self.machine)
         };
         let records = self.records.borrow();
         names.extend(
             records
                 .all
                 .iter()
-                .filter(|it| names_this_machine(it.1))
-                .map(|it| it.0.clone()),
+                .filter(|(_, record)| names_this_machine(record))
+                .map(|(name, _)| name.clone()),
         );
         names
     }
@@ -240,19 +247,19 @@ impl Shared {
     pub(crate) fn users_of(&self, name: &VolumeName) -> Vec<agent::VolumeUser> {
         let users = self.link.users.borrow();
         let users = users.iter().flatten();
-        users.filter(|it| uses(it, name)).cloned().collect()
+        users.filter(|user| uses(user, name)).cloned().collect()
     }
 
     pub(crate) fn demand(&self, name: &VolumeName) -> Demand {
         let users = self.users_of(name);
-        let assigned = users.iter().filter(|it| it.is_assigned);
-        let options = assigned.filter_map(|it| it.version.spec.requirements.volumes.as_ref());
-        let modes = options.clone().map(|it| it.mode);
+        let assigned = users.iter().filter(|user| user.is_assigned);
+        let options = assigned.filter_map(|user| user.version.spec.requirements.volumes.as_ref());
+        let modes = options.clone().map(|options| options.mode);
         Demand {
             mode: modes.max_by_key(|mode| (mode.is_managed(), mode.size())),
-            keep_replaced: options.filter_map(|it| it.keep_replaced).max(),
+            keep_replaced: options.filter_map(|options| options.keep_replaced).max(),
             has_units: !users.is_empty(),
-            is_up: users.iter().any(|it| it.is_up),
+            is_up: users.iter().any(|user| user.is_up),
         }
     }
 
@@ -310,9 +317,9 @@ impl Shared {
     ) -> Vec<OwnedMutexGuard<()>> {
         let mutexes = {
             let mut all = self.locks.lock();
-            all.retain(|_, it| Arc::strong_count(it) > 1);
+            all.retain(|_, mutex| Arc::strong_count(mutex) > 1);
             let ordered = BTreeSet::from_iter(locks).into_iter();
-            Vec::from_iter(ordered.map(|it| Arc::clone(all.entry(it).or_default())))
+            Vec::from_iter(ordered.map(|lock| Arc::clone(all.entry(lock).or_default())))
         };
         let mut guards = Vec::new();
         for mutex in mutexes {

@@ -49,7 +49,7 @@ impl<'a> OwnOperation<'a> {
             }
             _ => return Ok(None),
         };
-        let step = |it: &Action| Ok(Step::new(unit.parse()?, *it).on(Some(machine)));
+        let step = |action: &Action| Ok(Step::new(unit.parse()?, *action).on(Some(machine)));
         let steps = actions.iter().map(step).collect::<Result<_>>()?;
         let begun = registry.begin_operation(Operation {
             pending_timeout: PLACEMENT_LIMIT,
@@ -123,7 +123,7 @@ impl<'a> OwnOperation<'a> {
         }
         let notice = format!("Waiting for {unit} to run on this data");
         let ended = self
-            .with_notice(|it| !it.is_running(), notice, progress)
+            .with_notice(|operation| !operation.is_running(), notice, progress)
             .await;
         let ended = ended
             .with_context(|| format!("it has the data of {data}, but its state is unknown"))?;
@@ -139,14 +139,14 @@ impl<'a> OwnOperation<'a> {
 
     /// Reports that the new data is at hand, and waits until the leader lets the unit stop.
     pub(crate) async fn until_unit_may_stop(&self, progress: &Progress) -> Result<()> {
-        self.report(|it| it == Action::Fetch, &Ok(String::new()))
+        self.report(|action| action == Action::Fetch, &Ok(String::new()))
             .await;
         let Operation {
             number, subject, ..
         } = &self.record;
         let notice =
             format!("Waiting until {subject} may stop; see \"fleetctl operations {number}\"");
-        let has_begun = |it: &Operation| it.begun_replacement().is_some();
+        let has_begun = |operation: &Operation| operation.begun_replacement().is_some();
         let begun = self.with_notice(has_begun, notice, progress).await?;
         // the leader gives up on a machine that is cut off
         if !begun.is_running() {
@@ -162,7 +162,10 @@ impl<'a> OwnOperation<'a> {
             Err(error) => (model::Progress::Failed, format!("{error:#}")),
         };
         let change = |record: &mut Operation| {
-            if let Some(step) = record.step_of(self.machine).filter(|it| selects(it.action)) {
+            if let Some(step) = record
+                .step_of(self.machine)
+                .filter(|step| selects(step.action))
+            {
                 (step.progress, step.reason) =
                     (progress, text.chars().take(MAX_REASON_LENGTH).collect());
             }
@@ -192,10 +195,10 @@ impl<'a> OwnOperation<'a> {
 
 /// Why an operation has not succeeded.
 fn explain(ended: &Operation) -> String {
-    let failed = ended.steps.iter().find(|it| it.progress.is_failure());
+    let failed = ended.steps.iter().find(|step| step.progress.is_failure());
     failed.map_or_else(
         || format!("cancelled, because {}", ended.cancellation),
-        |it| it.reason.clone(),
+        |step| step.reason.clone(),
     )
 }
 

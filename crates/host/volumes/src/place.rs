@@ -55,7 +55,7 @@ impl Layout {
             is_private: requirements
                 .volumes
                 .as_ref()
-                .is_some_and(|it| it.is_private),
+                .is_some_and(|volumes| volumes.is_private),
             is_for_container: requirements.is_quadlet,
         }
     }
@@ -106,8 +106,9 @@ impl Place {
             VolumeName::Path(path) => {
                 let directory = with_private(resolve(Path::new(path), 0)?, volume.layout);
                 let below = directory.strip_prefix(PRIVATE_DIRECTORY);
-                let public =
-                    below.map_or(directory.clone(), |it| Path::new(STATE_DIRECTORY).join(it));
+                let public = below.map_or(directory.clone(), |relative| {
+                    Path::new(STATE_DIRECTORY).join(relative)
+                });
                 let is_allowed = public.to_str().and_then(VolumeName::path).is_some();
                 ensure!(
                     is_allowed,
@@ -127,21 +128,21 @@ impl Place {
 
     /// Whether another file system begins at the volume's path.
     pub(crate) fn is_mount_point(&self) -> bool {
-        let device = |path: &Path| fs::metadata(path).ok().map(|it| it.dev());
+        let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
         let outer = self.directory.parent().and_then(device);
-        device(&self.directory).is_some_and(|it| Some(it) != outer)
+        device(&self.directory).is_some_and(|inner| Some(inner) != outer)
     }
 
     /// Whether a subvolume is mounted at the volume's path.
     pub(crate) fn has_subvolume(&self) -> bool {
         let metadata = fs::metadata(&self.directory);
-        self.is_mount_point() && metadata.is_ok_and(|it| it.ino() == SUBVOLUME_INODE)
+        self.is_mount_point() && metadata.is_ok_and(|metadata| metadata.ino() == SUBVOLUME_INODE)
     }
 
     /// Whether the volume is in an image, and that is nearly full.
     pub(crate) fn is_full(&self) -> bool {
         self.has_subvolume()
-            && space(&self.directory).is_ok_and(|it| it.pressure() == Pressure::Full)
+            && space(&self.directory).is_ok_and(|space| space.pressure() == Pressure::Full)
     }
 
     pub(crate) fn is_private(&self) -> bool {
@@ -165,7 +166,7 @@ impl Place {
         let entries = os::file::entries(&self.work);
         // a link leads nowhere until its image is mounted, and after that was lost
         let is_unmounted = || images::may_exist(&self.name) && !images::is_mounted(&self.name);
-        let entries = entries.filter(|it| it.path().exists() || is_unmounted());
+        let entries = entries.filter(|entry| entry.path().exists() || is_unmounted());
         let mut all = Vec::from_iter(entries.filter_map(|entry| {
             let name = entry.file_name();
             let (kind, since) = name.to_str()?.split_once('-')?;
@@ -179,11 +180,11 @@ impl Place {
                 state,
                 written,
                 path: entry.path().to_str()?.to_owned(),
-                kind: kinds.find(|it| it.as_str() == kind)?,
+                kind: kinds.find(|known| known.as_str() == kind)?,
                 since: first.or(since.parse().ok())?,
             })
         }));
-        all.sort_by_key(|it| it.since);
+        all.sort_by_key(|old| old.since);
         all
     }
 
@@ -208,9 +209,9 @@ impl Place {
 fn with_private(path: PathBuf, layout: Layout) -> PathBuf {
     let below = path.strip_prefix(STATE_DIRECTORY).ok();
     let below = below.filter(|_| !path.starts_with(PRIVATE_DIRECTORY) && !path.exists());
-    let private = below.map(|it| Path::new(PRIVATE_DIRECTORY).join(it));
+    let private = below.map(|relative| Path::new(PRIVATE_DIRECTORY).join(relative));
     private
-        .filter(|it| layout.is_private || it.exists())
+        .filter(|private| layout.is_private || private.exists())
         .unwrap_or(path)
 }
 
@@ -246,7 +247,7 @@ pub(crate) fn podman_volumes() -> PathBuf {
         let (_, value) = line
             .split_once('=')
             .filter(|(key, _)| key.trim() == "graphroot")?;
-        value.split('"').nth(1).filter(|it| it.starts_with('/'))
+        value.split('"').nth(1).filter(|path| path.starts_with('/'))
     });
     Path::new(root.unwrap_or("/var/lib/containers/storage")).join("volumes")
 }

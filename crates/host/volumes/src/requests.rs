@@ -78,7 +78,7 @@ impl Volumes {
             volumes.disks_changed.notify_one();
             progress
                 .send(result.map_or_else(
-                    |it| VolumeReply::Error(format!("{it:#}")),
+                    |error| VolumeReply::Error(format!("{error:#}")),
                     VolumeReply::Done,
                 ))
                 .await;
@@ -227,9 +227,9 @@ impl Volumes {
             .await?
             .cluster
             .units;
-        let requirements = units.get(&unit).and_then(|it| it.requirements.as_ref());
+        let requirements = units.get(&unit).and_then(|unit| unit.requirements.as_ref());
         requirements
-            .and_then(|it| Subject::new(&unit, it))
+            .and_then(|requirements| Subject::new(&unit, requirements))
             .context("it has no managed volume")
     }
 
@@ -263,7 +263,7 @@ impl Volumes {
                         .custody
                         .claiming(*source, *base, record.as_ref(), unix_time());
                 (entry.unit, entry.layout) = (Some(subject.unit.clone()), subject.layout);
-                stamps.push((name, entry.custody.claim.map(|it| it.stamp)));
+                stamps.push((name, entry.custody.claim.map(|claim| claim.stamp)));
             }
         };
         self.ledger.update_all(note).await?;
@@ -276,9 +276,9 @@ impl Volumes {
         for (name, stamp) in stamps {
             let custody = |all: &Entries| {
                 all.get(&name)
-                    .map_or_else(Custody::default, |it| it.custody)
+                    .map_or_else(Custody::default, |entry| entry.custody)
             };
-            let is_decided = |all: &Entries| custody(all).claim.map(|it| it.stamp) != stamp;
+            let is_decided = |all: &Entries| custody(all).claim.map(|claim| claim.stamp) != stamp;
             let decided = custody(&*entries.wait_for(is_decided).await?);
             states.insert(name.clone(), decided.state());
             ensure!(
@@ -306,7 +306,7 @@ impl Volumes {
         let mut users = self.link.users.subscribe();
         let _ = timeout(
             STOP_TIMEOUT,
-            users.wait_for(|all| !all.iter().flatten().any(|it| uses(it, name))),
+            users.wait_for(|all| !all.iter().flatten().any(|user| uses(user, name))),
         )
         .await;
         let _custody = self.lock([Lock::Custody(name.clone())]).await;
@@ -315,7 +315,7 @@ impl Volumes {
         }
         let is_replica = self
             .record(name)
-            .is_some_and(|it| !it.ended && it.replicas.contains(&self.machine));
+            .is_some_and(|record| !record.ended && record.replicas.contains(&self.machine));
         ensure!(
             !is_replica,
             "the machine keeps a replica of it; --old removes what was set aside"
@@ -349,7 +349,7 @@ impl Volumes {
     async fn end_record(&self, name: &VolumeName, holder: &MachineId) -> Result<()> {
         if let Some(record) = self
             .record(name)
-            .filter(|it| it.machine == *holder && !it.removed)
+            .filter(|record| record.machine == *holder && !record.removed)
         {
             self.keep_backups_of(name, holder).await?;
             let ended = VolumeRecord {

@@ -127,12 +127,14 @@ fn split_url(text: &str) -> (&str, &str, &str) {
 }
 
 fn is_host(text: &str) -> bool {
-    let is_label = |it: &str| {
-        (1..=63).contains(&it.len()) && consists_of(it, "-") && it.trim_matches('-') == it
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && consists_of(label, "-")
+            && label.trim_matches('-') == label
     };
     let has_top_level = text
         .rsplit_once('.')
-        .is_some_and(|it| it.1.starts_with(|c: char| c.is_ascii_alphabetic()));
+        .is_some_and(|(_, last)| last.starts_with(|c: char| c.is_ascii_alphabetic()));
     text.len() <= 253 && has_top_level && text.split('.').all(is_label)
 }
 

@@ -190,7 +190,7 @@ fn check_quadlet(file: &UnitFile) -> Result<(), FenceError> {
         word.starts_with("--cgroup-parent")
             || word
                 .strip_prefix("--cgroups=")
-                .is_some_and(|it| it != "split")
+                .is_some_and(|mode| mode != "split")
     };
     if arguments.split_whitespace().any(is_other_group) {
         return Err(FenceError::ProcessesMaySurvive(

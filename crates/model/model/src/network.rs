@@ -81,11 +81,11 @@ pub fn parse_range(text: &str) -> Result<IpNetwork, String> {
         IpAddr::V4(ip) => ip.is_private() || matches!(ip.octets(), [100, 64..128, ..]),
         IpAddr::V6(_) => false,
     };
-    let range = text.parse().ok().filter(|it: &IpNetwork| {
-        it.prefix <= 28
-            && it.ip == it.first_address()
-            && is_private(it.ip)
-            && is_private(it.last_address())
+    let range = text.parse().ok().filter(|range: &IpNetwork| {
+        range.prefix <= 28
+            && range.ip == range.first_address()
+            && is_private(range.ip)
+            && is_private(range.last_address())
     });
     range.ok_or_else(|| {
         format!("expected a private IPv4 network of 16 or more addresses, such as {DEFAULT_RANGE}")
@@ -130,8 +130,8 @@ impl Machine {
     }
 
     fn reaches(&self, other: &Machine) -> bool {
-        self.network.as_ref().is_some_and(|it| {
-            it.problem.is_empty() && !it.connecting && !it.unreachable.contains(&other.id)
+        self.network.as_ref().is_some_and(|state| {
+            state.problem.is_empty() && !state.connecting && !state.unreachable.contains(&other.id)
         })
     }
 }

@@ -102,14 +102,15 @@ impl UnitSpec {
     ///
     /// By default, only a unit waits that serves clients, and whose clients can turn to another copy.
     pub fn stop_delay(&self) -> Duration {
-        let it = &self.requirements;
-        let serves_clients =
-            !it.ports.is_empty() || !it.auto_ports.is_empty() || it.health_check.is_some();
+        let requirements = &self.requirements;
+        let serves_clients = !requirements.ports.is_empty()
+            || !requirements.auto_ports.is_empty()
+            || requirements.health_check.is_some();
         // the clients of an address follow it to the next machine
-        let is_replaced_first = it.start_first && it.addresses.is_empty();
+        let is_replaced_first = requirements.start_first && requirements.addresses.is_empty();
         let has_other_copies =
-            self.names.record.instance().is_some() || it.global || is_replaced_first;
-        match it.stop_delay {
+            self.names.record.instance().is_some() || requirements.global || is_replaced_first;
+        match requirements.stop_delay {
             Some(seconds) => Duration::from_secs(seconds),
             None if serves_clients && has_other_copies => DEFAULT_STOP_DELAY,
             None => Duration::ZERO,
@@ -121,8 +122,9 @@ impl UnitSpec {
     /// A job that stays active (`RemainAfterExit=`) or belongs to its machine prepares that machine. It
     /// runs again after a move or a reboot.
     pub fn runs_once(&self) -> bool {
-        let it = &self.requirements;
-        let belongs_to_machine = it.global || it.sticky || it.machine_id.is_some();
+        let requirements = &self.requirements;
+        let belongs_to_machine =
+            requirements.global || requirements.sticky || requirements.machine_id.is_some();
         self.kind == Kind::Job { remains: false } && !belongs_to_machine
     }
 
@@ -133,8 +135,10 @@ impl UnitSpec {
 
     /// Whether the unit can run on no other machine than its own, and needs no claim to start there.
     pub fn runs_only_on_its_machine(&self) -> bool {
-        let it = &self.requirements;
-        (it.global || it.sticky) && !it.fence && it.managed_volumes().is_none()
+        let requirements = &self.requirements;
+        (requirements.global || requirements.sticky)
+            && !requirements.fence
+            && requirements.managed_volumes().is_none()
     }
 
     /// Whether systemd may instantiate the template for this unit.

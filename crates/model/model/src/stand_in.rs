@@ -47,61 +47,76 @@ impl Requirements {
 }
 
 /// Why a unit cannot run beside its stand-in.
-pub(crate) fn refusal(unit: &UnitName, file: &UnitFile, it: &Requirements) -> Option<String> {
+pub(crate) fn refusal(
+    unit: &UnitName,
+    file: &UnitFile,
+    requirements: &Requirements,
+) -> Option<String> {
     let kind = file.values(SECTION, QUADLET).last();
     let is_service = unit.suffix() == "service"
-        && !it.is_job
-        && kind.is_none_or(|it| it.ends_with(".container"));
+        && !requirements.is_job
+        && kind.is_none_or(|kind| kind.ends_with(".container"));
     let rules = [
         (
             !is_service,
             "it is no service or container that keeps running",
         ),
         (
-            !it.volume_names().is_empty(),
+            !requirements.volume_names().is_empty(),
             "two copies would write to its volume",
         ),
-        (it.fence, "Fence=yes forbids a second copy"),
-        (it.global, "Global=yes allows one copy on each machine"),
+        (requirements.fence, "Fence=yes forbids a second copy"),
         (
-            !it.addresses.is_empty(),
+            requirements.global,
+            "Global=yes allows one copy on each machine",
+        ),
+        (
+            !requirements.addresses.is_empty(),
             "only one copy can have its Address=",
         ),
         (
-            it.machine_id.is_some() && !it.ports.is_empty(),
+            requirements.machine_id.is_some() && !requirements.ports.is_empty(),
             "two copies on its machine would need the same port; use Port=NAME:auto",
         ),
         (
-            file.values(SECTION, PORT).any(|it| it.contains('%')),
+            file.values(SECTION, PORT).any(|port| port.contains('%')),
             "the second copy has no number for its Port=; use Port=NAME:auto",
         ),
         (
-            file.values(SECTION, "Domain").any(|it| it.contains('%')),
+            file.values(SECTION, "Domain")
+                .any(|domain| domain.contains('%')),
             "the second copy would have another Domain=",
         ),
         (
-            file.values(SECTION, "Domain").any(|it| !it.is_empty()) && !tells_readiness(file),
+            file.values(SECTION, "Domain")
+                .any(|domain| !domain.is_empty())
+                && !tells_readiness(file),
             "the second copy would get requests before it listens; add HealthCheck=",
         ),
     ];
-    if let Some((_, reason)) = rules.iter().find(|it| it.0) {
+    if let Some((_, reason)) = rules.iter().find(|(applies, _)| *applies) {
         return Some((*reason).to_owned());
     }
     let own_files = format!("{DIRECTORY}/{}", unit.prefix());
     file.read_options().iter().find_map(|option| {
         let (name, value) = (&option.name, &option.value);
-        let is_constant =
-            !value.is_empty() && !["%N", "%n", "%i"].iter().any(|it| value.contains(it));
+        let is_constant = !value.is_empty()
+            && !["%N", "%n", "%i"]
+                .iter()
+                .any(|specifier| value.contains(specifier));
         let mut rests = value.split(&own_files).skip(1);
-        let names_files = rests.any(|it| it.is_empty() || it.starts_with(['/', ' ', ':', '"']));
+        let names_files =
+            rests.any(|rest| rest.is_empty() || rest.starts_with(['/', ' ', ':', '"']));
         (names_files || (EXCLUSIVE.contains(&name.as_str()) && is_constant))
             .then(|| format!("two copies would share {name}={value}; put %N in place of the name"))
     })
 }
 
 fn tells_readiness(file: &UnitFile) -> bool {
-    file.read_options().iter().any(|it| match it.name.as_str() {
-        "Type" => it.value.starts_with("notify") || it.value == "forking",
-        name => ["HealthCheck", "HealthCmd", "Notify", "ExecStartPost"].contains(&name),
-    })
+    file.read_options()
+        .iter()
+        .any(|option| match option.name.as_str() {
+            "Type" => option.value.starts_with("notify") || option.value == "forking",
+            name => ["HealthCheck", "HealthCmd", "Notify", "ExecStartPost"].contains(&name),
+        })
 }

@@ -52,12 +52,12 @@ impl Check<'_> {
             .requirements
             .peers
             .iter()
-            .flat_map(|it| Pattern::parse(&it.pattern()));
+            .flat_map(|peer| Pattern::parse(&peer.pattern()));
         unit.names.record != other.names.record
             && competes(unit, other)
             && competes(other, unit)
             && !holds_address
-            && !peers.any(|it| it.matches(other.names.record.as_str()))
+            && !peers.any(|pattern| pattern.matches(other.names.record.as_str()))
     }
 }
 

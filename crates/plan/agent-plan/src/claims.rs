@@ -67,7 +67,7 @@ impl Claims {
     /// Whether the claim is being acquired or released.
     pub(crate) fn is_changing(&self, name: &UnitName) -> bool {
         let attempt = self.attempts.get(name);
-        self.releasing.contains(name) || attempt.is_some_and(|it| it.retry_at.is_none())
+        self.releasing.contains(name) || attempt.is_some_and(|attempt| attempt.retry_at.is_none())
     }
 
     /// Takes the result of an attempt. Returns whether a fenced unit has lost its claim.
@@ -103,8 +103,12 @@ impl Claims {
 
     /// Finds the units that lack an address. Adds those whose reason is another one to `changed`.
     pub(crate) fn update_problems(&mut self, changed: &mut BTreeSet<UnitName>) {
-        let unexpected = self.attempts.values().filter(|it| !it.is_expected);
-        let refused = unexpected.filter_map(|it| Some((&it.claim, it.failure.clone()?)));
+        let unexpected = self
+            .attempts
+            .values()
+            .filter(|attempt| !attempt.is_expected);
+        let refused =
+            unexpected.filter_map(|attempt| Some((&attempt.claim, attempt.failure.clone()?)));
         let not_added = self.held.values().filter_map(|hold| {
             let failure = Failure::transient(hold.problem.as_ref()?);
             Some((hold.confirmed.as_ref()?, failure))

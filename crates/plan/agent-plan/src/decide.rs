@@ -55,7 +55,10 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
         })
     };
     let steps: Vec<Step<'_>> = state.units.iter().filter_map(step).collect();
-    let mut due: Vec<&Step<'_>> = steps.iter().filter(|it| is_due(&mut draft, it)).collect();
+    let mut due: Vec<&Step<'_>> = steps
+        .iter()
+        .filter(|step| is_due(&mut draft, step))
+        .collect();
     fetch::fetch_versions(&mut draft, &steps, &due);
     fetch::postpone_removals(&mut draft, &mut due);
     let stopping = stop_units(&mut draft, &due);
@@ -307,5 +310,5 @@ fn is_final(draft: &mut Draft<'_>) -> bool {
     let removes = |(_, action): &(UnitName, Action)| matches!(action, Action::RemoveFile { .. });
     let removes_files = plan.actions.iter().any(removes) || units.values().any(is_in_batch);
     let departure = draft.state.departure;
-    departure.is_some_and(|it| draft.has_come(it.deadline)) && !removes_files
+    departure.is_some_and(|departure| draft.has_come(departure.deadline)) && !removes_files
 }

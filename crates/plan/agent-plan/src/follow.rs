@@ -119,20 +119,20 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
             unit.wait.take_if(is_start_over).is_some() || unit.file.present_hash().is_none();
     }
     unit.next_version
-        .take_if(|it| Some(it.hash) != intent.hash());
+        .take_if(|version| Some(version.hash) != intent.hash());
     let must_stop = unit.origin.has_lost_claim && unit.may_be_up();
     let attempt = &mut unit.attempt;
     let is_obsolete = attempt.intent != intent;
     if is_obsolete || basis == Basis::Outdated {
         attempt
             .operation
-            .take_if(|it| *it == Operation::ReadyToStart);
+            .take_if(|operation| *operation == Operation::ReadyToStart);
     }
     // a fetch may take long, and must not delay a stop or another version
-    let is_fetch = |it: &mut Operation| matches!(it, Operation::Fetch(_));
+    let is_fetch = |operation: &mut Operation| matches!(operation, Operation::Fetch(_));
     attempt
         .operation
-        .take_if(|it| (is_obsolete || must_stop) && is_fetch(it));
+        .take_if(|operation| (is_obsolete || must_stop) && is_fetch(operation));
     // another intent is another chance
     has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
 }
@@ -146,7 +146,7 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     let handled = unit.order.start_request;
     // the note belongs to the unit's files, and is removed with them
     if unit.file.version().is_none()
-        || handled.is_some_and(|it| start_request <= it || unit.attempt.is_changing())
+        || handled.is_some_and(|handled| start_request <= handled || unit.attempt.is_changing())
     {
         return false;
     }
@@ -169,7 +169,7 @@ fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)
     if unit.attempt.is_changing() || !std::mem::take(&mut unit.order.gets_other_data) {
         return false;
     }
-    let is_service = unit.spec().is_some_and(|it| !it.requirements.is_job);
+    let is_service = unit.spec().is_some_and(|spec| !spec.requirements.is_job);
     let has_failed = unit.phase.is_launched() && !unit.may_be_up() && unit.launch.ending.is_none();
     let starts = is_service && has_failed && unit.order.intent.is_run();
     if starts {
@@ -287,14 +287,16 @@ fn count_unhealthy(state: &mut State, now: Duration) {
     let unhealthy = state
         .units
         .iter()
-        .filter(|(_, it)| it.health.restart_due().is_some());
+        .filter(|(_, unit)| unit.health.restart_due().is_some());
     let verdicts = Vec::from_iter(unhealthy.map(|(name, _)| (name.clone(), fails_alone(name))));
     for (name, fails_alone) in verdicts {
         let Some(unit) = state.units.get_mut(&name) else {
             continue;
         };
         unit.health.set_fails_alone(fails_alone);
-        let limit = unit.spec().and_then(|it| it.requirements.reschedule_after);
+        let limit = unit
+            .spec()
+            .and_then(|spec| spec.requirements.reschedule_after);
         if limit.is_some_and(|limit| unit.health.count_strike(limit, now)) {
             state.changed.insert(name);
         }
@@ -352,7 +354,10 @@ fn is_back(
             _ => {}
         }
     }
-    let status = state.dependencies.get(name).filter(|it| !it.starting);
+    let status = state
+        .dependencies
+        .get(name)
+        .filter(|status| !status.starting);
     match status.map(model::Status::active_state) {
         Some(ActiveState::Active) => {
             unit.is_none_or(|unit| unit.attempt.operation != Some(Operation::Stop))
@@ -362,7 +367,9 @@ fn is_back(
         Some(ActiveState::Failed) => {
             // a start that has failed shows the need of `Requisite=`
             let needs_it = dependent.launch.problem.is_some()
-                || dependent.spec().is_some_and(|it| it.starts.contains(name));
+                || dependent
+                    .spec()
+                    .is_some_and(|spec| spec.starts.contains(name));
             unit.is_some_and(Unit::has_failed) && !needs_it
         }
         _ => false,

@@ -96,7 +96,10 @@ fn acquire(claims: &mut Claims, need: Need, plan: &mut Plan, now: Duration) {
     if claims.releasing.contains(&name) {
         return;
     }
-    let confirmed = claims.held.get(&name).and_then(|it| it.confirmed.as_ref());
+    let confirmed = claims
+        .held
+        .get(&name)
+        .and_then(|held| held.confirmed.as_ref());
     if confirmed == Some(&need.claim) && !claims.is_changing(&name) {
         claims.attempts.remove(&name);
         return;

@@ -94,9 +94,14 @@ impl Machine {
         let mut changed = std::mem::take(&mut self.state.changed);
         if !changed.is_empty() {
             let follows_job = |timer: &Unit| {
-                timer.seen.has_elapsed() && timer.timer_job().is_some_and(|it| changed.contains(it))
+                timer.seen.has_elapsed()
+                    && timer.timer_job().is_some_and(|job| changed.contains(job))
             };
-            let timers = self.state.units.iter().filter(|(_, it)| follows_job(it));
+            let timers = self
+                .state
+                .units
+                .iter()
+                .filter(|(_, unit)| follows_job(unit));
             let timers = Vec::from_iter(timers.map(|(name, _)| name.clone()));
             changed.extend(timers);
         }
@@ -249,18 +254,18 @@ impl Machine {
             .state
             .units
             .iter()
-            .filter(|(_, it)| it.order.intent.is_run())
+            .filter(|(_, unit)| unit.order.intent.is_run())
         {
             let version = present(unit);
             if version
                 .as_ref()
-                .is_some_and(|it| !it.spec.runs_only_on_its_machine())
+                .is_some_and(|version| !version.spec.runs_only_on_its_machine())
             {
                 continue;
             }
             for reference in version
                 .iter()
-                .flat_map(|it| &it.spec.requirements.templates)
+                .flat_map(|version| &version.spec.requirements.templates)
             {
                 let template = self.state.units.get_key_value(&reference.template);
                 found.extend(template.map(|(name, unit)| (name.clone(), present(unit))));

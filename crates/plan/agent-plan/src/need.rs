@@ -130,7 +130,10 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
             ..Change::default()
         });
     }
-    let has_other_version = unit.file.version().is_some_and(|it| it.hash != hash);
+    let has_other_version = unit
+        .file
+        .version()
+        .is_some_and(|version| version.hash != hash);
     if has_other_version && unit.may_be_up() && !is_triggered {
         return Need::Stop(StopReason::Replaced);
     }

@@ -204,7 +204,7 @@ fn update_other_units(state: &mut State, name: &UnitName, event: &UnitEvent) {
 /// Whether an event says that a service has got another version, with which it starts next.
 fn is_replacement(state: &State, name: &UnitName, event: &UnitEvent) -> bool {
     let is_replaced = |unit: &Unit| {
-        unit.reload.follows_write.is_none() && unit.spec().is_some_and(|it| !it.kind.is_job())
+        unit.reload.follows_write.is_none() && unit.spec().is_some_and(|spec| !spec.kind.is_job())
     };
     matches!(
         event,
@@ -265,8 +265,11 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
 }
 
 fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Result<(), Failure> {
-    let order = unit.orders.open().filter(|it| it.verb != Verb::Reload);
-    let restart = order.filter(|it| it.verb == Verb::Restart);
+    let order = unit
+        .orders
+        .open()
+        .filter(|order| order.verb != Verb::Reload);
+    let restart = order.filter(|order| order.verb == Verb::Restart);
     match (result, restart) {
         (Ok(status), _) => {
             stopped(unit, status.into(), now);
@@ -319,7 +322,7 @@ fn changed(
             let previous = unit
                 .reload
                 .read_version
-                .or(unit.file.version().map(|it| it.hash));
+                .or(unit.file.version().map(|version| version.hash));
             unit.reload.read_version = previous.filter(|_| in_place == Some(true));
             if unit.health_check() != version.spec.requirements.health_check.as_deref() {
                 unit.health.check_again();

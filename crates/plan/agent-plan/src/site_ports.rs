@@ -94,7 +94,7 @@ fn contest<'a>(
     let is_common = |port: &u16| {
         [one, other]
             .iter()
-            .all(|unit| unit.ports.iter().any(|it| it.number == *port))
+            .all(|unit| unit.ports.iter().any(|own| own.number == *port))
     };
     let port = one.site_ports().chain(other.site_ports()).find(is_common)?;
     let is_same_site = first.names.record.stem() == second.names.record.stem()

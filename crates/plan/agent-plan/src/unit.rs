@@ -110,7 +110,8 @@ impl Unit {
     pub(crate) fn is_before_handover(&self) -> bool {
         let is_unready =
             self.health_check().is_some() && self.health.status() == HealthStatus::Starting;
-        self.spec().is_some_and(|it| it.requirements.start_first)
+        self.spec()
+            .is_some_and(|spec| spec.requirements.start_first)
             && (self.phase == Phase::Starting || is_unready)
     }
 
@@ -136,7 +137,7 @@ impl Unit {
 
     fn has_version_to_fetch(&self) -> bool {
         let mut next = self.next_version.iter();
-        next.any(|it| it.spec.requirements.needs_fetch())
+        next.any(|version| version.spec.requirements.needs_fetch())
     }
 
     /// Whether the version of the intent is in place.
@@ -167,7 +168,8 @@ impl Unit {
         let check = self.file.health_check();
         self.health.follow_status(check, &self.seen, now);
         let version = self.file.version();
-        self.checks.follow_version(version.map(|it| it.hash));
+        self.checks
+            .follow_version(version.map(|version| version.hash));
     }
 
     /// Whether a check of this run is counted. Failures before the first success and during a stop are
@@ -244,7 +246,9 @@ impl Unit {
         let has_failed = self.has_failed();
         let is_uncounted = has_failed && !self.restart_backoff.is_counted();
         if is_uncounted {
-            let limit = self.spec().and_then(|it| it.requirements.reschedule_after);
+            let limit = self
+                .spec()
+                .and_then(|spec| spec.requirements.reschedule_after);
             self.restart_backoff.count_failure(now, limit);
         }
         let is_watched = self.launch.at.is_some() && self.launch.crash == Crash::None;

@@ -28,14 +28,16 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
         let next = unit
             .next_version
             .iter()
-            .filter(|it| Some(it.hash) != unit.file.present_hash());
+            .filter(|version| Some(version.hash) != unit.file.present_hash());
         let present = unit
             .file
             .version()
-            .map(|it| (it, unit.may_be_up() || unit.attempt.leads_to_start()));
-        let versions = present.into_iter().chain(next.map(|it| (it, false)));
-        let relevant = versions.filter(|(it, _)| {
-            let requirements = &it.spec.requirements;
+            .map(|version| (version, unit.may_be_up() || unit.attempt.leads_to_start()));
+        let versions = present
+            .into_iter()
+            .chain(next.map(|version| (version, false)));
+        let relevant = versions.filter(|(version, _)| {
+            let requirements = &version.spec.requirements;
             requirements.volumes.is_some() || !requirements.peers.is_empty()
         });
         users.extend(relevant.map(|(version, is_up)| VolumeUser {
@@ -50,8 +52,8 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
 pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
     let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
     for unit in state.units.values_mut() {
-        let spec = unit.file.version().map(|it| &it.spec);
-        if spec.is_some_and(|it| it.requirements.volume_names().iter().any(is_revoked)) {
+        let spec = unit.file.version().map(|version| &version.spec);
+        if spec.is_some_and(|spec| spec.requirements.volume_names().iter().any(is_revoked)) {
             unit.origin.has_lost_claim |= unit.may_be_up();
             unit.order.gets_other_data = !unit.may_be_up();
         }

@@ -87,7 +87,7 @@ fn remove_labels(place: &mut Node) {
     let stays =
         |key: &str| !["caddy", "traefik"].contains(&words(key.split('=').next().unwrap_or(key))[0]);
     match place.get_mut("labels").map(|it| &mut it.value) {
-        Some(Value::Map(entries)) => entries.retain(|it| stays(&it.0)),
+        Some(Value::Map(entries)) => entries.retain(|(key, _)| stays(key)),
         Some(Value::List(items)) => items.retain(|it| stays(it.text())),
         _ => {}
     }
@@ -96,11 +96,11 @@ fn remove_labels(place: &mut Node) {
 /// The parts of a key, without the number in `caddy_1`.
 fn words(key: &str) -> Vec<&str> {
     key.split('.')
-        .map(|it| {
-            if it.starts_with("caddy_") {
+        .map(|word| {
+            if word.starts_with("caddy_") {
                 "caddy"
             } else {
-                it
+                word
             }
         })
         .collect()

@@ -115,8 +115,10 @@ pub struct Conversion {
 /// # Errors
 /// The text is no Compose file.
 pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversion, Problem> {
-    let lines = (1..).zip(text.lines()).filter(|it| it.1.contains('\u{a0}'));
-    let suspects = BTreeSet::from_iter(lines.map(|it| it.0));
+    let lines = (1..)
+        .zip(text.lines())
+        .filter(|(_, line)| line.contains('\u{a0}'));
+    let suspects = BTreeSet::from_iter(lines.map(|(number, _)| number));
     // text from a web page has this invisible cause, which may show a line earlier or later
     let explain = |Problem { line, mut message }| {
         if let Some(near) = suspects.range(line.saturating_sub(1)..=line + 1).next() {

@@ -70,7 +70,7 @@ fn lists(key: &str, earlier: Node, later: Node) -> Value {
     };
     let (mut items, later) = (earlier.into_items(), later.into_items());
     let replaced = std::collections::BTreeSet::from_iter(later.iter().filter_map(target));
-    items.retain(|it| target(it).is_none_or(|it| !replaced.contains(&it)));
+    items.retain(|item| target(item).is_none_or(|path| !replaced.contains(&path)));
     items.extend(later);
     Value::List(items)
 }
@@ -84,7 +84,7 @@ fn long_build(build: Node) -> Node {
 
 fn remove_reset(node: &mut Node) {
     if let Value::Map(entries) = &mut node.value {
-        entries.retain(|it| it.1.merge != Merge::Reset);
+        entries.retain(|(_, child)| child.merge != Merge::Reset);
     }
     node.children_mut().into_iter().for_each(remove_reset);
 }

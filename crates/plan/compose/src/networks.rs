@@ -51,7 +51,7 @@ impl Converter<'_> {
             .into_entries();
         if has_own_ports
             && !self.joins_host(service)
-            && sysctls.iter().all(|it| it.0 != FIRST_USER_PORT)
+            && sysctls.iter().all(|(key, _)| *key != FIRST_USER_PORT)
         {
             unit.add("Sysctl", &format!("{FIRST_USER_PORT}=0"));
         }
@@ -134,8 +134,8 @@ impl Converter<'_> {
             .flat_map(Node::descendants)
             .filter_map(|it| it.text().split_once(':'));
         let aliases = links
-            .filter(|it| it.0 == name && it.1 != name)
-            .map(|it| it.1);
+            .filter(|(linked, alias)| *linked == name && *alias != name)
+            .map(|(_, alias)| alias);
         std::iter::once(name)
             .chain(aliases)
             .map(str::to_owned)

@@ -154,8 +154,8 @@ fn restore_variables(node: &mut Node, secrets: &[(&str, &str)]) {
         let printed = secrets
             .iter()
             .map(|(name, value)| (name, value.replace('$', "$$")));
-        let found = printed.filter(|it| text.contains(&it.1));
-        if let Some((name, value)) = found.max_by_key(|it| it.1.len()) {
+        let found = printed.filter(|(_, value)| text.contains(value));
+        if let Some((name, value)) = found.max_by_key(|(_, value)| value.len()) {
             *text = text.replace(&value, &format!("${{{name}}}"));
         }
     }

@@ -129,13 +129,13 @@ impl Converter<'_> {
     /// through a directory around it.
     fn is_shared_data(&self, path: &str) -> bool {
         let around = Vec::from_iter(self.mounts_around(path));
-        let readers = BTreeSet::from_iter(around.iter().flat_map(|it| &it.1.readers));
-        let writers = BTreeSet::from_iter(around.iter().flat_map(|it| &it.1.writers));
+        let readers = BTreeSet::from_iter(around.iter().flat_map(|(_, mount)| &mount.readers));
+        let writers = BTreeSet::from_iter(around.iter().flat_map(|(_, mount)| &mount.writers));
         let is_empty = |path: &str| self.project.entry(path) == Entry::Nothing;
         is_empty(path)
             && (readers.len() + writers.len() > 1
                 || writers.iter().any(|it| self.replicas(it) > 1)
-                || !around.iter().all(|it| is_empty(it.0)))
+                || !around.iter().all(|(path, _)| is_empty(path)))
     }
 
     /// The mounted paths that contain a path, including itself.
@@ -154,7 +154,10 @@ impl Converter<'_> {
         unit: &mut Unit,
     ) -> Vec<String> {
         let prefix = format!("{path}/");
-        let below = self.project_paths.range(prefix.clone()..).map(|it| it.0);
+        let below = self
+            .project_paths
+            .range(prefix.clone()..)
+            .map(|(path, _)| path);
         let shared = below
             .take_while(|it| it.starts_with(&prefix))
             .filter(|it| self.is_shared_data(it));
@@ -212,7 +215,7 @@ impl Converter<'_> {
             users.writers.iter().any(|it| it != name)
                 || (is_changed && users.readers.iter().any(|it| it != name))
         };
-        if is_directory && self.mounts_around(path).any(|it| shares(it.1)) {
+        if is_directory && self.mounts_around(path).any(|(_, mount)| shares(mount)) {
             self.note(item, format!("the containers that mount {source} do not see each other's changes; use a volume if they must"));
         }
         // only one unit may write to a relative directory

@@ -120,9 +120,10 @@ impl Converter<'_> {
             .get("depends_on")
             .into_iter()
             .flat_map(Node::children);
-        let starts_early = needed.any(|it| {
-            it.get("condition")
-                .is_none_or(|it| it.text() == "service_started")
+        let starts_early = needed.any(|dependency| {
+            dependency
+                .get("condition")
+                .is_none_or(|condition| condition.text() == "service_started")
         });
         let message = match restart {
             Restart::No if is_job => return,

@@ -79,8 +79,8 @@ impl Unit {
 
     pub(crate) fn to_text(&self) -> String {
         let sections = SECTIONS.iter().filter_map(|section| {
-            let lines = self.lines.iter().filter(|it| it.0 == *section);
-            let lines = String::from_iter(lines.flat_map(|it| [&it.1, "\n"]));
+            let lines = self.lines.iter().filter(|(name, _)| *name == *section);
+            let lines = String::from_iter(lines.flat_map(|(_, line)| [line, "\n"]));
             (!lines.is_empty() || *section == self.section).then(|| format!("[{section}]\n{lines}"))
         });
         Vec::from_iter(sections).join("\n")

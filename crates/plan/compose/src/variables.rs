@@ -119,8 +119,8 @@ impl<'a> Variables<'a> {
             Value::List(items) => items
                 .iter_mut()
                 .for_each(|it| self.interpolate(it, path, problems)),
-            Value::Map(entries) => entries.iter_mut().for_each(|(key, it)| {
-                self.interpolate(it, &[path, &[key.as_str()]].concat(), problems)
+            Value::Map(entries) => entries.iter_mut().for_each(|(key, child)| {
+                self.interpolate(child, &[path, &[key.as_str()]].concat(), problems)
             }),
             Value::Text(text) => {
                 let mut expansion = Expansion {

@@ -76,7 +76,10 @@ impl Node {
         let Value::Map(entries) = &self.value else {
             return None;
         };
-        entries.iter().find(|it| it.0 == key).map(|it| &it.1)
+        entries
+            .iter()
+            .find(|(name, _)| name == key)
+            .map(|(_, child)| child)
     }
 
     pub(crate) fn get_mut(&mut self, key: &str) -> Option<&mut Node> {
@@ -85,13 +88,13 @@ impl Node {
         };
         entries
             .iter_mut()
-            .find(|it| it.0 == key)
-            .map(|it| &mut it.1)
+            .find(|(name, _)| name == key)
+            .map(|(_, child)| child)
     }
 
     pub(crate) fn keys(&self) -> Vec<&str> {
         match &self.value {
-            Value::Map(entries) => Vec::from_iter(entries.iter().map(|it| it.0.as_str())),
+            Value::Map(entries) => Vec::from_iter(entries.iter().map(|(key, _)| key.as_str())),
             _ => Vec::new(),
         }
     }
@@ -109,7 +112,7 @@ impl Node {
         let Value::Map(entries) = &mut self.value else {
             return None;
         };
-        let index = entries.iter().position(|it| it.0 == key)?;
+        let index = entries.iter().position(|(name, _)| name == key)?;
         Some(entries.remove(index).1)
     }
 
@@ -175,7 +178,7 @@ impl Node {
     pub(crate) fn children(&self) -> Vec<&Node> {
         match &self.value {
             Value::List(items) => Vec::from_iter(items),
-            Value::Map(entries) => Vec::from_iter(entries.iter().map(|it| &it.1)),
+            Value::Map(entries) => Vec::from_iter(entries.iter().map(|(_, child)| child)),
             Value::Null | Value::Text(_) => Vec::new(),
         }
     }
@@ -183,7 +186,7 @@ impl Node {
     pub(crate) fn children_mut(&mut self) -> Vec<&mut Node> {
         match &mut self.value {
             Value::List(items) => Vec::from_iter(items),
-            Value::Map(entries) => Vec::from_iter(entries.iter_mut().map(|it| &mut it.1)),
+            Value::Map(entries) => Vec::from_iter(entries.iter_mut().map(|(_, child)| child)),
             Value::Null | Value::Text(_) => Vec::new(),
         }
     }

@@ -29,8 +29,8 @@ pub(crate) fn compare(
         hashes,
         files,
         inherited: latest.map(unfinished_units).unwrap_or_default(),
-        has_undone: succeeded.is_some_and(|it| it.undoes.is_some()),
-        succeeded: succeeded.and_then(|it| cluster.deployment_content(it)),
+        has_undone: succeeded.is_some_and(|deployment| deployment.undoes.is_some()),
+        succeeded: succeeded.and_then(|deployment| cluster.deployment_content(deployment)),
         activated: activated_units(cluster, request),
         errors: Vec::new(),
     };
@@ -48,7 +48,10 @@ pub(crate) fn skipped_units(
 ) -> Vec<UnitName> {
     let is_skipped = |unit: &&Unit| {
         unit.desired == DesiredState::Launched
-            && unit.requirements.iter().all(|it| !(it.global && it.is_job))
+            && unit
+                .requirements
+                .iter()
+                .all(|requirements| !(requirements.global && requirements.is_job))
             && states(cluster, unit).any(|state| state.activity() == Activity::Skipped)
     };
     let unchanged = content.units.iter().filter(|unit| {
@@ -57,7 +60,10 @@ pub(crate) fn skipped_units(
             && request.units.contains_key(&unit.name)
     });
     let units = unchanged.filter_map(|unit| cluster.units.get(&unit.name));
-    units.filter(is_skipped).map(|it| it.name.clone()).collect()
+    units
+        .filter(is_skipped)
+        .map(|unit| unit.name.clone())
+        .collect()
 }
 
 /// Whether a launched unit has no machine, or does not work on one of its machines.
@@ -144,13 +150,15 @@ impl Comparison<'_> {
         if is_removed || (request.prune && request.undoes.is_none()) {
             return Some(self.removal(unit, Action::Remove));
         }
-        Some(match inherited.and_then(|it| it.before.as_ref()) {
-            Some(before) => self.change(unit, before.hash, before.state, false),
-            None => DeployedUnit {
-                action: Action::Keep,
-                ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.desired)
+        Some(
+            match inherited.and_then(|earlier| earlier.before.as_ref()) {
+                Some(before) => self.change(unit, before.hash, before.state, false),
+                None => DeployedUnit {
+                    action: Action::Keep,
+                    ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.desired)
+                },
             },
-        })
+        )
     }
 
     /// The version of an instance: its own if it has drop-ins, or else that of its template.
@@ -179,7 +187,10 @@ impl Comparison<'_> {
         let is_current = hash == unit.hash || self.file(unit.hash).zip(file).is_some_and(is_same);
         let hash = if is_current { unit.hash } else { hash };
         let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
-        let has_file = is_current && rollout.and_then(|it| it.next_version(&unit.name)).is_none();
+        let has_file = is_current
+            && rollout
+                .and_then(|rollout| rollout.next_version(&unit.name))
+                .is_none();
         let kind = file.map_or(Kind::Other, |file| Kind::of(&unit.name, file));
 
         let mut planned = DeployedUnit::new(unit.name.clone(), hash, state);
@@ -216,7 +227,7 @@ impl Comparison<'_> {
         let desired = planned.desired();
         let is_launched = desired == DesiredState::Launched;
         let is_requested = self.request.units.get(&unit.name);
-        let is_requested = is_requested.is_some_and(|it| it.state.is_some());
+        let is_requested = is_requested.is_some_and(|requested| requested.state.is_some());
         if !has_file {
             return match unit.desired {
                 _ if is_launched && kind.is_job() => Action::Run,
@@ -275,8 +286,10 @@ impl Comparison<'_> {
         let earlier = self.succeeded.as_ref();
         let earlier = earlier.and_then(|content| content.unit(job.name.as_str()));
         *kind == Kind::Job { remains: false }
-            && earlier.is_some_and(|it| {
-                it.is_present() && it.hash == job.hash && (it.state == job.state || self.has_undone)
+            && earlier.is_some_and(|earlier| {
+                earlier.is_present()
+                    && earlier.hash == job.hash
+                    && (earlier.state == job.state || self.has_undone)
             })
     }
 
@@ -327,6 +340,9 @@ pub(crate) fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanErro
 
 /// Whether a unit is one of the instances 0, 1, 2 and so on. `web@01.service` is not.
 fn is_numbered(name: &UnitName) -> bool {
-    let is_plain = |text: &str| text.parse::<u32>().is_ok_and(|it| it.to_string() == text);
+    let is_plain = |text: &str| {
+        text.parse::<u32>()
+            .is_ok_and(|number| number.to_string() == text)
+    };
     name.instance().is_some_and(is_plain)
 }

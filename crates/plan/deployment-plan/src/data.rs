@@ -13,25 +13,33 @@ use crate::{PlanError, Request, UndoError};
 
 /// The backups of `VolumeBackup=deployment`: their units change, or a job of the deployment does.
 pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -> Vec<UnitBackup> {
-    let requirements =
-        |it: &DeployedUnit| Some(Requirements::from_unit_file(&it.name, files.get(&it.hash)?));
+    let requirements = |unit: &DeployedUnit| {
+        Some(Requirements::from_unit_file(
+            &unit.name,
+            files.get(&unit.hash)?,
+        ))
+    };
     let backup = |unit: &DeployedUnit| {
         let present = cluster.units.get(&unit.name)?.requirements.as_ref()?;
         let names = &present.managed_volumes()?.names;
-        let has_data = names.iter().all(|it| cluster.volumes.managed(it).is_some());
+        let has_data = names
+            .iter()
+            .all(|name| cluster.volumes.managed(name).is_some());
         let is_wanted = has_data && requirements(unit)?.volumes?.backup_before_deployment;
         is_wanted.then_some(UnitBackup::new(unit.name.clone(), names.first()?.clone()))
     };
     let changes_job = std::cell::LazyCell::new(|| {
-        let changed = content.units.iter().filter(|it| it.action.is_change());
-        changed.filter_map(requirements).any(|it| it.is_job)
+        let changed = content.units.iter().filter(|unit| unit.action.is_change());
+        changed
+            .filter_map(requirements)
+            .any(|requirements| requirements.is_job)
     });
     let units = content
         .units
         .iter()
-        .filter(|it| it.is_present() && !it.name.is_template());
+        .filter(|unit| unit.is_present() && !unit.name.is_template());
     units
-        .filter_map(|it| backup(it).filter(|_| it.action.is_change() || *changes_job))
+        .filter_map(|unit| backup(unit).filter(|_| unit.action.is_change() || *changes_job))
         .collect()
 }
 
@@ -74,10 +82,11 @@ impl Request {
         let (Some(set), Some(target)) = (cluster.sets.get(&self.set), self.undoes) else {
             return Err(UndoError::UnknownSet(self.set));
         };
-        let latest = set.latest().map_or(0, |it| it.number);
-        let undone = (target + 1..=latest).map(|it| set.get(it).ok_or(UndoError::NotKept(it)));
+        let latest = set.latest().map_or(0, |deployment| deployment.number);
+        let undone =
+            (target + 1..=latest).map(|number| set.get(number).ok_or(UndoError::NotKept(number)));
         let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
-        undone.retain(|it| it.has_reached_units());
+        undone.retain(|deployment| deployment.has_reached_units());
         // the programs of the target have gone on writing after these
         while let [first, next, ..] = undone[..]
             && next.undoes.is_none()
@@ -90,17 +99,20 @@ impl Request {
             self.replaced_by(first, target, cluster)?
         } else {
             backups_of(first)
-                .filter(|it| !it.id.is_empty())
+                .filter(|backup| !backup.id.is_empty())
                 .cloned()
                 .collect()
         };
-        self.restores.retain(|it| self.units.contains_key(&it.unit));
+        self.restores
+            .retain(|backup| self.units.contains_key(&backup.unit));
         self.data_before = Some(first.number);
         if self.restores.is_empty() {
             return Err(UndoError::NoBackup(first.number));
         }
-        for UnitBackup { unit, .. } in undone.iter().flat_map(|it| backups_of(it)) {
-            if self.units.contains_key(unit) && self.restores.iter().all(|it| it.unit != *unit) {
+        for UnitBackup { unit, .. } in undone.iter().flat_map(|deployment| backups_of(deployment)) {
+            if self.units.contains_key(unit)
+                && self.restores.iter().all(|backup| backup.unit != *unit)
+            {
                 return Err(UndoError::NoBackupOf(first.number, unit.clone()));
             }
         }
@@ -113,8 +125,10 @@ impl Request {
         {
             let requirements = Requirements::from_unit_file(unit, &self.units[unit].file);
             let volumes = requirements.managed_volumes();
-            match volumes.filter(|it| it.names.contains(volume)) {
-                Some(it) if it.dump.is_some() => return Err(UndoError::Dump(unit.clone())),
+            match volumes.filter(|volumes| volumes.names.contains(volume)) {
+                Some(volumes) if volumes.dump.is_some() => {
+                    return Err(UndoError::Dump(unit.clone()));
+                }
                 Some(volumes) => {
                     let generation = |name| Some(cluster.volumes.managed(name)?.generation);
                     *replaced = volumes
@@ -146,7 +160,7 @@ impl Request {
             },
         ));
         if cluster.machine_without(SET_ASIDE).is_some()
-            || reversed.iter().any(|it| it.set_aside.is_empty())
+            || reversed.iter().any(|backup| backup.set_aside.is_empty())
         {
             Err(UndoError::Restored(undo.number))
         } else if self.is_target_given {
@@ -196,7 +210,7 @@ fn backups_of(deployment: &Deployment) -> impl Iterator<Item = &UnitBackup> {
     deployment
         .steps
         .iter()
-        .filter_map(|it| it.task.new_backup())
+        .filter_map(|step| step.task.new_backup())
 }
 
 /// Plans the units as the steps of a restore leave them: stopped, and with their earlier files. No
@@ -208,13 +222,15 @@ pub(crate) fn start_after_restore(
     latest: Option<(&Deployment, &Content)>,
 ) {
     // only that attempt knows which of the instances from `fleetctl scale` it has stopped
-    let attempt = latest.filter(|(it, _)| it.restores_data() && it.phase != Phase::Succeeded);
-    for unit in content.units.iter_mut().filter(|it| it.is_present()) {
+    let attempt = latest.filter(|(deployment, _)| {
+        deployment.restores_data() && deployment.phase != Phase::Succeeded
+    });
+    for unit in content.units.iter_mut().filter(|unit| unit.is_present()) {
         let Some(present) = cluster.units.get(&unit.name) else {
             continue;
         };
         let earlier = attempt.and_then(|(_, content)| content.unit(unit.name.as_str()));
-        if let Some(earlier) = earlier.filter(|it| it.hash == unit.hash) {
+        if let Some(earlier) = earlier.filter(|earlier| earlier.hash == unit.hash) {
             unit.state = unit.state.max(earlier.state);
         }
         let kind = files.get(&unit.hash).map(|file| Kind::of(&unit.name, file));

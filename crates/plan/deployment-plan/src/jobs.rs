@@ -25,7 +25,9 @@ pub fn withdrawn_job(cluster: &Cluster, unit: &Unit) -> Option<WithdrawnJob> {
     let file = &cluster.files.get(&planned.hash)?.file;
     let is_withdrawn = !deployment.failures.is_empty()
         && is_run(&planned)
-        && planned.before.is_some_and(|it| it.hash == unit.hash)
+        && planned
+            .before
+            .is_some_and(|before| before.hash == unit.hash)
         && planned.hash != unit.hash
         && unit.desired != DesiredState::Launched
         && Kind::of(&unit.name, file) == Kind::Job { remains: false };
@@ -38,10 +40,13 @@ pub fn withdrawn_job(cluster: &Cluster, unit: &Unit) -> Option<WithdrawnJob> {
 /// Whether the return to `target` must run a job: that deployment was to run it, and neither that one
 /// nor a later one with a run of the job has succeeded.
 pub(crate) fn is_due(cluster: &Cluster, set: &SetRecord, target: &Deployment, job: &Unit) -> bool {
-    let runs_job = |it: &Deployment| unit_of(cluster, it, job).is_some_and(|it| is_run(&it));
+    let runs_job = |deployment: &Deployment| {
+        unit_of(cluster, deployment, job).is_some_and(|planned| is_run(&planned))
+    };
     let since = set.deployments.iter();
-    let mut since = since.filter(|it| it.number >= target.number);
-    runs_job(target) && !since.any(|it| it.phase == Phase::Succeeded && runs_job(it))
+    let mut since = since.filter(|deployment| deployment.number >= target.number);
+    runs_job(target)
+        && !since.any(|deployment| deployment.phase == Phase::Succeeded && runs_job(deployment))
 }
 
 fn unit_of(cluster: &Cluster, deployment: &Deployment, unit: &Unit) -> Option<DeployedUnit> {

@@ -42,7 +42,8 @@ impl Circle {
 
 /// Finds the circles that `After=` and `Before=` form between these units.
 pub fn circles<'a>(units: impl Iterator<Item = (&'a UnitName, &'a UnitFile)>) -> Vec<Circle> {
-    let units: BTreeMap<&UnitName, &UnitFile> = units.filter(|it| !it.0.is_template()).collect();
+    let units: BTreeMap<&UnitName, &UnitFile> =
+        units.filter(|(name, _)| !name.is_template()).collect();
     let names: Vec<&UnitName> = units.keys().copied().collect();
     let mut graph = Graph::new(names.len());
     for (index, (name, file)) in units.into_iter().enumerate() {
@@ -57,7 +58,10 @@ pub fn circles<'a>(units: impl Iterator<Item = (&'a UnitName, &'a UnitFile)>) ->
             units: units.collect(),
         }
     };
-    components.filter(|it| it.len() > 1).map(circle).collect()
+    components
+        .filter(|component| component.len() > 1)
+        .map(circle)
+        .collect()
 }
 
 /// Adds the edges from later to earlier nodes that the file of the unit at `node` asks for.
@@ -106,7 +110,11 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
             });
         }
     }
-    for unit in content.units.iter_mut().filter(|it| it.action.is_change()) {
+    for unit in content
+        .units
+        .iter_mut()
+        .filter(|unit| unit.action.is_change())
+    {
         let service = services.find(&unit.name);
         unit.group = service.and_then(|service| group_of[component_of[service]]);
     }
@@ -146,7 +154,7 @@ impl Services {
         let is_job = |name: &UnitName| {
             let file = content
                 .unit(name.as_str())
-                .and_then(|it| files.get(&it.hash));
+                .and_then(|unit| files.get(&unit.hash));
             file.is_some_and(|file| Kind::of(name, file).is_job())
         };
         for (unit, service) in self.of_units(content) {
@@ -158,11 +166,12 @@ impl Services {
             if name.instance().is_some() && !name.is_template() && !is_job(name) {
                 let tied = ties(name, file).into_iter();
                 let tied = tied.filter_map(|tie| UnitName::parse(&tie.name).ok());
-                companions
-                    .extend(tied.filter(|it| it.instance() == name.instance() && !is_job(it)));
+                companions.extend(
+                    tied.filter(|other| other.instance() == name.instance() && !is_job(other)),
+                );
             }
             companions.extend(prepared_units(content, unit, file));
-            for companion in companions.iter().filter_map(|it| self.find(it)) {
+            for companion in companions.iter().filter_map(|other| self.find(other)) {
                 graph.join(service, companion);
             }
         }
@@ -180,8 +189,8 @@ fn prepared_units(content: &Content, job: &DeployedUnit, file: &UnitFile) -> Vec
         .values("Unit", "BindsTo")
         .flat_map(str::split_whitespace);
     let units = names.filter_map(|name| content.unit(name));
-    let restarted = units.filter(|it| it.action == Action::Restart);
-    restarted.map(|it| it.name.clone()).collect()
+    let restarted = units.filter(|unit| unit.action == Action::Restart);
+    restarted.map(|unit| unit.name.clone()).collect()
 }
 
 /// Joins the groups that are withdrawn together.
@@ -192,11 +201,15 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         .collect();
     let credentials = content.credentials.iter();
     let mut first_users: BTreeMap<&str, Option<usize>> = credentials
-        .filter(|it| it.action == CredentialAction::Set)
-        .map(|it| (it.name.as_str(), None))
+        .filter(|credential| credential.action == CredentialAction::Set)
+        .map(|credential| (credential.name.as_str(), None))
         .collect();
     let versions = updated.values().flat_map(|&(unit, group)| {
-        let hashes = unit.before.iter().map(|it| it.hash).chain([unit.hash]);
+        let hashes = unit
+            .before
+            .iter()
+            .map(|before| before.hash)
+            .chain([unit.hash]);
         hashes.filter_map(move |hash| Some((group, &unit.name, &**files.get(&hash)?)))
     });
     let group_of = |unit: &str| Some(updated.get(unit)?.1);
@@ -209,9 +222,9 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
                 // its server may have the same password in another credential
                 let servers = file
                     .into_iter()
-                    .flat_map(|it| UpdatePolicy::servers(&unit.name, it));
+                    .flat_map(|file| UpdatePolicy::servers(&unit.name, file));
                 servers
-                    .filter_map(|it| group_of(&it))
+                    .filter_map(|server| group_of(&server))
                     .for_each(|server| graph.join(group, server));
             }
         }

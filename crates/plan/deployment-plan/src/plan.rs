@@ -79,23 +79,26 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         }
         latest => {
             let latest = latest.as_ref().map(|(latest, content)| (*latest, content));
-            let restoring = latest.and_then(|(it, _)| check_replacement(it, request));
+            let restoring = latest.and_then(|(latest, _)| check_replacement(latest, request));
             if let Some(error) = check_set(cluster, request).or(restoring) {
                 return Err(vec![error]);
             }
-            let content = match latest.filter(|it| it.0.phase.is_active() && !request.prune) {
-                Some(replaced) => {
-                    let request = continued(cluster, request, replaced);
-                    deployment.canary = request.canary;
-                    let hashes = add_files(&request, &mut files);
-                    new_content(cluster, &request, &hashes, latest, &mut files)?
-                }
-                None => new_content(cluster, request, &hashes, latest, &mut files)?,
-            };
+            let content =
+                match latest.filter(|(latest, _)| latest.phase.is_active() && !request.prune) {
+                    Some(replaced) => {
+                        let request = continued(cluster, request, replaced);
+                        deployment.canary = request.canary;
+                        let hashes = add_files(&request, &mut files);
+                        new_content(cluster, &request, &hashes, latest, &mut files)?
+                    }
+                    None => new_content(cluster, request, &hashes, latest, &mut files)?,
+                };
             let repeated = latest.filter(|(latest, earlier)| {
                 latest.phase == Phase::Succeeded && is_repetition(&content, earlier)
             });
-            let effect = repeated.map_or(Effect::Record, |(it, _)| Effect::Unchanged(it.number));
+            let effect = repeated.map_or(Effect::Record, |(latest, _)| {
+                Effect::Unchanged(latest.number)
+            });
             (effect, content)
         }
     };
@@ -107,7 +110,7 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         effect,
         deployment,
         files,
-        backups: backups.into_iter().map(|it| it.unit).collect(),
+        backups: backups.into_iter().map(|backup| backup.unit).collect(),
         variables,
         skipped: skipped_units(cluster, request, &content),
         content,
@@ -156,7 +159,7 @@ fn new_content(
         credentials: request.credentials.clone(),
     };
     content.credentials.sort_by(|a, b| a.name.cmp(&b.name));
-    let requested = request.units.iter().map(|(name, it)| (name, &*it.file));
+    let requested = request.units.iter().map(|(name, unit)| (name, &*unit.file));
     errors.extend(circles(requested).into_iter().map(PlanError::from));
     let limits = [
         limits::SET_UNITS.check(content.units.len()),
@@ -241,8 +244,8 @@ fn credential_versions(
 ) -> BTreeMap<&str, &str> {
     let present = credentials.iter();
     present
-        .filter(|it| it.action != CredentialAction::Delete)
-        .map(|it| (it.name.as_str(), it.version.as_str()))
+        .filter(|credential| credential.action != CredentialAction::Delete)
+        .map(|credential| (credential.name.as_str(), credential.version.as_str()))
         .collect()
 }
 
@@ -250,7 +253,7 @@ fn has_changes(content: &Content) -> bool {
     let mut actions = content.units.iter().map(|unit| unit.action);
     let mut credentials = content.credentials.iter();
     actions.any(|action| action.is_change() || action.is_removal())
-        || credentials.any(|it| it.action != CredentialAction::Unchanged)
+        || credentials.any(|credential| credential.action != CredentialAction::Unchanged)
 }
 
 /// Whether a content changes nothing, and a return to `earlier` would lead to the same set.

@@ -37,7 +37,8 @@ pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &
     for unit in content.units.iter().filter(|unit| may_run(unit)) {
         let stored = cluster.units.get(&unit.name);
         let requirements = stored.and_then(|stored| stored.requirements.as_deref());
-        let found = requirements.and_then(|it| successors.of(&unit.name, &files[&unit.hash], it));
+        let found = requirements
+            .and_then(|requirements| successors.of(&unit.name, &files[&unit.hash], requirements));
         if let Some((group, unloads)) = found {
             let service = Rollout::service(&unit.name);
             let known = by_service.entry(service).or_insert((group, unloads));
@@ -66,14 +67,15 @@ impl<'a> Successors<'a> {
     fn new(content: &'a Content, files: &Files, cluster: &Cluster) -> Self {
         let mut successors = Successors::default();
         let launched = content.units.iter();
-        let launched = launched.filter(|it| it.is_present() && it.state == DesiredState::Launched);
+        let launched =
+            launched.filter(|unit| unit.is_present() && unit.state == DesiredState::Launched);
         for unit in launched {
             let (Some(group), Some(file)) = (unit.group, files.get(&unit.hash)) else {
                 continue;
             };
             let requirements = Requirements::from_unit_file(&unit.name, file);
             let stored = cluster.units.get(&unit.name);
-            let is_launched = stored.is_some_and(|it| it.desired == DesiredState::Launched);
+            let is_launched = stored.is_some_and(|stored| stored.desired == DesiredState::Launched);
             let before = unit.before.as_ref().filter(|_| is_launched);
             let previous = before.and_then(|before| files.get(&before.hash));
             let had = previous.map_or(Vec::new(), |file| {
@@ -106,9 +108,14 @@ impl<'a> Successors<'a> {
             let new_units = self.new_units.iter();
             new_units.filter(|(unit, _)| glob::matches(pattern, unit.as_str()))
         });
-        let conflicting = refusing.map(|it| *it.1).chain(refused.map(|it| it.1)).min();
+        let conflicting = refusing
+            .map(|(_, group)| *group)
+            .chain(refused.map(|(_, group)| *group))
+            .min();
         let resources = resources(name, file, its);
-        let needing = resources.iter().filter_map(|it| self.resources.get(it));
+        let needing = resources
+            .iter()
+            .filter_map(|resource| self.resources.get(resource));
         let first = needing.copied().chain(conflicting).min()?;
         Some((first, conflicting.is_some()))
     }

@@ -165,18 +165,23 @@ impl Request {
         let target = record.get(number).ok_or(UndoError::NotKept(number))?;
         let incomplete = || UndoError::Incomplete(number);
         let mut content = cluster.deployment_content(target).ok_or_else(incomplete)?;
-        let kept: BTreeMap<&str, &DeployedCredential> =
-            kept.iter().map(|it| (it.name.as_str(), it)).collect();
+        let kept: BTreeMap<&str, &DeployedCredential> = kept
+            .iter()
+            .map(|credential| (credential.name.as_str(), credential))
+            .collect();
         let mut units = BTreeMap::new();
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
             let file = with_kept_credentials(&stored.file, &kept);
             // as in a withdrawal: an old migration must not run on the new schema
             let is_old_job = Kind::of(&unit.name, &file) == Kind::Job { remains: false }
-                && cluster.units.get(&unit.name).is_some_and(|it| {
-                    it.hash != file.hash()
-                        && it.requirements.as_ref().is_none_or(|it| !it.global)
-                        && !is_due(cluster, record, target, it)
+                && cluster.units.get(&unit.name).is_some_and(|present| {
+                    present.hash != file.hash()
+                        && present
+                            .requirements
+                            .as_ref()
+                            .is_none_or(|requirements| !requirements.global)
+                        && !is_due(cluster, record, target, present)
                 });
             let state = if is_old_job {
                 unit.state.min(DesiredState::Loaded)
@@ -190,7 +195,7 @@ impl Request {
             units.insert(unit.name.clone(), desired);
         }
         let credentials = &mut content.credentials;
-        credentials.retain(|it| it.action != CredentialAction::Delete);
+        credentials.retain(|credential| credential.action != CredentialAction::Delete);
         for credential in credentials {
             if let Some(present) = kept.get(credential.name.as_str()) {
                 credential.clone_from(present);
@@ -219,12 +224,17 @@ fn with_kept_credentials(
     kept: &BTreeMap<&str, &DeployedCredential>,
 ) -> Arc<UnitFile> {
     let used = used_credentials(file);
-    if used.iter().all(|it| !kept.contains_key(it.name.as_str())) {
+    if used
+        .iter()
+        .all(|credential| !kept.contains_key(credential.name.as_str()))
+    {
         return Arc::clone(file);
     }
-    let versions = used.into_iter().filter_map(|it| {
-        let present = kept.get(it.name.as_str()).map(|it| it.version.clone());
-        Some((it.name, present.or(it.version)?))
+    let versions = used.into_iter().filter_map(|credential| {
+        let present = kept
+            .get(credential.name.as_str())
+            .map(|kept| kept.version.clone());
+        Some((credential.name, present.or(credential.version)?))
     });
     Arc::new(with_credential_versions(file, &versions.collect()))
 }
@@ -232,13 +242,19 @@ fn with_kept_credentials(
 /// The units that deployments after `number` have created, and the instances of such templates. Units
 /// that were adopted, and other instances that `fleetctl scale` has started, are not among them.
 fn later_units(cluster: &Cluster, record: &SetRecord, number: u64) -> BTreeSet<UnitName> {
-    let later = record.deployments.iter().filter(|it| it.number > number);
-    let units = later.filter_map(|it| cluster.deployment_content(it));
+    let later = record
+        .deployments
+        .iter()
+        .filter(|deployment| deployment.number > number);
+    let units = later.filter_map(|deployment| cluster.deployment_content(deployment));
     let units = units.flat_map(|content| content.units);
     let added = units.filter(|unit| unit.action == Action::Add);
     let added = BTreeSet::from_iter(added.map(|unit| unit.name));
     let is_later = |name: &&UnitName| {
-        added.contains(*name) || name.template().is_some_and(|it| added.contains(&it))
+        added.contains(*name)
+            || name
+                .template()
+                .is_some_and(|template| added.contains(&template))
     };
     cluster.units.keys().filter(is_later).cloned().collect()
 }
@@ -253,6 +269,8 @@ fn default_target(record: &SetRecord, present: &Deployment) -> Result<u64, UndoE
         return Ok(target);
     }
     let mut earlier = record.deployments.iter().skip(1);
-    let target = earlier.find(|it| has_succeeded(it)).map(|it| it.number);
+    let target = earlier
+        .find(|deployment| has_succeeded(deployment))
+        .map(|deployment| deployment.number);
     target.ok_or(UndoError::NoEarlier(present.number))
 }

@@ -25,11 +25,15 @@ pub(crate) fn continued(
         request.units.contains_key(name)
             || name
                 .template()
-                .is_some_and(|it| request.units.contains_key(&it))
+                .is_some_and(|template| request.units.contains_key(&template))
     };
-    for unit in content.units.iter().filter(|it| !is_mentioned(&it.name)) {
+    for unit in content
+        .units
+        .iter()
+        .filter(|unit| !is_mentioned(&unit.name))
+    {
         let group = deployment.group_of(unit);
-        let is_given_up = group.is_some_and(|it| is_doomed.get(it) == Some(&true));
+        let is_given_up = group.is_some_and(|group| is_doomed.get(group) == Some(&true));
         let state = group.map(|group| deployment.group_state(group));
         if unit.action.is_removal() {
             if deployment.removes(unit) {
@@ -56,9 +60,11 @@ pub(crate) fn continued(
     }
     let own: BTreeSet<&String> = request.own_credentials.iter().collect();
     let credentials = content.credentials.iter();
-    for credential in credentials.filter(|it| !own.contains(&it.name)) {
+    for credential in credentials.filter(|credential| !own.contains(&credential.name)) {
         if credential.action == CredentialAction::Set && deployment.failures.is_empty() {
-            merged.credentials.retain(|it| it.name != credential.name);
+            merged
+                .credentials
+                .retain(|other| other.name != credential.name);
             merged.credentials.push(credential.clone());
         }
     }

@@ -46,7 +46,7 @@ impl Edition {
         let mut numbers = version
             .trim_start_matches('v')
             .split('.')
-            .map(|it| it.parse::<u32>().ok());
+            .map(|number| number.parse::<u32>().ok());
         if (numbers.next().flatten(), numbers.next().flatten()) >= (Some(2), Some(8)) {
             Edition::Recent
         } else {

@@ -13,10 +13,13 @@ use crate::caddy::{Edition, resolver, status};
 /// The directives configure more than the handling of requests.
 pub fn own_handler(adapted: &Value) -> Result<Value, String> {
     let server = &adapted["apps"]["http"]["servers"]["srv0"];
-    let mut keys = server.as_object().into_iter().flat_map(|it| it.keys());
+    let mut keys = server
+        .as_object()
+        .into_iter()
+        .flat_map(|fields| fields.keys());
     if *adapted != json!({"apps": {"http": {"servers": {"srv0": server}}}})
         || server["listen"] != json!([":80"])
-        || keys.any(|it| !["listen", "routes", "errors"].contains(&it.as_str()))
+        || keys.any(|key| !["listen", "routes", "errors"].contains(&key.as_str()))
     {
         return Err(
             "only directives that handle requests can be used: no bind, log, tls or further site"
@@ -36,7 +39,7 @@ pub fn own_handler(adapted: &Value) -> Result<Value, String> {
 pub(crate) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, edition: Edition) {
     let is_in_cluster = |name: &Value| {
         name.as_str()
-            .is_some_and(|it| are_mentioned_in(it.as_bytes()))
+            .is_some_and(|name| are_mentioned_in(name.as_bytes()))
     };
     if handler
         .get("handler")
@@ -55,10 +58,10 @@ pub(crate) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, ed
         // the cluster's name server refuses all other names
         let upstreams = handler.get("upstreams").and_then(Value::as_array);
         if upstreams.map_or(is_dynamic, |all| {
-            all.iter().all(|it| is_in_cluster(&it["dial"]))
+            all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))
         }) && handler
             .pointer("/transport/protocol")
-            .is_none_or(|it| it == "http")
+            .is_none_or(|protocol| protocol == "http")
         {
             handler["transport"]["protocol"] = json!("http");
             handler["transport"]["resolver"] = resolver();

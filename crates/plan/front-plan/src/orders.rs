@@ -140,7 +140,7 @@ impl Orders {
         if self
             .certificate
             .as_ref()
-            .is_none_or(|it| it.pem != about.pem)
+            .is_none_or(|certificate| certificate.pem != about.pem)
         {
             return;
         }
@@ -160,7 +160,10 @@ impl Orders {
 
     fn needs_advice(&self, now: u64) -> bool {
         self.failures == 0
-            && self.certificate.as_ref().is_some_and(|it| it.expires > now)
+            && self
+                .certificate
+                .as_ref()
+                .is_some_and(|certificate| certificate.expires > now)
             && !(now + 1..=now + DAY).contains(&self.next_advice)
     }
 
@@ -168,7 +171,10 @@ impl Orders {
     fn is_obsolete(&self, now: u64) -> bool {
         self.recent(now).next().is_none()
             && self.postponed_until(now) <= now
-            && self.certificate.iter().all(|it| it.expires < now)
+            && self
+                .certificate
+                .iter()
+                .all(|certificate| certificate.expires < now)
     }
 
     fn due(&self, authority: &str, now: u64) -> u64 {
@@ -176,7 +182,10 @@ impl Orders {
             return now;
         }
         let last = self.attempts.last().map_or(0, |time| past(*time, now));
-        let is_renewal = self.certificate.as_ref().is_some_and(|it| it.expires > now);
+        let is_renewal = self
+            .certificate
+            .as_ref()
+            .is_some_and(|certificate| certificate.expires > now);
         let due = match self.failures {
             _ if self.requested => now,
             0 => self.renewal(last, now),
@@ -218,7 +227,7 @@ impl Orders {
         self.attempts
             .iter()
             .copied()
-            .filter(move |it| it.abs_diff(now) < HOUR)
+            .filter(move |time| time.abs_diff(now) < HOUR)
     }
 }
 
@@ -244,9 +253,9 @@ impl Front {
             .filter(|(_, time)| **time <= now)
             .map(|(host, _)| *host);
         let first = due.min_by_key(|host| {
-            orders
-                .get(*host)
-                .map_or((0, true), |it| (it.failures, it.certificate.is_none()))
+            orders.get(*host).map_or((0, true), |orders| {
+                (orders.failures, orders.certificate.is_none())
+            })
         });
         if let Some(host) = first {
             return Some((host, Task::Order));
@@ -269,15 +278,15 @@ impl Front {
         let mut reports = self
             .machines
             .iter()
-            .map(|it| self.records.reports.get(it.as_str()));
-        reports.clone().all(|it| it.is_some())
-            && reports.any(|it| it.is_some_and(|it| it.problem.is_empty()))
+            .map(|id| self.records.reports.get(id.as_str()));
+        reports.clone().all(|report| report.is_some())
+            && reports.any(|report| report.is_some_and(|report| report.problem.is_empty()))
     }
 
     /// When the next order is due, for each host name that needs certificates.
     pub(crate) fn schedule(&self, now: u64) -> BTreeMap<&str, u64> {
         let orders = &self.records.orders;
-        let mut attempts = Vec::from_iter(orders.values().flat_map(|it| it.recent(now)));
+        let mut attempts = Vec::from_iter(orders.values().flat_map(|orders| orders.recent(now)));
         attempts.sort_unstable();
         let [first, retry] =
             [PER_HOUR, RETRIES_PER_HOUR].map(|limit| below_limit(attempts.iter().copied(), limit));

@@ -111,7 +111,9 @@ impl Records {
 
     /// Whether the front is to run.
     pub fn is_enabled(&self) -> bool {
-        self.settings.as_ref().is_some_and(|it| it.enabled)
+        self.settings
+            .as_ref()
+            .is_some_and(|settings| settings.enabled)
     }
 }
 
@@ -121,5 +123,5 @@ fn decode<T: DeserializeOwned>(value: Option<&[u8]>) -> Option<T> {
 
 fn set<T: DeserializeOwned>(map: &mut BTreeMap<String, T>, key: &str, value: Option<&[u8]>) {
     map.remove(key);
-    map.extend(decode(value).map(|it| (key.to_owned(), it)));
+    map.extend(decode(value).map(|record| (key.to_owned(), record)));
 }

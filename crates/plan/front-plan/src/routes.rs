@@ -97,7 +97,7 @@ impl Instance {
                 machine: machine.id.clone(),
                 addresses: match &unit.addresses[..] {
                     [] => machine_addresses(cluster, machine),
-                    own => own.iter().map(|it| it.ip()).collect(),
+                    own => own.iter().map(|address| address.ip()).collect(),
                 },
                 port,
                 stops_soon: availability != Availability::Ready,
@@ -142,7 +142,7 @@ impl Routes {
             answer
                 .current_sites
                 .as_ref()
-                .is_some_and(|it| *it != sites.version)
+                .is_some_and(|version| *version != sites.version)
         };
         let (routes, end) = match evidence {
             // this front may lack an access rule, so its routes run out

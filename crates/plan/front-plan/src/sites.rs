@@ -80,15 +80,15 @@ impl Front {
         let settings = records.settings.clone().unwrap_or_default();
         let constraint = Expression::parse(&settings.machines).ok();
         let (machines, others) = cluster.machines.keys().cloned().partition(|id| {
-            let it = &cluster.machines[id];
+            let machine = &cluster.machines[id];
             settings.enabled
-                && !it.witness
+                && !machine.witness
                 && constraint
                     .iter()
-                    .all(|rule| rule.matches(&cluster.effective_metadata(it)))
+                    .all(|rule| rule.matches(&cluster.effective_metadata(machine)))
         });
         let mut hosts =
-            BTreeMap::from_iter(records.sites.keys().map(|it| (it.clone(), Vec::new())));
+            BTreeMap::from_iter(records.sites.keys().map(|host| (host.clone(), Vec::new())));
         let mut routing = BTreeMap::new();
         for (domain, units) in cluster.domains() {
             let mut wishes = units
@@ -96,8 +96,8 @@ impl Front {
                 .filter_map(|unit| Some(cluster.units.get(*unit)?.requirements.as_ref()?.routing));
             routing.extend(
                 wishes
-                    .find(|it| *it != Routing::default())
-                    .map(|it| (domain.to_string(), it)),
+                    .find(|wish| *wish != Routing::default())
+                    .map(|wish| (domain.to_string(), wish)),
             );
             hosts
                 .entry(domain.host().to_owned())
@@ -133,7 +133,7 @@ impl Front {
     /// A digest of all that Caddy's configuration depends on.
     pub fn version(&self) -> String {
         let sites = self.hosts.iter().map(|(host, domains)| {
-            let directives = self.records.sites.get(host).map(|it| &it.directives);
+            let directives = self.records.sites.get(host).map(|site| &site.directives);
             (
                 host,
                 Vec::from_iter(domains.iter().map(Domain::to_string)),
@@ -181,12 +181,16 @@ impl Front {
             version: self.version(),
             settings: self.settings.clone(),
             hosts: hosts.collect(),
-            machines: self.instances.iter().map(|it| it.machine.clone()).collect(),
+            machines: self
+                .instances
+                .iter()
+                .map(|instance| instance.machine.clone())
+                .collect(),
             thumbprint: self
                 .records
                 .account
                 .as_ref()
-                .map(|it| it.thumbprint.clone()),
+                .map(|account| account.thumbprint.clone()),
         }
     }
 
@@ -194,7 +198,7 @@ impl Front {
     pub(crate) fn is_secure(&self, host: &str) -> bool {
         self.hosts
             .get(host)
-            .is_some_and(|it| it.is_empty() || !it.iter().all(Domain::is_plain))
+            .is_some_and(|domains| domains.is_empty() || !domains.iter().all(Domain::is_plain))
     }
 
     pub(crate) fn own_certificate(&self, host: &str) -> Option<&Certificate> {

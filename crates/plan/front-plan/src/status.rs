@@ -19,39 +19,44 @@ impl Front {
         let machines = cluster
             .machines
             .values()
-            .filter(|it| self.machines.contains(&it.id))
+            .filter(|machine| self.machines.contains(&machine.id))
             .map(|machine| {
                 let report = self.records.reports.get(machine.id.as_str());
                 FrontMachine {
                     machine_id: machine.id.to_string(),
                     address: machine.address.clone(),
-                    changing: report.is_none_or(|it| it.version != version),
-                    problem: report.map(|it| it.problem.clone()).unwrap_or_default(),
+                    changing: report.is_none_or(|report| report.version != version),
+                    problem: report
+                        .map(|report| report.problem.clone())
+                        .unwrap_or_default(),
                 }
             });
         let copies = cluster
             .copies()
             .into_iter()
-            .filter(|it| it.availability.is_listed());
-        let ready = BTreeSet::from_iter(copies.map(|it| it.unit));
+            .filter(|copy| copy.availability.is_listed());
+        let ready = BTreeSet::from_iter(copies.map(|copy| copy.unit));
         let mut domains = cluster.domains();
-        let without_units = self.hosts.iter().filter(|it| it.1.is_empty());
-        domains
-            .extend(without_units.filter_map(|it| Some((Domain::parse(it.0)?, BTreeSet::new()))));
+        let without_units = self.hosts.iter().filter(|(_, domains)| domains.is_empty());
+        domains.extend(
+            without_units.filter_map(|(host, _)| Some((Domain::parse(host)?, BTreeSet::new()))),
+        );
         let schedule = self.schedule(now);
         let due = |domain: &Domain| schedule.get(domain.host()).copied();
         let domains = domains.iter().map(|(domain, units)| DomainStatus {
             url: domain.to_string(),
             set: units
                 .iter()
-                .find_map(|it| cluster.units.get(*it)?.set.as_deref())
+                .find_map(|unit| cluster.units.get(*unit)?.set.as_deref())
                 .unwrap_or_default()
                 .to_owned(),
             units: units
                 .iter()
-                .map(|it| (it.to_string(), ready.contains(it)))
+                .map(|unit| (unit.to_string(), ready.contains(unit)))
                 .collect(),
-            expires: self.certificate(domain.host()).map(|it| it.expires),
+            expires: self
+                .certificate(domain.host())
+                .map(|certificate| certificate.expires),
             next_order: due(domain),
             problem: self
                 .problem(domain.host(), due(domain), now)
@@ -68,8 +73,8 @@ impl Front {
         let mut reports = self
             .machines
             .iter()
-            .filter_map(|it| self.records.reports.get(it.as_str()));
-        if reports.any(|it| it.refused.contains(host)) {
+            .filter_map(|id| self.records.reports.get(id.as_str()));
+        if reports.any(|report| report.refused.contains(host)) {
             return Some("a Caddy refuses its directives or its certificate; see \"journalctl -u fleet\" on the front's machines".to_owned());
         }
         if let Some(own) = self.own_certificate(host) {
@@ -98,8 +103,8 @@ impl Front {
             ),
         };
         let orders = self.records.orders.get(host);
-        let Some(failed) = orders.filter(|it| !it.complaint.is_empty()) else {
-            return (wait > 0 && orders.is_none_or(|it| it.requested)).then(|| {
+        let Some(failed) = orders.filter(|orders| !orders.complaint.is_empty()) else {
+            return (wait > 0 && orders.is_none_or(|orders| orders.requested)).then(|| {
                 format!(
                     "the order of its certificate waits for the authority's hourly limits; {next}"
                 )

@@ -269,15 +269,15 @@ impl<'a> Instances<'a> {
             |it: &&&DeployedUnit| self.cluster.units.get(&it.name).is_some_and(is_instance);
         let launched = new.iter().chain(&old).filter(is_launched);
         let launched = BTreeSet::from_iter(launched.map(|it| it.name.instance()));
-        let between = new.iter().filter(|it| {
-            it.state == DesiredState::Launched && !launched.contains(&it.name.instance())
+        let between = new.iter().filter(|unit| {
+            unit.state == DesiredState::Launched && !launched.contains(&unit.name.instance())
         });
-        let between = between.filter(|it| {
+        let between = between.filter(|unit| {
             old.iter()
-                .any(|old| old.name.instance() == it.name.instance())
+                .any(|old| old.name.instance() == unit.name.instance())
         });
-        let between = between.map(|it| Instance {
-            unit: it.name.clone(),
+        let between = between.map(|unit| Instance {
+            unit: unit.name.clone(),
             machine: None,
             readiness: Readiness::Starting,
         });

@@ -22,7 +22,7 @@ pub(crate) fn let_jobs_end(
     let units = Vec::from_iter(on_machine);
     let timers = units
         .iter()
-        .filter(|it| it.0.name.unit_type() == UnitType::Timer);
+        .filter(|(unit, ..)| unit.name.unit_type() == UnitType::Timer);
     let of_timers = Vec::from_iter(timers.filter_map(|(.., kind)| kind.activated_unit()));
     let assigned = cluster.schedule.get(machine);
     for (unit, state, kind) in &units {

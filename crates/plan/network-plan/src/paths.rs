@@ -72,8 +72,8 @@ impl Paths {
     /// The state of the path to a member.
     pub fn to(&self, id: &MachineId) -> PathState {
         match self.0.get(id) {
-            Some(it) if it.unanswered > MAX_UNANSWERED => PathState::Broken,
-            Some(it) if it.has_answered => PathState::Working,
+            Some(path) if path.unanswered > MAX_UNANSWERED => PathState::Broken,
+            Some(path) if path.has_answered => PathState::Working,
             _ => PathState::Untested,
         }
     }

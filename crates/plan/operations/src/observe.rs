@@ -184,7 +184,7 @@ impl<'c> Observer<'c> {
         }
         let target = TargetUpdate::new(unit.hash, unit.hash);
         let verdict = self.judge_target(id, &target, None, settle_time);
-        let may_move = state.is_some_and(|it| it.activity().may_be_rescheduled());
+        let may_move = state.is_some_and(|state| state.activity().may_be_rescheduled());
         match (verdict, state.and_then(|state| state.ending.as_ref())) {
             (Verdict::Unsettled, _) => Verdict::Unsettled,
             // the outcome is that on the next machine
@@ -241,7 +241,10 @@ impl<'c> Observer<'c> {
         let is_running = self
             .states(&unit.name)
             .any(|(_, state)| kind.is_running_job(state.active_state(), by_timer));
-        let limit = unit.requirements.as_ref().and_then(|it| it.job_wait);
+        let limit = unit
+            .requirements
+            .as_ref()
+            .and_then(|requirements| requirements.job_wait);
         let limit = limit.map_or(Duration::MAX, Duration::from_secs);
         is_running && !self.has_waited(&unit.name, Wait::EndOfJob, limit)
     }

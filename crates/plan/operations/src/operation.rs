@@ -34,20 +34,27 @@ const MAX_KEPT: (usize, usize) = (100, 20_000);
 pub(crate) fn advance(observer: &mut Observer<'_>) -> Vec<Write> {
     let (cluster, now) = (observer.cluster, observer.now());
     let mut writes = drain::hasten_overdue(observer);
-    for operation in cluster.operations.values().filter(|it| it.is_running()) {
+    for operation in cluster
+        .operations
+        .values()
+        .filter(|operation| operation.is_running())
+    {
         match Source::of(cluster, operation) {
             Some(source) => writes.extend(source.advance(cluster, operation, now)),
             None => writes.extend(steps::advance(observer, operation).map(Write::from)),
         }
     }
-    let delete = |it| Write::from(Edit::default().of(it, RecordWrite::Delete));
+    let delete = |operation| Write::from(Edit::default().of(operation, RecordWrite::Delete));
     writes.extend(expired(cluster, now).into_iter().map(delete));
     writes
 }
 
 /// Cancels the operations that restored records show as running.
 pub(crate) fn abandon(cluster: &Cluster, now: Duration) -> Vec<Write> {
-    let running = cluster.operations.values().filter(|it| it.is_running());
+    let running = cluster
+        .operations
+        .values()
+        .filter(|operation| operation.is_running());
     let cancel = |mut operation: Operation| {
         operation.cancel("the cluster's records were restored".to_owned(), now);
         Edit::default().putting(&operation).into()
@@ -73,7 +80,7 @@ pub fn present_steps<'a>(cluster: &Cluster, operation: &'a Operation) -> Cow<'a,
 /// Why it is too late.
 pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(), &'static str> {
     match Source::of(cluster, operation) {
-        Some(Source::Deployment(it)) if !it.may_be_cancelled() => {
+        Some(Source::Deployment(deployment)) if !deployment.may_be_cancelled() => {
             Err("it is replacing data or removing units; another apply or undo replaces it")
         }
         _ => steps::check_cancellable(cluster, operation),
@@ -85,18 +92,23 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let latest = cluster
         .operations
         .values()
-        .map(|it| it.number)
+        .map(|operation| operation.number)
         .max()
-        .filter(|it| *it > 0);
-    let mut ended = Vec::from_iter(cluster.operations.values().filter(|it| !it.is_running()));
-    ended.sort_by_key(|it| Reverse((it.revision, it.number)));
+        .filter(|number| *number > 0);
+    let mut ended = Vec::from_iter(
+        cluster
+            .operations
+            .values()
+            .filter(|operation| !operation.is_running()),
+    );
+    ended.sort_by_key(|operation| Reverse((operation.revision, operation.number)));
     let (mut count, mut steps, mut named) = (0, 0, BTreeSet::new());
-    ended.retain(|it| {
-        let is_named = it.kind.is_named_by_subject() && named.insert(&it.subject);
+    ended.retain(|operation| {
+        let is_named = operation.kind.is_named_by_subject() && named.insert(&operation.subject);
         let has_room = count < MAX_KEPT.0 && steps < MAX_KEPT.1;
-        (count, steps) = (count + 1, steps + it.steps.len());
-        let is_recent = now.saturating_sub(it.since) < RETENTION;
-        Some(it.number) != latest && !(is_recent && (has_room || is_named))
+        (count, steps) = (count + 1, steps + operation.steps.len());
+        let is_recent = now.saturating_sub(operation.since) < RETENTION;
+        Some(operation.number) != latest && !(is_recent && (has_room || is_named))
     });
     ended
 }

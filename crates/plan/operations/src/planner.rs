@@ -80,7 +80,7 @@ impl Planner {
                 writes.extend(
                     plan.steps
                         .into_iter()
-                        .map(|it| Write::Deployment(it.into())),
+                        .map(|step| Write::Deployment(step.into())),
                 );
                 plan.replan_at
             }

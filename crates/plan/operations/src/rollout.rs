@@ -90,8 +90,13 @@ impl RolloutPlanner {
                 &services,
             ));
         }
-        let ended = cluster.rollouts.iter().filter(|(_, it)| !it.is_active());
-        steps.extend(ended.filter_map(|(service, it)| delete_unused(cluster, service, it)));
+        let ended = cluster
+            .rollouts
+            .iter()
+            .filter(|(_, rollout)| !rollout.is_active());
+        steps.extend(
+            ended.filter_map(|(service, rollout)| delete_unused(cluster, service, rollout)),
+        );
         RolloutPlan {
             steps,
             stand_ins: stand_in::converge(&observer, &stand_ins),
@@ -133,7 +138,7 @@ fn plan_together(
     let is_recorded = services.len() == 1
         || updates
             .iter()
-            .all(|it| it.rollout.targets == it.previous.targets);
+            .all(|update| update.rollout.targets == update.previous.targets);
     let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
     for update in &mut updates {
         // a request that came after the failure waits until the others have returned
@@ -147,9 +152,15 @@ fn plan_together(
             .iter()
             .all(|update| services.len() == 1 || update.is_withdrawal_stored() || update.is_new()),
         // a paused rollout may wait for the end of one that is tied to it
-        None => updates.iter().all(|it| it.is_updated() || it.is_paused()),
+        None => updates
+            .iter()
+            .all(|update| update.is_updated() || update.is_paused()),
     };
-    if may_end && updates.iter().all(|it| it.is_without_stand_in(observer)) {
+    if may_end
+        && updates
+            .iter()
+            .all(|update| update.is_without_stand_in(observer))
+    {
         updates.iter_mut().for_each(Step::finish);
     }
     updates.into_iter().filter_map(Step::into_step).collect()

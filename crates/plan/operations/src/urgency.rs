@@ -16,15 +16,18 @@ pub(crate) fn is_locked_out(cluster: &Cluster, unit: &UnitName, from: Hash, to: 
     let file = cluster.files.get(&to).filter(|_| !needed.is_empty());
     let servers = file
         .into_iter()
-        .flat_map(|it| UpdatePolicy::servers(unit, &it.file));
+        .flat_map(|record| UpdatePolicy::servers(unit, &record.file));
     servers
-        .filter_map(|it| cluster.units.get(it.as_str()))
+        .filter_map(|name| cluster.units.get(name.as_str()))
         .any(|server| {
             let since = |hash| new_values(cluster, hash, server.hash);
-            let previous = server.versions.as_ref().and_then(|it| it.earlier.first());
-            previous.is_some_and(|it| !since(it.hash).is_disjoint(&needed))
+            let previous = server
+                .versions
+                .as_ref()
+                .and_then(|versions| versions.earlier.first());
+            previous.is_some_and(|version| !since(version.hash).is_disjoint(&needed))
                 || version_before_deployment(cluster, server)
-                    .is_some_and(|it| !since(it).is_empty())
+                    .is_some_and(|hash| !since(hash).is_empty())
         })
 }
 
@@ -39,12 +42,14 @@ fn new_values(cluster: &Cluster, from: Hash, to: Hash) -> BTreeSet<(String, Opti
         cluster
             .files
             .get(&hash)
-            .map_or(Vec::new(), |it| used_credentials(&it.file))
+            .map_or(Vec::new(), |record| used_credentials(&record.file))
     };
     let (old, new) = (used(from), used(to).into_iter());
     let changed = new.filter(|new| {
         old.iter()
             .any(|old| old.name == new.name && old.version != new.version)
     });
-    changed.map(|it| (it.name, it.version)).collect()
+    changed
+        .map(|credential| (credential.name, credential.version))
+        .collect()
 }

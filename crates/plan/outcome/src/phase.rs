@@ -222,7 +222,9 @@ mod tests {
     }
 
     fn phase(goal: Goal, hash: Option<&str>, status: &UnitStatus) -> Phase {
-        let words = |it: crate::Reason| it.describe(|it| format!("{:.8}.../{}", it.id, it.address));
+        let words = |reason: crate::Reason| {
+            reason.describe(|machine| format!("{:.8}.../{}", machine.id, machine.address))
+        };
         match super::phase(goal, hash, status) {
             super::Phase::Reached => Phase::Reached,
             super::Phase::ProbablyReached => Phase::ProbablyReached,

@@ -55,10 +55,10 @@ fn fault(source: &Host, target: &Host) -> Option<Fault> {
         format!("the cluster's port at {}", target.member),
         seen.members.get(&target.id),
     );
-    let echo = target.echo().map(|it| {
+    let echo = target.echo().map(|address| {
         (
-            format!("the ports for units at {}", it.ip()),
-            seen.ports.get(&it),
+            format!("the ports for units at {}", address.ip()),
+            seen.ports.get(&address),
         )
     });
     let units = target.units.iter().filter(|(it, _)| target.reaches(**it));

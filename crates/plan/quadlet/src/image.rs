@@ -108,9 +108,9 @@ impl Quadlet {
             .filter(|it| it.starts_with("localhost/"))?;
         let spec = UnitSpec::new(unit, &self.file);
         let mut storage = self.uses();
-        storage.retain(|it| {
+        storage.retain(|used| {
             matches!(
-                it.name.kind,
+                used.name.kind,
                 QuadletKind::Volume | QuadletKind::Network | QuadletKind::Pod
             )
         });
@@ -119,8 +119,9 @@ impl Quadlet {
             && self.value("GlobalArgs").is_none()
             && self.value("Pull") != Some("never")
             && self.file.values("Service", "ExecStartPre").next().is_none()
-            && earlier.all(|it| {
-                it.as_str().starts_with("network") || storage.iter().any(|used| used.service == *it)
+            && earlier.all(|dependency| {
+                dependency.as_str().starts_with("network")
+                    || storage.iter().any(|used| used.service == *dependency)
             });
         self.image_named(name, unit).filter(|_| is_ready)
     }
@@ -134,8 +135,8 @@ impl Quadlet {
         // root's files are where a user's podman had them
         let expand = |text: &str| {
             let parts = text.split("%%").map(|it| expand_specifiers(it, unit));
-            let parts = parts.map(|it| {
-                it.replace("%h", "/root")
+            let parts = parts.map(|part| {
+                part.replace("%h", "/root")
                     .replace("%t", "/run")
                     .replace("%E", "/etc")
             });

@@ -210,8 +210,10 @@ impl<'a> Source<'a> {
         let section = self.quadlet.kind().section();
         let is_variable = |port: &&str| port.contains(['%', '$']);
         let ports = self.quadlet.values("PublishPort");
-        self.options.retain(|it| {
-            it.section != section || it.name != "PublishPort" || !is_variable(&&*it.value)
+        self.options.retain(|option| {
+            option.section != section
+                || option.name != "PublishPort"
+                || !is_variable(&&*option.value)
         });
         for port in ports.into_iter().filter(is_variable) {
             // systemd replaces a variable within a word only if it has braces

@@ -105,8 +105,8 @@ impl Invocation {
                 attached.or_else(|| Some(arguments.next_if(|it| !it.starts_with('-'))?.as_str()));
             let long = OPTIONS
                 .iter()
-                .find(|it| it.1 == name)
-                .map(|it| it.0.to_owned());
+                .find(|(_, short, ..)| *short == name)
+                .map(|(long, ..)| (*long).to_owned());
             options.extend(value.map(|it| (long.unwrap_or(name), it.to_owned())));
         }
         Invocation(options)
@@ -122,8 +122,8 @@ impl Invocation {
     /// The values of an option.
     pub fn values(&self, option: &str) -> impl Iterator<Item = &str> {
         self.options()
-            .filter(move |it| it.0 == option)
-            .map(|it| it.1)
+            .filter(move |(name, _)| *name == option)
+            .map(|(_, value)| value)
     }
 }
 
@@ -132,7 +132,7 @@ fn split_option(word: &str) -> Option<(String, Option<&str>)> {
     if word.starts_with("--") {
         let (name, value) = word
             .split_once('=')
-            .map_or((word, None), |it| (it.0, Some(it.1)));
+            .map_or((word, None), |(name, value)| (name, Some(value)));
         return SWITCHES
             .split(' ')
             .all(|it| it != name)

@@ -16,7 +16,9 @@ impl Quadlet {
         let mut paths = BTreeSet::new();
         for manifest in manifests {
             let directory = match self.value("SetWorkingDirectory") {
-                Some("yaml") => manifest.rsplit_once('/').map_or(".", |it| it.0),
+                Some("yaml") => manifest
+                    .rsplit_once('/')
+                    .map_or(".", |(directory, _)| directory),
                 Some("unit") => ".",
                 _ => continue,
             };

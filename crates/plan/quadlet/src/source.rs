@@ -172,10 +172,13 @@ impl Quadlet {
             .value("Image")
             .filter(|_| self.kind() != QuadletKind::Image);
         let named = self.networks().into_iter().chain(image);
-        let mounted = self.mounts().into_iter().filter_map(|it| match it.source {
-            MountSource::Quadlet(name) => Some(name),
-            _ => None,
-        });
+        let mounted = self
+            .mounts()
+            .into_iter()
+            .filter_map(|mount| match mount.source {
+                MountSource::Quadlet(name) => Some(name),
+                _ => None,
+            });
         let named = named.filter_map(QuadletName::parse);
         let mut names = Vec::from_iter(named.chain(mounted).chain(self.pod()));
         names.sort();
@@ -199,10 +202,13 @@ impl Quadlet {
 
     /// The credentials that its own section names: its secrets, and paths such as `%d/app.env`.
     pub fn credentials(&self) -> Vec<String> {
-        let mounted = self.mounts().into_iter().filter_map(|it| match it.source {
-            MountSource::Path(path) => Some(path),
-            _ => None,
-        });
+        let mounted = self
+            .mounts()
+            .into_iter()
+            .filter_map(|mount| match mount.source {
+                MountSource::Path(path) => Some(path),
+                _ => None,
+            });
         let paths = self.words("EnvironmentFile").into_iter().chain(mounted);
         let names = paths.filter_map(|path| Some(path.strip_prefix("%d/")?.to_owned()));
         let names = names.filter(|name| is_credential_name(name));
@@ -226,7 +232,10 @@ impl Quadlet {
     pub(crate) fn build_context(&self) -> Option<String> {
         let context = match self.value("SetWorkingDirectory")? {
             "unit" => ".",
-            "file" => self.value("File")?.rsplit_once('/').map_or(".", |it| it.0),
+            "file" => self
+                .value("File")?
+                .rsplit_once('/')
+                .map_or(".", |(directory, _)| directory),
             path => path,
         };
         Some(context.to_owned()).filter(|it| !it.is_empty())
@@ -262,9 +271,10 @@ pub(crate) fn name_option(kind: QuadletKind) -> &'static str {
 /// The name in `NAME,type=env` or `source=NAME,type=env`, if a credential can have it.
 pub(crate) fn secret_name(secret: &str) -> Option<&str> {
     let mut fields = secret.split(',');
-    let name = fields.find_map(|it| {
-        it.strip_prefix("source=")
-            .or((!it.contains('=')).then_some(it))
+    let name = fields.find_map(|field| {
+        field
+            .strip_prefix("source=")
+            .or((!field.contains('=')).then_some(field))
     });
     name.filter(|name| is_credential_name(name))
 }

@@ -28,7 +28,11 @@ impl Pass<'_> {
         // those that are not ready lose nothing, and the others then wait for them
         restarts.sort_by_cached_key(|&(unit, machine, _)| {
             let (name, id) = (&units[unit].name, &machines[machine].id);
-            let state = self.cluster.unit_states.get(name).and_then(|it| it.get(id));
+            let state = self
+                .cluster
+                .unit_states
+                .get(name)
+                .and_then(|states| states.get(id));
             (state.is_some_and(UnitState::is_ready), name, id)
         });
         for (unit, machine, cause) in restarts {
@@ -70,7 +74,7 @@ impl Pass<'_> {
         // it may need the port or the memory of a unit that it replaces
         let mut waiting = self.waits.range((machine, 0)..=(machine, UnitKey::MAX));
         if waiting.any(|(&(_, other), _)| self.snapshot.replaces(unit, other))
-            && present.is_none_or(|it| it.desired != DesiredState::Launched)
+            && present.is_none_or(|assignment| assignment.desired != DesiredState::Launched)
         {
             next.desired = DesiredState::Loaded;
         }
@@ -80,7 +84,9 @@ impl Pass<'_> {
     fn restart_cause(&self, unit: UnitKey, machine: MachineKey) -> Option<Cause<'static>> {
         let present = self.snapshot.units[unit].assignment(machine)?;
         let next = self.admitted_assignment(unit, machine)?;
-        if next.order != present.order && next.order.is_some_and(|it| it.verb == Verb::Restart) {
+        if next.order != present.order
+            && next.order.is_some_and(|order| order.verb == Verb::Restart)
+        {
             return Some(Cause::Restart);
         }
         let file = |hash| Some(&*self.cluster.files.get(&hash)?.file);
@@ -123,7 +129,7 @@ impl Pass<'_> {
                 Some(_) => next.order != present.order,
                 None => next.hash != present.hash,
             };
-            is_its_change && target.is_some_and(|it| it.state.is_on_trial())
+            is_its_change && target.is_some_and(|target| target.state.is_on_trial())
         });
         let is_stopped = next.desired < present.desired;
         if self.ignores_gate || has_had_turn || is_stopped || !host.is_member() || host.is_leaving()
@@ -134,7 +140,7 @@ impl Pass<'_> {
             Cause::Eviction => reachable([unit], |unit| {
                 let others = host.recorded_units.iter().copied();
                 others
-                    .filter(move |&it| snapshot.follows(it, unit))
+                    .filter(move |&other| snapshot.follows(other, unit))
                     .chain(snapshot.sharers(unit))
             }),
             _ => [unit].into(),
@@ -143,11 +149,11 @@ impl Pass<'_> {
         let moved = |name: &UnitName| {
             let unit = units
                 .find(name.as_str())
-                .filter(|&it| !units[it].is_global())?;
+                .filter(|&key| !units[key].is_global())?;
             let machine = self.placements.machine_of(unit)?;
             (units[unit].target != Some(machine)).then_some(Readiness::Starting)
         };
-        let names = Vec::from_iter(group.into_iter().map(|it| &units[it].name));
+        let names = Vec::from_iter(group.into_iter().map(|key| &units[key].name));
         self.turns
             .admit(
                 Gate::with_plan(self.cluster, &moved),

@@ -188,8 +188,10 @@ impl Cache {
                 Some(machine) => {
                     self.work.machines.insert(machine);
                     let states = cluster.unit_states.get(&self.snapshot.units[unit].name);
-                    let state = states.and_then(|it| it.get(&self.snapshot.machines[machine].id));
-                    running_apart.extend(state.filter(|it| it.active == "active").map(|_| unit));
+                    let state =
+                        states.and_then(|states| states.get(&self.snapshot.machines[machine].id));
+                    running_apart
+                        .extend(state.filter(|state| state.active == "active").map(|_| unit));
                 }
                 None => self.look_for_machines(unit),
             }

@@ -141,7 +141,7 @@ impl Pass<'_> {
         let snapshot = self.snapshot;
         for machine in snapshot.machines.members() {
             let member = snapshot.machines[machine].member.as_ref();
-            let Some(member) = member.filter(|it| !it.unusable_addresses.is_empty()) else {
+            let Some(member) = member.filter(|member| !member.unusable_addresses.is_empty()) else {
                 continue;
             };
             let refusal = |&unit: &UnitKey| {
@@ -249,7 +249,7 @@ impl Pass<'_> {
                 }
                 let moving = group
                     .iter()
-                    .filter(|&&it| !snapshot.waits_for_job(it, &group));
+                    .filter(|&&key| !snapshot.waits_for_job(key, &group));
                 remaining = remaining.saturating_sub(moving.count());
             }
         }
@@ -318,7 +318,7 @@ impl View<'_> {
         let planned = |name: &UnitName| {
             let unit = units
                 .find(name.as_str())
-                .filter(|&it| !units[it].is_global())?;
+                .filter(|&key| !units[key].is_global())?;
             match self.placements.machine_of(unit) {
                 machine if machine == units[unit].target => None,
                 Some(_) => Some(Readiness::Starting),
@@ -336,7 +336,10 @@ impl View<'_> {
     pub(crate) fn is_rescheduling(self, unit: UnitKey, machine: MachineKey) -> bool {
         let snapshot = self.snapshot;
         if !self.placements.is_on(unit, machine) {
-            let mut others = snapshot.machines.members().filter(|&it| it != machine);
+            let mut others = snapshot
+                .machines
+                .members()
+                .filter(|&other| other != machine);
             return others.any(|other| self.check(unit, other).is_ok());
         }
         if self.next_attempt(unit).is_some()
@@ -357,7 +360,7 @@ impl View<'_> {
     fn leaves_after_failure(self, unit: UnitKey, machine: MachineKey) -> bool {
         let requirements = self.snapshot.units[unit].requirements();
         self.snapshot.failing_units.contains(&unit)
-            && (requirements.is_some_and(|it| it.reschedule_after.is_some())
+            && (requirements.is_some_and(|requirements| requirements.reschedule_after.is_some())
                 || self.affinity_group_of(unit, machine).len() == 1)
     }
 

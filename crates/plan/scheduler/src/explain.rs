@@ -72,7 +72,8 @@ impl Explainer {
         let snapshot = &self.cache.snapshot;
         let unit = find_unit(snapshot, unit)?;
         let mut waits = self.cache.waits.iter();
-        let found = waits.find(|&(&(_, it), _)| it == unit || snapshot.replaces(unit, it));
+        let found =
+            waits.find(|&(&(_, waiting), _)| waiting == unit || snapshot.replaces(unit, waiting));
         found.map(|(_, wait)| wait)
     }
 
@@ -87,7 +88,9 @@ impl Explainer {
                 view.may_stop(cluster, &self.cache.turns, &group, machine, Cause::Drain)
                 && view.drain_blocker(&group, machine).is_none()
             {
-                let names = group.iter().map(|&it| view.snapshot.units[it].name.clone());
+                let names = group
+                    .iter()
+                    .map(|&key| view.snapshot.units[key].name.clone());
                 waits.extend(names.map(|name| (name, wait.clone())));
             }
         }

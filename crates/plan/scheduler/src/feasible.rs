@@ -59,7 +59,7 @@ impl<'a> View<'a> {
     pub(crate) fn check_identity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
         let id = &self.snapshot.machines[machine].id;
-        match requirements.and_then(|it| it.other_machine_id(id)) {
+        match requirements.and_then(|requirements| requirements.other_machine_id(id)) {
             Some(required) => Err(Refusal::MachineIdMismatch(required.clone())),
             None => Ok(()),
         }
@@ -74,13 +74,13 @@ impl<'a> View<'a> {
     ) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
         let member = self.snapshot.machines[machine].member.as_ref();
-        if requirements.is_some_and(|it| it.files.is_some())
-            && member.is_some_and(|it| !it.protocols.include(protocol::FILES))
+        if requirements.is_some_and(|requirements| requirements.files.is_some())
+            && member.is_some_and(|member| !member.protocols.include(protocol::FILES))
         {
             return Err(Refusal::UnsupportedOption(FILES));
         }
         if self.snapshot.machines[machine].is_witness()
-            && requirements.is_none_or(|it| it.machine_id.is_none())
+            && requirements.is_none_or(|requirements| requirements.machine_id.is_none())
         {
             return Err(Refusal::Witness);
         }
@@ -159,7 +159,7 @@ impl<'a> View<'a> {
         if !machine.unwritable_units.is_empty() {
             return Err(Refusal::UnitFilesUnwritable);
         }
-        if let Some(problem) = member.and_then(|it| it.network_problem.as_ref())
+        if let Some(problem) = member.and_then(|member| member.network_problem.as_ref())
             && !has_its_data
         {
             return Err(Refusal::NetworkBroken(problem.clone()));

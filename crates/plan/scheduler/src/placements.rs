@@ -115,7 +115,11 @@ impl Placements {
         }
         let weight = load_of(snapshot, unit, machine);
         let usage = &mut self.usage[machine];
-        for port in spec.requirements.iter().flat_map(|it| &it.ports) {
+        for port in spec
+            .requirements
+            .iter()
+            .flat_map(|requirements| &requirements.ports)
+        {
             if change > 0 {
                 usage.ports.insert((port.number, unit));
             } else {

@@ -22,7 +22,8 @@ impl View<'_> {
     pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
         let (units, from) = (&self.snapshot.units, self.placements.machine_of(unit)?);
         let cordon = self.snapshot.machines[from].cordon();
-        let must_leave = cordon.is_some_and(|it| it.drain.is_some() && it.grace.is_zero());
+        let must_leave =
+            cordon.is_some_and(|cordon| cordon.drain.is_some() && cordon.grace.is_zero());
         let mut tried = units[unit].failed_attempts.keys();
         let may_try = must_leave
             && self.is_port_taken(unit, to)
@@ -51,7 +52,7 @@ impl View<'_> {
         }
         let holder = self
             .port_holders(unit, from)
-            .map(|it| &units[it].name)
+            .map(|key| &units[key].name)
             .min()?;
         let group = self.affinity_group_of(unit, from);
         let mut former = units[unit].ran_on.iter().filter_map(|id| machines.find(id));
@@ -72,7 +73,7 @@ impl View<'_> {
                 .flat_map(move |port| self.placements.units_with_port(machine, port.number))
                 .filter(move |&other| {
                     let theirs = units[other].requirements();
-                    other != unit && theirs.is_some_and(|it| own.may_share_address(it))
+                    other != unit && theirs.is_some_and(|theirs| own.may_share_address(theirs))
                 })
         })
     }

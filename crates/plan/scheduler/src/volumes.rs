@@ -13,7 +13,9 @@ use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 
 impl Snapshot {
     fn volumes_of(&self, unit: UnitKey) -> Option<&Volumes> {
-        let requirements = self.units[unit].requirements().filter(|it| !it.global)?;
+        let requirements = self.units[unit]
+            .requirements()
+            .filter(|requirements| !requirements.global)?;
         requirements.volumes.as_deref()
     }
 
@@ -26,7 +28,7 @@ impl Snapshot {
         let volumes = self
             .volumes_of(unit)
             .filter(|_| !index.managed_units.is_empty());
-        let names = volumes.into_iter().flat_map(|it| &it.names);
+        let names = volumes.into_iter().flat_map(|volumes| &volumes.names);
         let users = names.filter_map(|name| index.users.get_key_value(name));
         users.filter(|(_, users)| !users.is_disjoint(&index.managed_units))
     }
@@ -46,15 +48,17 @@ impl Snapshot {
     pub(crate) fn holds_volumes(&self, unit: UnitKey, machine: MachineKey) -> bool {
         self.managed_volumes(unit).all(|(name, _)| {
             let record = self.volumes.records.managed(name);
-            record.is_some_and(|it| it.machine == self.machines[machine].id && !it.lost)
+            record.is_some_and(|record| record.machine == self.machines[machine].id && !record.lost)
         })
     }
 
     /// Whether a holder can send its volume. One that shuts down has time only for the rest of a replica.
     fn can_send(&self, record: &VolumeRecord, mode: VolumeMode) -> bool {
         let machine = self.machines.find(&record.machine).filter(|_| !record.lost);
-        let machine = machine.map(|it| &self.machines[it]);
-        machine.is_some_and(|it| it.is_member() && (!it.is_leaving() || mode.size().is_some()))
+        let machine = machine.map(|key| &self.machines[key]);
+        machine.is_some_and(|machine| {
+            machine.is_member() && (!machine.is_leaving() || mode.size().is_some())
+        })
     }
 
     /// The machines with data of a volume on which the unit can start without a full copy.
@@ -76,7 +80,7 @@ impl Snapshot {
     pub(crate) fn is_source(&self, unit: UnitKey, machine: MachineKey) -> bool {
         let mode = self
             .volumes_of(unit)
-            .map_or(VolumeMode::Local, |it| it.mode);
+            .map_or(VolumeMode::Local, |volumes| volumes.mode);
         let mut volumes = self.managed_volumes(unit);
         volumes.any(|(name, _)| {
             self.sources(name, mode)
@@ -86,20 +90,25 @@ impl Snapshot {
 
     /// The best members that have data of a unit or, if it has none, of the units that follow it.
     pub(crate) fn machines_with_data(&self, unit: UnitKey) -> Vec<MachineKey> {
-        let patterns = self.units[unit].spec.iter().flat_map(|it| &it.matched_by);
-        let followers = patterns.flat_map(|&it| &self.patterns[it].followers);
+        let patterns = self.units[unit]
+            .spec
+            .iter()
+            .flat_map(|spec| &spec.matched_by);
+        let followers = patterns.flat_map(|&pattern| &self.patterns[pattern].followers);
         let followers = self.units.sorted_by_name(followers.copied());
         let volumes = [unit]
             .into_iter()
             .chain(followers)
-            .filter_map(|it| self.volumes_of(it));
-        let is_own = |it: &&Volumes| it.mode.is_managed() || !it.is_common_to_instances;
+            .filter_map(|key| self.volumes_of(key));
+        let is_own =
+            |volumes: &&Volumes| volumes.mode.is_managed() || !volumes.is_common_to_instances;
         let mut sources = volumes
-            .filter(|it| is_own(it) && it.mode != VolumeMode::Scratch)
-            .flat_map(|it| {
-                it.names
+            .filter(|volumes| is_own(volumes) && volumes.mode != VolumeMode::Scratch)
+            .flat_map(|volumes| {
+                volumes
+                    .names
                     .iter()
-                    .map(|name| (name, self.sources(name, it.mode)))
+                    .map(|name| (name, self.sources(name, volumes.mode)))
             })
             .filter(|(_, ids)| !ids.is_empty());
         let Some((first, mut ids)) = sources.next() else {
@@ -115,13 +124,13 @@ impl Snapshot {
         let able = Vec::from_iter(ids.iter().copied().filter(could_run));
         let newest = self.volumes.records.newest_replicas(first);
         for better in sources.map(|(_, ids)| ids).chain([able, newest]) {
-            if ids.iter().any(|it| better.contains(it)) {
-                ids.retain(|it| better.contains(it));
+            if ids.iter().any(|id| better.contains(id)) {
+                ids.retain(|id| better.contains(id));
             }
         }
         let machines = ids.into_iter().filter_map(|id| self.machines.find(id));
         machines
-            .filter(|&it| self.machines[it].is_member())
+            .filter(|&key| self.machines[key].is_member())
             .collect()
     }
 }
@@ -160,7 +169,7 @@ impl View<'_> {
         let is_apart = |&other: &UnitKey| {
             self.placements
                 .machine_of(other)
-                .is_some_and(|it| it != machine)
+                .is_some_and(|theirs| theirs != machine)
                 && !companions.contains(&other)
         };
         let apart = snapshot.sharers(unit).filter(is_apart);
@@ -174,7 +183,7 @@ impl View<'_> {
         let Some(volumes) = self
             .snapshot
             .volumes_of(unit)
-            .filter(|it| it.mode.is_managed())
+            .filter(|volumes| volumes.mode.is_managed())
         else {
             return Ok(());
         };
@@ -182,7 +191,7 @@ impl View<'_> {
         if machine
             .member
             .iter()
-            .any(|it| !it.protocols.include(protocol::VOLUMES))
+            .any(|member| !member.protocols.include(protocol::VOLUMES))
         {
             return Err(Refusal::UnsupportedOption(VOLUME_MODE));
         }
@@ -201,14 +210,14 @@ impl View<'_> {
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
         let mode = snapshot
             .volumes_of(unit)
-            .map_or(VolumeMode::Local, |it| it.mode);
+            .map_or(VolumeMode::Local, |volumes| volumes.mode);
         for (volume, _) in snapshot.managed_volumes(unit) {
             let record = snapshot.volumes.records.managed(volume);
-            let Some(record) = record.filter(|it| it.machine != *id || it.lost) else {
+            let Some(record) = record.filter(|record| record.machine != *id || record.lost) else {
                 continue;
             };
             let (sources, volume) = (snapshot.sources(volume, mode), volume.clone());
-            let has_successor = sources.iter().any(|it| **it != record.machine);
+            let has_successor = sources.iter().any(|source| **source != record.machine);
             if record.machine == *id && !has_successor {
                 // the unit waits where its data may reappear
             } else if !mode.is_managed() {

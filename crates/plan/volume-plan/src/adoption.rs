@@ -48,12 +48,13 @@ enum Rank {
 /// Lists the states of a volume, the newest first.
 pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
-    let origin = records.all.get(name).map(|it| it.origin);
+    let origin = records.all.get(name).map(|record| record.origin);
     let rank = |state: Option<State>, time| {
-        let state = state.filter(|it| origin.is_none_or(|origin| [0, origin].contains(&it.origin)));
-        state.map_or(Rank::Unrelated(time), |it| Rank::Known {
-            generation: it.generation,
-            snapshot: it.snapshot,
+        let state =
+            state.filter(|state| origin.is_none_or(|origin| [0, origin].contains(&state.origin)));
+        state.map_or(Rank::Unrelated(time), |state| Rank::Known {
+            generation: state.generation,
+            snapshot: state.snapshot,
         })
     };
     let mut all = Vec::new();
@@ -69,15 +70,18 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
                 },
             ));
         };
-        let replica = records.replicas.get(name).and_then(|it| it.get(machine));
-        if let Some(replica) = replica.filter(|it| it.state().is_some()) {
+        let replica = records
+            .replicas
+            .get(name)
+            .and_then(|replicas| replicas.get(machine));
+        if let Some(replica) = replica.filter(|replica| replica.state().is_some()) {
             let (state, time) = (replica.state(), replica.complete_until.as_secs());
             add(rank(state, time), Location::Replica, state, Some(time));
         }
         let inventory = records.inventories.get(machine);
-        let entry = inventory.and_then(|it| it.volumes.get(name));
-        let held = record.filter(|it| it.machine == *machine);
-        let used = entry.filter(|it| !it.absent).map(|it| it.used);
+        let entry = inventory.and_then(|inventory| inventory.volumes.get(name));
+        let held = record.filter(|record| record.machine == *machine);
+        let used = entry.filter(|entry| !entry.absent).map(|entry| entry.used);
         match (held, used) {
             (Some(held), _) if !held.lost => add(
                 Rank::Present(0),
@@ -91,7 +95,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
             (_, Some(used)) => add(Rank::Present(used), Location::Directory, None, None),
             (_, None) => {}
         }
-        for old in entry.iter().flat_map(|it| &it.old) {
+        for old in entry.iter().flat_map(|entry| &entry.old) {
             add(
                 rank(old.state, old.since),
                 Location::Old(old.clone()),
@@ -103,7 +107,9 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
     all.sort_by(|one, other| (&other.0, other.1.written).cmp(&(&one.0, one.1.written)));
     let mut ordered: Vec<Found> = Vec::new();
     for (_, found) in all {
-        let index = ordered.iter().position(|it| has_moved_after(&found, it));
+        let index = ordered
+            .iter()
+            .position(|other| has_moved_after(&found, other));
         ordered.insert(index.unwrap_or(ordered.len()), found);
     }
     ordered
@@ -123,22 +129,22 @@ fn has_moved_after(found: &Found, other: &Found) -> bool {
     };
     match &other.location {
         Location::Old(old) => old.since < since,
-        _ => other.written.is_some_and(|it| it < since),
+        _ => other.written.is_some_and(|written| written < since),
     }
 }
 
 /// The machine with the newest states, of those that have the most volumes of a unit.
 pub fn choose_machine(cluster: &Cluster, names: &[VolumeName]) -> Option<MachineId> {
-    let states = Vec::from_iter(names.iter().map(|it| find_states(cluster, it)));
+    let states = Vec::from_iter(names.iter().map(|name| find_states(cluster, name)));
     let key = |machine: &&MachineId| {
-        let place = |all: &Vec<Found>| all.iter().position(|it| it.machine == **machine);
+        let place = |all: &Vec<Found>| all.iter().position(|found| found.machine == **machine);
         let places = Vec::from_iter(states.iter().filter_map(place));
         (Reverse(places.len()), places)
     };
     states
         .iter()
         .flatten()
-        .map(|it| &it.machine)
+        .map(|found| &found.machine)
         .min_by_key(key)
         .cloned()
 }
@@ -150,27 +156,28 @@ pub fn machine_for_new_data(
     unit: &UnitName,
     requirements: &Requirements,
 ) -> Option<MachineId> {
-    let could_run = |it: &&Machine| {
-        cluster.is_suitable(it, requirements) && requirements.other_machine_id(&it.id).is_none()
+    let could_run = |machine: &&Machine| {
+        cluster.is_suitable(machine, requirements)
+            && requirements.other_machine_id(&machine.id).is_none()
     };
-    let load = |it: &&Machine| {
+    let load = |machine: &&Machine| {
         (
-            cluster.cordons.contains_key(&it.id),
-            cluster.schedule.get(&it.id).map(|it| it.len()),
+            cluster.cordons.contains_key(&machine.id),
+            cluster.schedule.get(&machine.id).map(|units| units.len()),
         )
     };
     let other = cluster.machines.values().filter(could_run).min_by_key(load);
     let record = requirements
         .volume_names()
         .iter()
-        .find_map(|it| cluster.volumes.managed(it));
+        .find_map(|name| cluster.volumes.managed(name));
     let all = [
-        record.map(|it| &it.machine),
+        record.map(|record| &record.machine),
         cluster.targets.get(unit),
-        other.map(|it| &it.id),
+        other.map(|machine| &machine.id),
     ];
     all.into_iter()
         .flatten()
-        .find(|it| cluster.machines.contains_key(*it))
+        .find(|id| cluster.machines.contains_key(*id))
         .cloned()
 }

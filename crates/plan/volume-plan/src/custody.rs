@@ -110,7 +110,7 @@ impl Stamp {
 impl Custody {
     /// The state of the machine's directory.
     pub fn state(self) -> Option<State> {
-        self.held.map(|it| it.end(self.branch))
+        self.held.map(|stamp| stamp.end(self.branch))
     }
 
     /// Adds a claim on the generation after all that the machine knows of.
@@ -123,13 +123,16 @@ impl Custody {
     ) -> Custody {
         let later = self
             .held
-            .filter(|held| record.is_none_or(|it| held.is_after(it)));
+            .filter(|held| record.is_none_or(|record| held.is_after(record)));
         let latest = later.or(record.map(Stamp::of)).unwrap_or(Stamp {
             origin: u64::try_from(now.as_millis()).unwrap_or(u64::MAX),
             generation: 0,
         });
         let stamp = Stamp {
-            generation: latest.generation.max(base.map_or(0, |it| it.generation)) + 1,
+            generation: latest
+                .generation
+                .max(base.map_or(0, |base| base.generation))
+                + 1,
             ..latest
         };
         Custody {
@@ -148,7 +151,7 @@ impl Custody {
     /// Gives the claim another reason.
     pub(crate) fn because(self, reason: Reason) -> Custody {
         Custody {
-            claim: self.claim.map(|it| Claim { reason, ..it }),
+            claim: self.claim.map(|claim| Claim { reason, ..claim }),
             ..self
         }
     }

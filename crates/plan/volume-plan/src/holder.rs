@@ -121,7 +121,12 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         custody, demand, ..
     } = *situation;
     let waiting = |reason: &str| Access::Waiting(reason.to_owned());
-    if !demand.has_units && record.transfer.as_ref().is_some_and(|it| it.copied) {
+    if !demand.has_units
+        && record
+            .transfer
+            .as_ref()
+            .is_some_and(|transfer| transfer.copied)
+    {
         let released = VolumeRecord {
             released: true,
             // the directory may have been packed a moment ago
@@ -179,10 +184,12 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     if situation.demand.mode.is_some() {
         next.keep_replaced = situation.demand.keep_replaced;
     }
-    let next_machine = record.transfer.as_ref().map(|it| &it.to);
+    let next_machine = record.transfer.as_ref().map(|transfer| &transfer.to);
     // a machine keeps its turn until the replicas are chosen again: it may not have heard of a restore
-    next.rebuilding.take_if(|it| {
-        !next.replicas.is_empty() && !next.replicas.contains(it) && Some(&*it) != next_machine
+    next.rebuilding.take_if(|machine| {
+        !next.replicas.is_empty()
+            && !next.replicas.contains(machine)
+            && Some(&*machine) != next_machine
     });
     next.failures
         .retain(|_, failure| situation.now < failure.until);
@@ -190,6 +197,6 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         return Some(Step::Write(next));
     }
     size.and(situation.growth)
-        .filter(|it| Some(*it) > size)
+        .filter(|wanted| Some(*wanted) > size)
         .map(Step::Grow)
 }

@@ -56,7 +56,7 @@ pub(crate) fn inherit(previous: &VolumeRecord, next: &VolumeRecord) -> Option<In
     let mut in_sync = previous
         .in_sync
         .clone()
-        .filter(|it| it.generation == previous.generation)?;
+        .filter(|in_sync| in_sync.generation == previous.generation)?;
     in_sync.generation = next.generation;
     in_sync
         .machines

@@ -15,7 +15,9 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
         }
         None => Plan {
             access: None,
-            step: situation.record.and_then(|it| discard(situation, it)),
+            step: situation
+                .record
+                .and_then(|record| discard(situation, record)),
         },
         Some(record) if record.machine == *situation.machine => Plan {
             step: (!record.lost && !situation.is_after_rollback).then(|| {
@@ -88,8 +90,8 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let size = situation
         .demand
         .mode
-        .and_then(|it| it.size())
-        .filter(|it| record.size.is_some_and(|present| present < *it));
+        .and_then(|mode| mode.size())
+        .filter(|wanted| record.size.is_some_and(|present| present < *wanted));
     let announce = |copied| {
         let transfer = Some(Transfer {
             to: to.clone(),
@@ -101,7 +103,10 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
             ..record.clone()
         })
     };
-    let transfer = record.transfer.as_ref().filter(|it| it.to == to);
+    let transfer = record
+        .transfer
+        .as_ref()
+        .filter(|transfer| transfer.to == to);
     let claim = |reason, base| {
         let custody = situation
             .custody
@@ -155,7 +160,11 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
 /// No unit needs the volume here.
 fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     let machine = situation.machine;
-    if record.transfer.as_ref().is_some_and(|it| it.to == *machine) {
+    if record
+        .transfer
+        .as_ref()
+        .is_some_and(|transfer| transfer.to == *machine)
+    {
         return Some(Step::Write(VolumeRecord {
             transfer: None,
             ..record.clone()

@@ -26,7 +26,7 @@ impl ReplicaNeeds<'_> {
         let is_settled = replicas.len() == REPLICAS
             && replicas.is_disjoint(&self.failed)
             && replicas.is_disjoint(&self.removed)
-            && self.tied.as_ref().is_none_or(|it| it == replicas);
+            && self.tied.as_ref().is_none_or(|tied| tied == replicas);
         is_settled || self.units.is_empty()
     }
 
@@ -50,18 +50,22 @@ impl ReplicaNeeds<'_> {
     pub fn choose(&self, cluster: &Cluster, name: &VolumeName) -> Option<BTreeSet<MachineId>> {
         let (records, record) = (&cluster.volumes, cluster.volumes.managed(name)?);
         // a replica is of use only on a machine that could take the units over
-        let is_suitable = |it: &&Machine| {
-            it.id != record.machine && self.units.iter().all(|unit| cluster.is_suitable(it, unit))
+        let is_suitable = |machine: &&Machine| {
+            machine.id != record.machine
+                && self
+                    .units
+                    .iter()
+                    .all(|unit| cluster.is_suitable(machine, unit))
         };
         let mut zones =
             BTreeMap::from_iter(record.replicas.difference(&self.removed).map(|id| (id, "")));
         let suitable = cluster.machines.values().filter(is_suitable);
-        zones.extend(suitable.map(|it| (&it.id, &*it.zone)));
-        let others = records.all.values().filter(|it| !it.ended);
+        zones.extend(suitable.map(|machine| (&machine.id, &*machine.zone)));
+        let others = records.all.values().filter(|other| !other.ended);
         let has_no_room = |id| {
             records
                 .shortfall(name, id, record.size.unwrap_or(0))
-                .is_some_and(|it| !it.has_image)
+                .is_some_and(|shortfall| !shortfall.has_image)
         };
         let subjects = self.subjects();
         let is_unable = |id: &MachineId| {
@@ -76,19 +80,24 @@ impl ReplicaNeeds<'_> {
             id: id.clone(),
             zone: zone.to_owned(),
             has_failed: self.failed.contains(id) || has_no_room(id),
-            has_tied_volume: self.tied.as_ref().is_some_and(|it| it.contains(id)),
+            has_tied_volume: self.tied.as_ref().is_some_and(|tied| tied.contains(id)),
             is_unable: is_unable(id),
             is_cordoned: cluster.cordons.contains_key(id),
             progress: match record.replicas.contains(id) {
                 false => Progress::Nothing,
-                true if records.replicas_of(name).any(|it| it.0 == id) => Progress::Complete,
+                true if records.replicas_of(name).any(|(machine, _)| machine == id) => {
+                    Progress::Complete
+                }
                 true => Progress::Chosen,
             },
-            load: others.clone().filter(|it| it.replicas.contains(id)).count(),
+            load: others
+                .clone()
+                .filter(|other| other.replicas.contains(id))
+                .count(),
         });
         let holder = cluster.machines.get(&record.machine);
         Some(choose_replicas(
-            holder.map_or("", |it| &it.zone),
+            holder.map_or("", |machine| &machine.zone),
             candidates.collect(),
         ))
     }
@@ -133,24 +142,25 @@ enum Progress {
 /// other zones. After that a machine keeps its replica, because a new one needs a full copy.
 /// The last complete replica stays until another one is complete.
 fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<MachineId> {
-    let is_complete = |it: &Candidate| it.progress == Progress::Complete && !it.has_failed;
+    let is_complete =
+        |candidate: &Candidate| candidate.progress == Progress::Complete && !candidate.has_failed;
     let mut chosen: Vec<Candidate> = Vec::new();
     while chosen.len() < REPLICAS {
         let needs_complete = chosen.len() + 1 == REPLICAS && !chosen.iter().any(is_complete);
-        candidates.sort_by_key(|it| {
-            let zones = chosen.iter().map(|it| &*it.zone).chain([zone]);
+        candidates.sort_by_key(|candidate| {
+            let zones = chosen.iter().map(|other| &*other.zone).chain([zone]);
             Reverse((
-                it.has_failed,
-                needs_complete && !is_complete(it),
-                !it.has_tied_volume,
-                it.is_unable,
-                it.is_cordoned && it.progress == Progress::Nothing,
+                candidate.has_failed,
+                needs_complete && !is_complete(candidate),
+                !candidate.has_tied_volume,
+                candidate.is_unable,
+                candidate.is_cordoned && candidate.progress == Progress::Nothing,
                 zones
-                    .filter(|zone| !zone.is_empty() && *zone == it.zone)
+                    .filter(|zone| !zone.is_empty() && *zone == candidate.zone)
                     .count(),
-                Reverse(it.progress),
-                it.load,
-                it.id.clone(),
+                Reverse(candidate.progress),
+                candidate.load,
+                candidate.id.clone(),
             ))
         });
         let Some(best) = candidates.pop() else {
@@ -158,7 +168,7 @@ fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<Machi
         };
         chosen.push(best);
     }
-    chosen.into_iter().map(|it| it.id).collect()
+    chosen.into_iter().map(|candidate| candidate.id).collect()
 }
 
 #[cfg(test)]

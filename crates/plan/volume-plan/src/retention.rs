@@ -11,17 +11,21 @@ use model::volume::{Lineage, OldDirectory, OldKind, State, VolumeName};
 /// Whether a machine must set its newest snapshot aside before the tip of `successor` takes its
 /// place. `old` is what the machine has already set aside.
 pub fn must_set_aside(snapshot: State, successor: &Lineage, old: &[OldDirectory]) -> bool {
-    let kept = old.iter().filter(|it| it.kind == OldKind::Replaced);
-    let mut kept = kept.filter_map(|it| it.state);
-    !successor.includes(snapshot) && !kept.any(|it| it.includes(snapshot))
+    let kept = old
+        .iter()
+        .filter(|directory| directory.kind == OldKind::Replaced);
+    let mut kept = kept.filter_map(|directory| directory.state);
+    !successor.includes(snapshot) && !kept.any(|state| state.includes(snapshot))
 }
 
 /// What earlier moves have left behind on a machine that has just set the tip of `successor` aside.
 pub fn superseded<'a>(old: &'a [OldDirectory], successor: &Lineage) -> Vec<&'a OldDirectory> {
-    let is_ancestor = |it: State| it != successor.tip() && successor.includes(it);
-    let moved = old.iter().filter(|it| it.kind == OldKind::Moved);
+    let is_ancestor = |state: State| state != successor.tip() && successor.includes(state);
+    let moved = old
+        .iter()
+        .filter(|directory| directory.kind == OldKind::Moved);
     moved
-        .filter(|it| it.state.is_some_and(is_ancestor))
+        .filter(|directory| directory.state.is_some_and(is_ancestor))
         .collect()
 }
 
@@ -34,6 +38,10 @@ pub fn expired<'a>(
 ) -> Vec<&'a OldDirectory> {
     let record = cluster.volumes.all.get(name);
     let record = record.filter(|_| cluster.has_valid_directory(name));
-    let is_due = |it: &&OldDirectory| it.expires(record).is_some_and(|time| time <= now.as_secs());
+    let is_due = |directory: &&OldDirectory| {
+        directory
+            .expires(record)
+            .is_some_and(|time| time <= now.as_secs())
+    };
     old.iter().filter(is_due).collect()
 }

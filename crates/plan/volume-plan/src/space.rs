@@ -37,7 +37,7 @@ impl Space {
     pub fn room_to_publish(self, published: Option<u64>) -> u64 {
         let room = self.room();
         published
-            .filter(|it| it.abs_diff(room) <= room / 20)
+            .filter(|published| published.abs_diff(room) <= room / 20)
             .unwrap_or(room)
     }
 
@@ -65,7 +65,7 @@ impl Pressure {
 
 /// The size that the units of a volume ask for, on its holder (`mode`) or on their next machine.
 pub fn wanted_size(record: &VolumeRecord, mode: Option<VolumeMode>) -> Option<u64> {
-    let elsewhere = record.transfer.as_ref().and_then(|it| it.size);
+    let elsewhere = record.transfer.as_ref().and_then(|transfer| transfer.size);
     mode.and_then(VolumeMode::size).max(elsewhere)
 }
 
@@ -79,6 +79,6 @@ pub fn size_to_grow_to(
     let wanted = wanted_size(cluster.volumes.managed(name)?, mode)?;
     let is_blocked = shortfalls(cluster, name, wanted)
         .iter()
-        .any(|it| it.has_image);
+        .any(|shortfall| shortfall.has_image);
     (!is_blocked).then_some(wanted)
 }

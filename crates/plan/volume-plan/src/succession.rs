@@ -42,7 +42,7 @@ impl Succession {
         let records = &cluster.volumes;
         if records
             .managed(name)
-            .is_some_and(|it| !it.lost && cluster.machines.contains_key(&it.machine))
+            .is_some_and(|record| !record.lost && cluster.machines.contains_key(&record.machine))
         {
             return Succession::HolderOnline;
         }

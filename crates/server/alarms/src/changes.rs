@@ -34,7 +34,7 @@ impl Changes {
             (true, TO_BEGIN, present, sent, &mut message.begun),
             (false, TO_END, sent, present, &mut message.ended),
         ] {
-            for (key, text) in own.iter().filter(|it| !other.contains_key(it.0)) {
+            for (key, text) in own.iter().filter(|(key, _)| !other.contains_key(*key)) {
                 let count = earlier.get(&(begins, key.clone())).unwrap_or(&0) + 1;
                 self.0.insert((begins, key.clone()), count);
                 due.extend((count >= needed).then(|| (key.clone(), text.clone())));

@@ -91,10 +91,10 @@ impl Records {
 #[boxed::future]
 pub async fn read(vault: &Vault) -> io::Result<Option<(AlarmTarget, AlarmStatus)>> {
     let Records { target, sent, .. } = vault.read(PREFIX, Records::enter).await?;
-    Ok(target.map(|it| {
-        let [webhook, heartbeat] = [&it.url, &it.heartbeat].map(|it| webhook::host(it));
+    Ok(target.map(|target| {
+        let [webhook, heartbeat] = [&target.url, &target.heartbeat].map(|url| webhook::host(url));
         (
-            it,
+            target,
             AlarmStatus {
                 webhook,
                 heartbeat,

@@ -63,12 +63,16 @@ pub(crate) async fn find(
         .iter()
         .filter_map(|it| it.deployment.as_ref())
         .filter(|it| it.state == Phase::Failed);
-    found.extend(failed.map(|it| {
+    found.extend(failed.map(|deployment| {
         (
-            format!("Deployment {} of {} has failed", it.number, it.set),
-            it.failures
+            format!(
+                "Deployment {} of {} has failed",
+                deployment.number, deployment.set
+            ),
+            deployment
+                .failures
                 .first()
-                .map(|it| format!("{}: {}", it.unit, it.reason))
+                .map(|failure| format!("{}: {}", failure.unit, failure.reason))
                 .unwrap_or_default(),
         )
     }));
@@ -88,10 +92,10 @@ pub(crate) async fn find(
     let failed = runs
         .iter()
         .filter(|it| it.run.result.is_failure() && placed.contains(&it.unit));
-    found.extend(failed.map(|it| {
+    found.extend(failed.map(|job| {
         (
-            about(&it.unit),
-            format!("its last run has failed: {}", it.run.message()),
+            about(&job.unit),
+            format!("its last run has failed: {}", job.run.message()),
         )
     }));
 
@@ -164,7 +168,9 @@ fn troubles(unit: &UnitStatus, name: impl Fn(&str) -> String) -> Vec<(String, St
         .iter()
         .filter_map(|state| {
             let (what, why) = match state.activity() {
-                it if it.needs_attention(state.reason()) => (it.as_str(), state.reason()),
+                activity if activity.needs_attention(state.reason()) => {
+                    (activity.as_str(), state.reason())
+                }
                 _ if state.all_restarts() > 1
                     && !state.crash.is_empty()
                     && now.saturating_sub(state.since) < RECENT_RESTART =>

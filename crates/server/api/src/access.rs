@@ -70,7 +70,7 @@ impl AccessRules {
     pub(crate) fn rule(&self, method: &Method, route: Option<&str>) -> (Role, Option<Limit>) {
         let methods = route.and_then(|route| self.0.get(route));
         match (
-            methods.and_then(|it| it.iter().find(|it| it.0 == method)),
+            methods.and_then(|methods| methods.iter().find(|(known, ..)| known == method)),
             route,
         ) {
             (Some((_, role, limit)), _) => (*role, *limit),

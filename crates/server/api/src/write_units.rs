@@ -285,7 +285,7 @@ impl Api {
         let feature = format!("a rollout of more than {MAX_LISTED_TARGETS} units and machines");
         let required = self.capabilities().await?.require(LARGE_ROLLOUTS, &feature);
         Ok(required
-            .map_err(|it| RequestError::TooLarge(it.0))
+            .map_err(|unsupported| RequestError::TooLarge(unsupported.0))
             .and(request))
     }
 

@@ -48,8 +48,12 @@ pub(crate) async fn run(
     let mut servers = JoinSet::new();
     for listener in sockets::listeners(api_socket).await? {
         match listener {
-            Listener::Unix(it) => servers.spawn(axum::serve(it, router.clone()).into_future()),
-            Listener::Tcp(it) => servers.spawn(axum::serve(it, router.clone()).into_future()),
+            Listener::Unix(socket) => {
+                servers.spawn(axum::serve(socket, router.clone()).into_future())
+            }
+            Listener::Tcp(socket) => {
+                servers.spawn(axum::serve(socket, router.clone()).into_future())
+            }
         };
     }
     notify::ready();

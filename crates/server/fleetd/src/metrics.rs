@@ -203,10 +203,10 @@ fn write_agent(page: &Page, agent: &Agent) {
         "Share of the health checks that a version of a unit has failed while it was ready",
         &["unit", "version"],
         failed
-            .flat_map(|(name, it)| {
+            .flat_map(|(name, checks)| {
                 [
-                    ([name, "current"], it.current),
-                    ([name, "previous"], it.previous),
+                    ([name, "current"], checks.current),
+                    ([name, "previous"], checks.previous),
                 ]
             })
             .filter_map(|(labels, count)| Some((labels, count.ratio()?))),

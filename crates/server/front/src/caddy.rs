@@ -227,7 +227,10 @@ pub(crate) async fn save_sites(sites: &Sites) -> io::Result<()> {
 
 /// The error among the lines of Caddy's log.
 fn complaint(log: &str) -> String {
-    let error = log.lines().rev().find_map(|it| it.strip_prefix("Error: "));
+    let error = log
+        .lines()
+        .rev()
+        .find_map(|line| line.strip_prefix("Error: "));
     error.or(log.lines().last()).unwrap_or_default().to_owned()
 }
 

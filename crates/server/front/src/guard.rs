@@ -91,7 +91,7 @@ pub(crate) async fn start(names: &NameFiles) -> io::Result<()> {
         "ProtectSystem=strict",
     ];
     command!("systemd-run", "--quiet", "--collect", "--unit", SERVICE)
-        .args(properties.map(|it| format!("--property={it}")))
+        .args(properties.map(|property| format!("--property={property}")))
         .arg(own_program())
         .arg("guard-front")
         .arg(names.path())

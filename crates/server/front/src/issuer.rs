@@ -54,7 +54,7 @@ async fn carry_out(task: Task, host: &str, front: &Front, vault: &Vault) -> io::
         Task::AskForAdvice => ask_for_advice(host, front, vault).await,
         Task::Forget => {
             vault
-                .update(&Key::Orders(host).name(), |it| *it = None::<Orders>)
+                .update(&Key::Orders(host).name(), |orders| *orders = None::<Orders>)
                 .await
         }
     }
@@ -83,7 +83,8 @@ async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
         ),
     }
     // the authority issues only a few for each name, so this one waits for the store
-    let end = |it: &mut Option<Orders>| it.get_or_insert_default().end(outcome.clone(), now());
+    let end =
+        |orders: &mut Option<Orders>| orders.get_or_insert_default().end(outcome.clone(), now());
     while vault.update(&name, end).await.is_err() {
         sleep(INTERVAL).await;
     }
@@ -92,7 +93,7 @@ async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
 
 async fn ask_for_advice(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
     let orders = front.records.orders.get(host);
-    let Some(certificate) = orders.and_then(|it| it.certificate.as_ref()) else {
+    let Some(certificate) = orders.and_then(|orders| orders.certificate.as_ref()) else {
         return Ok(());
     };
     let advice = acme::advice(front, certificate)
@@ -101,11 +102,12 @@ async fn ask_for_advice(host: &str, front: &Front, vault: &Vault) -> io::Result<
             tracing::debug!(host, %error, "no renewal information");
             front_plan::Advice {
                 window: 0..0,
-                pause: acme::requested_pause(&error).map(|it| it.as_secs()),
+                pause: acme::requested_pause(&error).map(|pause| pause.as_secs()),
             }
         });
-    let note = |it: &mut Option<Orders>| {
-        it.get_or_insert_default()
+    let note = |orders: &mut Option<Orders>| {
+        orders
+            .get_or_insert_default()
             .advise(certificate, &advice, now())
     };
     vault.update(&Key::Orders(host).name(), note).await

@@ -17,7 +17,7 @@ pub fn new_account() -> Result<Account> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
     // RFC 7638. The point is a tag and its two coordinates.
     let (x, y) = key.public_key_raw()[1..].split_at(32);
-    let [x, y] = [x, y].map(|it| URL_SAFE_NO_PAD.encode(it));
+    let [x, y] = [x, y].map(|coordinate| URL_SAFE_NO_PAD.encode(coordinate));
     let public = format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#);
     Ok(Account {
         key: key.serialize_pem(),

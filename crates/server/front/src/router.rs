@@ -84,7 +84,7 @@ impl<'a> Router<'a> {
             let task = self.reconcile(&front, seen).await;
             let records = (seen.is_some() || !front.settings.enabled)
                 .then_some(front)
-                .filter(|it| it.records.settings.is_some());
+                .filter(|front| front.records.settings.is_some());
             duty.send_replace(Duty { task, records });
             tokio::select! {
                 _ = view.changed() => {}
@@ -112,7 +112,7 @@ impl<'a> Router<'a> {
             seen.filter(|_| front.machines.contains(own) && front.epoch >= self.registry.epoch());
         if seen.is_some() && !Arc::ptr_eq(front, &self.source) {
             let mut sites = front.sites();
-            let earlier = self.sites.iter().flat_map(|it| &it.machines);
+            let earlier = self.sites.iter().flat_map(|sites| &sites.machines);
             let members = earlier.filter(|id| self.cluster.access_list.address(id).is_some());
             sites.machines.extend(members.chain([own]).cloned());
             (self.sites, self.source) = (Some(Arc::new(sites)), front.clone());

@@ -84,7 +84,11 @@ pub(crate) async fn run(
         if records.is_some_and(|front| front.records.reports.get(machine.as_str()) != report) {
             // the next round repeats a write that has failed
             let name = Key::Report(machine.as_str()).name();
-            _ = timeout(PATIENCE, vault.update(&name, |it| *it = report.cloned())).await;
+            _ = timeout(
+                PATIENCE,
+                vault.update(&name, |stored| *stored = report.cloned()),
+            )
+            .await;
         }
         if !rest.is_zero() {
             sleep(rest).await;
@@ -105,7 +109,7 @@ impl Server {
 
     async fn reconcile(&mut self, sites: &Sites, names: Option<&NameFiles>) {
         let program = Program::find().ok();
-        let was_just_tried = self.checked.is_some_and(|it| it.elapsed() < INTERVAL);
+        let was_just_tried = self.checked.is_some_and(|time| time.elapsed() < INTERVAL);
         let is_settled = if self.report.problem.is_empty() {
             // a file that a refused directive names may return
             caddy::is_running() && (self.report.refused.is_empty() || was_just_tried)
@@ -123,7 +127,10 @@ impl Server {
         if outcome.is_err() && self.report.problem.is_empty() {
             outcome = self.serve(sites, names).await;
         }
-        let problem = outcome.err().map(|it| it.to_string()).unwrap_or_default();
+        let problem = outcome
+            .err()
+            .map(|error| error.to_string())
+            .unwrap_or_default();
         if !problem.is_empty() && problem != self.report.problem {
             tracing::error!(problem, "cannot serve the domains");
         }

@@ -81,7 +81,10 @@ async fn cancel_deployments(
     noticed_at: i64,
 ) -> Result<(), EndReason> {
     let (reason, now) = ("the cluster's store was restored", Clock::start().now());
-    let restored = cluster.sets.iter().filter(|it| it.1.revision <= noticed_at);
+    let restored = cluster
+        .sets
+        .iter()
+        .filter(|(_, record)| record.revision <= noticed_at);
     for step in restored.filter_map(|(set, record)| cancel_deployment(set, record, reason, now)) {
         leadership.advance_deployment(&step).await?;
         tracing::warn!(set = %step.set, "cancelled a deployment of the restored store");

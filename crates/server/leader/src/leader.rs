@@ -321,7 +321,8 @@ impl Leader<'_> {
                 Ok(Some(revision)) => {
                     change_log::log_write(write);
                     if let Write::Rollout(step, _) = write {
-                        self.status.send_modify(|it| it.rollout_advanced(step));
+                        self.status
+                            .send_modify(|status| status.rollout_advanced(step));
                     }
                     written = revision;
                 }

@@ -247,7 +247,7 @@ async fn send(
     let has_domains = request
         .files
         .iter()
-        .any(|it| it.text.iter().any(|it| it.contains("Domain")));
+        .any(|file| file.text.iter().any(|text| text.contains("Domain")));
     let submission = Submission::new(client, request).await?;
     if options.dry_run {
         let plan = submission.preview(set).await?;

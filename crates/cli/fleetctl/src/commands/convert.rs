@@ -91,10 +91,10 @@ pub(crate) fn run(
             .map(|it| format!("{source}:{it}")),
     );
     let overrides = ["override.yaml", "override.yml"].map(|it| file.with_extension(it));
-    problems.extend(overrides.iter().filter(|it| it.exists()).map(|it| {
+    problems.extend(overrides.iter().filter(|it| it.exists()).map(|path| {
         format!(
             "{} is not merged; convert the output of \"{PRINT_COMMAND}\"",
-            it.display()
+            path.display()
         )
     }));
     problems.iter().for_each(|it| output::eprint(it));
@@ -126,8 +126,8 @@ impl Project for Directory {
 
     fn entry(&self, path: &str) -> Entry {
         let path = self.path.join(path);
-        let is_placeholder = |it: io::Result<fs::DirEntry>| {
-            it.is_ok_and(|it| PLACEHOLDERS.iter().any(|name| it.file_name() == *name))
+        let is_placeholder = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|entry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name))
         };
         // a directory that cannot be read is most likely that of a database
         let has_files = || fs::read_dir(&path).map_or(true, |mut it| !it.all(is_placeholder));
@@ -192,8 +192,9 @@ fn is_public_text(path: &Path, budget: &mut usize) -> bool {
     *budget = rest;
     let is_public = found.permissions().mode() & 0o004 != 0;
     if found.is_dir() {
-        let is_text =
-            |it: io::Result<fs::DirEntry>| it.is_ok_and(|it| is_public_text(&it.path(), budget));
+        let is_text = |entry: io::Result<fs::DirEntry>| {
+            entry.is_ok_and(|entry| is_public_text(&entry.path(), budget))
+        };
         is_public && fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_text))
     } else {
         let is_harmless = |text: String| !text.contains('\0') && !text.contains("PRIVATE KEY-----");

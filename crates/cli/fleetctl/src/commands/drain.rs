@@ -165,7 +165,7 @@ impl Drain {
     /// Reports each unit. Returns whether all of them run on other machines.
     async fn wait(&self, client: &Client, deadline: Option<Duration>) -> anyhow::Result<bool> {
         match self.operation.clone() {
-            Some(it) => Ok(until_operation_ends(client, it, None, output::print)
+            Some(operation) => Ok(until_operation_ends(client, operation, None, output::print)
                 .await?
                 .has_succeeded()),
             None => {

@@ -41,7 +41,7 @@ pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<Ex
     let failed = || format!("Unable to test the fencing of {machine}");
     let known = client.machine_summaries().await.with_context(failed)?;
     let found =
-        machines::select(&known, machine).and_then(|it| it.context("machine does not exist"));
+        machines::select(&known, machine).and_then(|found| found.context("machine does not exist"));
     let id = &found.with_context(failed)?.id;
     let tests = client.test_fence(id).await.with_context(failed)?;
     let name = format::machine_id(id, *full);
@@ -64,6 +64,8 @@ pub(crate) async fn run(client: &Client, command: &Options) -> anyhow::Result<Ex
         "No machine can switch {name} off; set fence_command in fleet.conf of the others, and restart fleet.service there"
     );
     output::write_stdout(&table::with_header(["FROM", "RESULT", "DETAILS"], rows));
-    let has_failed = tests.iter().any(|it| it.outcome == FenceOutcome::Failed);
+    let has_failed = tests
+        .iter()
+        .any(|test| test.outcome == FenceOutcome::Failed);
     Ok(exit_code(!has_failed))
 }

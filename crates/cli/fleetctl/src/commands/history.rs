@@ -128,9 +128,13 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
 /// The unit does not keep it.
 fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Option<[String; 4]> {
     let (failure, present) = (rollout.failure.as_ref()?, versions.first()?);
-    let target = rollout.units.iter().find(|it| {
-        let has_returned = it.state == Progress::RollingBack || it.state == Progress::RolledBack;
-        it.name == unit && has_returned && it.from == present.hash && it.to != it.from
+    let target = rollout.units.iter().find(|target| {
+        let has_returned =
+            target.state == Progress::RollingBack || target.state == Progress::RolledBack;
+        target.name == unit
+            && has_returned
+            && target.from == present.hash
+            && target.to != target.from
     })?;
     let outcome = format!("withdrawn: {}: {}", failure.unit, failure.reason);
     (rollout.time >= present.time).then(|| row(&target.to, rollout.time, &rollout.author, &outcome))

@@ -30,9 +30,9 @@ const COLUMNS: [Column<DomainStatus>; 5] = [
     ("set", |it, _| or_dash(&it.set)),
     ("ready", |it, _| it.ready()),
     ("certificate", |it, _| domains::certificate(it)),
-    ("units", |it, _| {
+    ("units", |domain, _| {
         or_dash(&model::text::names(&Vec::from_iter(
-            it.units.keys().map(String::as_str),
+            domain.units.keys().map(String::as_str),
         )))
     }),
 ];

@@ -147,8 +147,10 @@ async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyh
     }
     rows.sort_by_key(|row| (row.machine.live, row.machine.hostname.clone()));
     Listing::new(&OVERVIEW, table).show(&rows, |row| match &row.machine {
-        it if !it.live => Some(Color::Red),
-        it => (it.cordon.is_some() || it.unstable.is_some()).then_some(Color::Yellow),
+        machine if !machine.live => Some(Color::Red),
+        machine => {
+            (machine.cordon.is_some() || machine.unstable.is_some()).then_some(Color::Yellow)
+        }
     });
     for lost in rows.iter().filter_map(Row::retaining) {
         let name = machine_id(&lost.machine_id, false);

@@ -52,13 +52,13 @@ Examples:
 const COLUMNS: [Column<Operation>; 8] = [
     ("number", |it, _| it.name()),
     ("kind", |it, _| or_dash(&it.kind.to_string())),
-    ("subject", |it, full| match it.kind.known() {
-        Some(Kind::Drain) => format::machine_id(&it.subject, full),
-        _ => or_dash(&it.subject),
+    ("subject", |operation, full| match operation.kind.known() {
+        Some(Kind::Drain) => format::machine_id(&operation.subject, full),
+        _ => or_dash(&operation.subject),
     }),
     ("state", |it, _| it.state.to_string()),
     ("steps", |it, _| it.progress()),
-    ("time", |it, _| match it.time {
+    ("time", |operation, _| match operation.time {
         0 => or_dash(""),
         time => timestamp::format_seconds(time),
     }),

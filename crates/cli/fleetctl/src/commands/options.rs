@@ -21,13 +21,13 @@ pub(crate) fn run(options: &Options) -> ExitCode {
     let row = |name: &str, text: &str| vec![name.to_owned(), text.replace('`', "")];
     let mut rows = match options.option.as_deref().and_then(option) {
         None => Vec::from_iter(OPTIONS.iter().map(|it| row(it.name, it.help))),
-        Some(it) => vec![
-            row("Meaning:", it.help),
-            row("Value:", it.syntax.expected),
-            row("Examples:", &it.syntax.examples.join("; ")),
-            row("Default:", it.default),
-            row("A change:", it.effect_of_change()),
-            row("Since:", &it.since.to_string()),
+        Some(option) => vec![
+            row("Meaning:", option.help),
+            row("Value:", option.syntax.expected),
+            row("Examples:", &option.syntax.examples.join("; ")),
+            row("Default:", option.default),
+            row("A change:", option.effect_of_change()),
+            row("Since:", &option.since.to_string()),
         ],
     };
     rows.retain(|row| !row[1].is_empty());

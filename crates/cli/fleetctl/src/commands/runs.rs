@@ -37,12 +37,12 @@ Examples:
 
 const COLUMNS: [Column<UnitRun>; 6] = [
     ("unit", |it, _| it.unit.clone()),
-    ("started", |it, full| {
-        timestamp::format(it.run.started, full)
+    ("started", |row, full| {
+        timestamp::format(row.run.started, full)
     }),
     ("machine", |it, full| machine_id(&it.machine_id, full)),
-    ("duration", |it, _| {
-        or_dash(&it.run.duration().map(duration).unwrap_or_default())
+    ("duration", |row, _| {
+        or_dash(&row.run.duration().map(duration).unwrap_or_default())
     }),
     ("result", |it, _| it.run.result.as_str().to_owned()),
     ("message", |it, _| or_dash(&it.run.message())),

@@ -42,8 +42,8 @@ pub(crate) async fn carry_out(
         if is_activated(unit) {
             // only a launched unit can be stopped; it keeps running meanwhile
             if launch(client, unit.clone()).await? {
-                wait_until(client, name, |it, _| {
-                    it.current_state == DesiredState::Launched
+                wait_until(client, name, |status, _| {
+                    status.current_state == DesiredState::Launched
                 })
                 .await?;
             }

@@ -137,9 +137,10 @@ async fn reconnect(
 /// of another cluster was restored there.
 async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
     let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
-    let is_member = |it: &Member| {
-        [&it.address, &it.hostname].into_iter().any(|name| {
-            Endpoint::of_member(name).is_ok_and(|it| it.host_and_port() == member.host_and_port())
+    let is_member = |known: &Member| {
+        [&known.address, &known.hostname].into_iter().any(|name| {
+            Endpoint::of_member(name)
+                .is_ok_and(|endpoint| endpoint.host_and_port() == member.host_and_port())
         })
     };
     status()
@@ -169,9 +170,12 @@ fn names(members: &[Endpoint]) -> String {
 fn own_addresses() -> Vec<std::net::IpAddr> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let outside = all.filter(|it| it.interface_name != model::network::INTERFACE);
-    let addresses = outside.filter_map(|it| {
-        let ipv4 = it.address?.as_sockaddr_in().map(|it| it.ip().into());
-        ipv4.or_else(|| Some(it.address?.as_sockaddr_in6()?.ip().into()))
+    let addresses = outside.filter_map(|interface| {
+        let ipv4 = interface
+            .address?
+            .as_sockaddr_in()
+            .map(|address| address.ip().into());
+        ipv4.or_else(|| Some(interface.address?.as_sockaddr_in6()?.ip().into()))
     });
     addresses.take(MAX_ADDRESSES).collect()
 }

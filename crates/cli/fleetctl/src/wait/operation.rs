@@ -251,10 +251,10 @@ fn report_end(operation: &Operation) {
         }
         _ => return,
     });
-    let begun = operation.steps.iter().filter(|it| {
-        it.progress == Progress::InProgress
+    let begun = operation.steps.iter().filter(|step| {
+        step.progress == Progress::InProgress
             && matches!(
-                it.action.known(),
+                step.action.known(),
                 Some(Action::Move | Action::Evict | Action::Add | Action::Start)
             )
     });

@@ -40,7 +40,8 @@ fn describe(mut changes: Vec<Change<'_>>, machines: &BTreeMap<&str, String>) -> 
     if changes.iter().any(|(unit, _)| !is_template(&unit.name)) {
         changes.retain(|(unit, _)| !is_template(&unit.name));
     }
-    let (removed, kept): (Vec<Change<'_>>, _) = changes.iter().partition(|it| is_removal(it.0));
+    let (removed, kept): (Vec<Change<'_>>, _) =
+        changes.iter().partition(|(unit, _)| is_removal(unit));
     let parts = [kept, removed].map(|part| describe_units(&part, machines));
     Vec::from_iter(parts.into_iter().flatten()).join("; ")
 }

@@ -131,7 +131,7 @@ async fn after(
             }
             for unit in change.units {
                 open.entry(unit.name)
-                    .and_modify(|it| it.1 = unit.progress.known());
+                    .and_modify(|(_, progress)| *progress = unit.progress.known());
             }
         }
     }

@@ -138,10 +138,10 @@ fn about_processors<'a>(
         Some(FileType::Program(target)) => Some(*target),
         _ => None,
     };
-    let named = uses.iter().filter_map(|it| {
-        let (path, _) = tree.manifest.resolve(it.path()?)?;
+    let named = uses.iter().filter_map(|used| {
+        let (path, _) = tree.manifest.resolve(used.path()?)?;
         let target = target_of(&path)?;
-        Some((it.option, vec![(path, target)]))
+        Some((used.option, vec![(path, target)]))
     });
     let mut choices: Vec<_> = named.collect();
     if choices.is_empty() {

@@ -25,7 +25,10 @@ pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Uni
         let mut units = client.unit_summaries().await.unwrap_or_default();
         units.retain(|unit| unit.desired_state != DesiredState::Inactive);
         let present = units.iter().flat_map(|it| UnitName::parse(&it.name));
-        names.extend(present.filter(|it| it.template().is_some_and(|it| !described.contains(&it))));
+        names.extend(present.filter(|name| {
+            name.template()
+                .is_some_and(|template| !described.contains(&template))
+        }));
     }
     let mut alike: BTreeMap<UnitName, usize> = BTreeMap::new();
     names.retain(

@@ -36,8 +36,9 @@ pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
         commands.filter(|it| it.name.starts_with("ExecStart") && !it.value.starts_with('+'));
     let commands =
         Vec::from_iter(commands.map(|it| it.value.trim_start_matches(['-', '@', '!', ':'])));
-    let scripts = tree.types.iter().filter(|(path, it)| {
-        matches!(it, FileType::Script(_)) && commands.iter().any(|it| it.contains(*path))
+    let scripts = tree.types.iter().filter(|(path, kind)| {
+        matches!(kind, FileType::Script(_))
+            && commands.iter().any(|command| command.contains(*path))
     });
     let mut scripts = scripts.filter_map(|(path, _)| {
         let content = tree.manifest.entries().get(path)?.content()?;

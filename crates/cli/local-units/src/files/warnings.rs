@@ -51,9 +51,10 @@ impl DirectoryFiles {
 
 fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
     let entries = tree.manifest.entries().iter();
-    let with_variables = entries.filter(|(_, it)| {
-        it.content()
-            .is_some_and(|it| variables.contains(&it.digest))
+    let with_variables = entries.filter(|(_, entry)| {
+        entry
+            .content()
+            .is_some_and(|content| variables.contains(&content.digest))
     });
     let paths = BTreeSet::from_iter(with_variables.map(|(path, _)| path).chain(&tree.private));
     let paths = Vec::from_iter(paths.into_iter().map(String::as_str));

@@ -89,7 +89,10 @@ impl LocalQuadlets {
             .find(|it| matches!(&it.kind, FileKind::Unit(name) if is_unit(name)));
         let mut errors = quadlets.report.problems.iter().filter(|it| it.error);
         let error = errors.find(|error| {
-            let owner = error.path.split_once(".d/").map_or(&*error.path, |it| it.0);
+            let owner = error
+                .path
+                .split_once(".d/")
+                .map_or(&*error.path, |(owner, _)| owner);
             source.is_some_and(|it| it.path == Path::new(owner))
                 || QuadletName::parse(owner).is_some_and(|it| is_unit(it.default_service()))
         });
@@ -125,8 +128,11 @@ impl LocalQuadlets {
         let is_submitted = |name: &UnitName| {
             let mut names = submitted.iter().map(|(name, _)| *name);
             let name = client.namespace().qualify(name.as_str());
-            names.any(|it| {
-                it.as_str() == name || it.template().is_some_and(|it| it.as_str() == name)
+            names.any(|unit| {
+                unit.as_str() == name
+                    || unit
+                        .template()
+                        .is_some_and(|template| template.as_str() == name)
             })
         };
         let mut check = Check::default();

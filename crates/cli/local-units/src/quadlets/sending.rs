@@ -72,7 +72,11 @@ impl<'a> Sender<'a> {
             }
             Err(error) => {
                 let stored = stored
-                    .filter(|it| it.image_source().is_some_and(|it| it.1 == name))
+                    .filter(|stored| {
+                        stored
+                            .image_source()
+                            .is_some_and(|(_, source)| source == name)
+                    })
                     .and_then(|it| it.sent_image());
                 let image = stored.with_context(|| {
                     format!("{unit}: cannot find {name} on this computer: {error}")
@@ -96,8 +100,8 @@ impl<'a> Sender<'a> {
         let target = platform.trim_start_matches("linux/");
         let target = PROCESSORS
             .iter()
-            .find(|it| it.0 == target)
-            .map_or(target, |it| it.1);
+            .find(|(alias, _)| *alias == target)
+            .map_or(target, |(_, architecture)| architecture);
         let machines = self.client.machine_summaries().await?;
         let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
         let Some(machine) = possible.find(|it| !can_run(&it.architecture, target)) else {
@@ -105,8 +109,8 @@ impl<'a> Sender<'a> {
         };
         let needed = PROCESSORS
             .iter()
-            .find(|it| it.1 == machine.architecture)
-            .map_or(&*machine.architecture, |it| it.0);
+            .find(|(_, architecture)| *architecture == machine.architecture)
+            .map_or(&*machine.architecture, |(alias, _)| alias);
         bail!(
             "{unit}: {name} is built for {platform}, which machine {} cannot run; build it with \
              --platform=linux/{needed}, or choose the machines with MachineMetadata=",

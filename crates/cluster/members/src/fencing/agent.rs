@@ -146,7 +146,9 @@ impl FenceAgent {
         if let Some(cluster) = &self.cluster {
             let mut members = cluster.access_list.subscribe().borrow().members.clone();
             let hostname = members.remove(machine).map(|member| member.hostname);
-            names.extend(hostname.filter(|name| members.values().all(|it| it.hostname != *name)));
+            names.extend(
+                hostname.filter(|name| members.values().all(|other| other.hostname != *name)),
+            );
         }
         names
     }

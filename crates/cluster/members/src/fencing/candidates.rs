@@ -25,7 +25,12 @@ pub(super) fn has_lost_claims(cluster: &Cluster) -> bool {
 /// protection also protect from being switched off.
 pub(super) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
     let is_registered = |id: &MachineId| cluster.machines.contains_key(id);
-    let has_left = |id: &MachineId| cluster.lost_machines.get(id).is_some_and(|it| it.announced);
+    let has_left = |id: &MachineId| {
+        cluster
+            .lost_machines
+            .get(id)
+            .is_some_and(|loss| loss.announced)
+    };
     let is_lost = |id: &&MachineId| !is_registered(id) && !has_left(id);
     // a minority of the machines may have most of the voters, or the external etcd
     if cluster.lost_machines.keys().filter(is_lost).count() > cluster.machines.len() {

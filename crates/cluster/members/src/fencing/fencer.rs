@@ -124,7 +124,7 @@ impl Fencer {
             .is_reached(machine, &cluster, 0..REGULAR_WITNESSES)
             .await;
         let last_rollback = self.registry.last_rollback();
-        Ok(is_reached || last_rollback.is_some_and(|it| it.elapsed() < ROLLBACK_PAUSE))
+        Ok(is_reached || last_rollback.is_some_and(|time| time.elapsed() < ROLLBACK_PAUSE))
     }
 
     /// Whether one of the witnesses at these positions reaches a lost machine.

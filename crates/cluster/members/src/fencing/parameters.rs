@@ -20,7 +20,7 @@ impl Parameters {
         // other machines choose their names
         for name in names
             .iter()
-            .filter(|it| !it.is_empty() && !it.contains('/'))
+            .filter(|name| !name.is_empty() && !name.contains('/'))
         {
             path = directory.join(format!("{name}.conf"));
             let text = match tokio::fs::metadata(&path).await {
@@ -30,7 +30,7 @@ impl Parameters {
                 }
                 _ => tokio::fs::read_to_string(&path)
                     .await
-                    .map_err(|it| it.to_string()),
+                    .map_err(|error| error.to_string()),
             };
             return text
                 .and_then(|text| Self::parse(&text))

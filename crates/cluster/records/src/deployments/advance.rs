@@ -200,7 +200,9 @@ impl Leadership {
         let ranges: Vec<Range> = writes.iter().filter_map(range).collect();
         let (_, found) = self.registry.read_ranges(ADVANCING, 0, &ranges).await?;
         let unit = |record: &KeyValue| {
-            let decoded = keyspace.decode::<Unit>(record).map(|it| it.value.into());
+            let decoded = keyspace
+                .decode::<Unit>(record)
+                .map(|decoded| decoded.value.into());
             Some((
                 keyspace.id::<Unit>(record.key())?,
                 (record.mod_revision(), decoded),

@@ -42,8 +42,8 @@ impl EventWatch {
     }
 
     fn new_records(&mut self, update: RangeUpdate) -> Vec<EventRecord> {
-        let written = update.changes.into_iter().filter(|it| !it.deleted);
-        let mut written = Vec::from_iter(written.map(|it| it.record));
+        let written = update.changes.into_iter().filter(|change| !change.deleted);
+        let mut written = Vec::from_iter(written.map(|change| change.record));
         // a snapshot also contains records that have been delivered
         written.retain(|record| record.mod_revision() > self.revision);
         written.sort_by_key(KeyValue::mod_revision);

@@ -105,7 +105,7 @@ impl AccessList {
     /// Whether certificates of a CA with this generation count.
     pub fn accepts_authority(&self, generation: u32) -> bool {
         let replacement = self.ca_replacement.as_ref();
-        replacement.is_none_or(|it| generation >= it.earliest_generation())
+        replacement.is_none_or(|replacement| generation >= replacement.earliest_generation())
     }
 
     /// Whether the certificate of a user counts, at a time in seconds since the Unix epoch.

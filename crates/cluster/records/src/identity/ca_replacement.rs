@@ -46,20 +46,21 @@ impl IdentityRecords {
         self.etcd
             .txn(COPYING, Txn::new().and_then([delete]))
             .await?;
-        let mut writes = Vec::from_iter(authority.map(|it| put(self.authority_key(), &it)));
+        let mut writes =
+            Vec::from_iter(authority.map(|authority| put(self.authority_key(), &authority)));
         writes.extend(
             list.ca_replacement
-                .map(|it| put(self.replacement_key(), &it)),
+                .map(|replacement| put(self.replacement_key(), &replacement)),
         );
         writes.extend(
             list.members
                 .iter()
-                .map(|(id, it)| put(self.member_key(id), it)),
+                .map(|(id, member)| put(self.member_key(id), member)),
         );
         writes.extend(
             list.users
                 .iter()
-                .map(|(name, it)| put(self.user_key(name), it)),
+                .map(|(name, user)| put(self.user_key(name), user)),
         );
         for batch in writes.chunks(MAX_TXN_OPS) {
             self.etcd.txn(COPYING, Txn::new().and_then(batch)).await?;
@@ -96,7 +97,7 @@ impl Registry {
         }
         let reason = format!("by {}", new.replacement.author);
         let event = Event::new(EventKind::CaReplacing).with_reason(reason);
-        writes.extend(EventBatch::new(self, writer, vec![event]).map(|it| it.put(self)));
+        writes.extend(EventBatch::new(self, writer, vec![event]).map(|batch| batch.put(self)));
         let txn = Txn::new()
             .when(conditions)
             .and_then(writes)
@@ -123,7 +124,7 @@ impl Registry {
     ) -> Result<(), Error> {
         let key = records.replacement_key();
         let stored = records.get("reading the CA", key.clone()).await?;
-        let Some(stored) = stored.filter(|it| decode(it).as_ref() == Some(present)) else {
+        let Some(stored) = stored.filter(|record| decode(record).as_ref() == Some(present)) else {
             return Ok(());
         };
         let advanced = CaReplacementRecord {
@@ -135,7 +136,7 @@ impl Registry {
             // one may have been requested just before the replacement began
             writes.push(records.delete_tokens());
             let event = Event::new(EventKind::CaReplaced).with_reason(outcome);
-            writes.extend(EventBatch::new(self, writer, vec![event]).map(|it| it.put(self)));
+            writes.extend(EventBatch::new(self, writer, vec![event]).map(|batch| batch.put(self)));
         }
         let txn = Txn::new()
             .when([compare::unchanged(&stored)])

@@ -230,10 +230,12 @@ impl IdentityRecords {
 
     /// Writes values without making them the latest ones.
     pub(crate) async fn put_values(&self, values: &[CredentialValue]) -> Result<(), Error> {
-        for batch in batches(values, MAX_TXN_OPS, MAX_TXN_BYTES, |it| it.value.len()) {
-            let puts = batch.iter().map(|it| {
-                let key = self.credential_value_key(&it.name, &it.version);
-                TxnOp::put(key, it.value.clone(), None)
+        for batch in batches(values, MAX_TXN_OPS, MAX_TXN_BYTES, |credential| {
+            credential.value.len()
+        }) {
+            let puts = batch.iter().map(|credential| {
+                let key = self.credential_value_key(&credential.name, &credential.version);
+                TxnOp::put(key, credential.value.clone(), None)
             });
             let txn = Txn::new().and_then(puts.collect::<Vec<_>>());
             self.etcd.txn("writing credentials", txn).await?;
@@ -270,7 +272,9 @@ impl IdentityRecords {
                         size: credential.size,
                         set: set.to_owned(),
                         overridden: false,
-                        unknown_fields: latest.map(|it| it.unknown_fields).unwrap_or_default(),
+                        unknown_fields: latest
+                            .map(|record| record.unknown_fields)
+                            .unwrap_or_default(),
                     };
                     Some(put(key, &record))
                 }
@@ -373,7 +377,7 @@ impl IdentityRecords {
     async fn delete_any(&self, deletions: Vec<TxnOp>) -> Result<bool, Error> {
         let txn = Txn::new().and_then(deletions);
         let response = self.etcd.txn("deleting a credential", txn).await?;
-        let has_deleted = |it: &_| matches!(it, TxnOpResponse::Delete(it) if it.deleted() > 0);
+        let has_deleted = |response: &_| matches!(response, TxnOpResponse::Delete(response) if response.deleted() > 0);
         Ok(response.op_responses().iter().any(has_deleted))
     }
 

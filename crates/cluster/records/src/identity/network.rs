@@ -145,10 +145,10 @@ impl IdentityRecords {
             taken.extend(
                 list.members
                     .keys()
-                    .filter_map(|it| Some(list.peer(it)?.address)),
+                    .filter_map(|id| Some(list.peer(id)?.address)),
             );
             let address = present
-                .map(|it| it.address)
+                .map(|peer| peer.address)
                 .or_else(|| list.network?.free_address(&taken));
             let (Some(address), Some(mut member)) = (address, list.members.get(id).cloned()) else {
                 return Ok(list);
@@ -156,7 +156,7 @@ impl IdentityRecords {
             member.peer = Some(Peer {
                 address,
                 key: key.to_owned(),
-                behind_nat: behind_nat || present.is_some_and(|it| it.behind_nat),
+                behind_nat: behind_nat || present.is_some_and(|peer| peer.behind_nat),
             });
             if member.peer.as_ref() == present {
                 return Ok(list);

@@ -211,12 +211,14 @@ impl UserRecord {
 
     /// The namespaces to which the user is limited; empty for the whole cluster.
     pub fn namespaces(&self) -> &[Namespace] {
-        self.limit.as_ref().map_or(&[], |it| &it.namespaces)
+        self.limit.as_ref().map_or(&[], |limit| &limit.namespaces)
     }
 
     /// When the certificate expires, even that of a limited user.
     pub fn expiry(&self) -> Option<u64> {
-        self.limit.as_ref().map_or(self.expires, |it| it.expires)
+        self.limit
+            .as_ref()
+            .map_or(self.expires, |limit| limit.expires)
     }
 
     /// Whether the user has a certificate with this fingerprint.
@@ -224,7 +226,7 @@ impl UserRecord {
         let own = self
             .limit
             .as_ref()
-            .map_or(&self.fingerprint, |it| &it.fingerprint);
+            .map_or(&self.fingerprint, |limit| &limit.fingerprint);
         own == fingerprint || self.previous_fingerprint.as_deref() == Some(fingerprint)
     }
 }

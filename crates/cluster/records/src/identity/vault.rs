@@ -38,7 +38,7 @@ impl IdentityRecords {
         Ok(response
             .kvs()
             .iter()
-            .map(|it| self.vault_entry(it, false))
+            .map(|record| self.vault_entry(record, false))
             .collect())
     }
 
@@ -91,7 +91,7 @@ impl VaultWatch {
         let entries = update
             .changes
             .iter()
-            .map(|it| self.records.vault_entry(&it.record, it.deleted));
+            .map(|change| self.records.vault_entry(&change.record, change.deleted));
         (entries.collect(), update.is_complete)
     }
 }

@@ -47,8 +47,8 @@ pub(super) fn choose_cluster(
     offered: &[&View],
 ) -> (i64, u64) {
     let own = cluster_of(known);
-    let may_continue = offered.iter().any(|it| {
-        belongs_to(it, own) && (it.leader.is_some() || without_leader < ELECTION_PATIENCE)
+    let may_continue = offered.iter().any(|offer| {
+        belongs_to(offer, own) && (offer.leader.is_some() || without_leader < ELECTION_PATIENCE)
     });
     let is_familiar = |view: &View| {
         let mut copies = view.copies.iter();
@@ -66,13 +66,13 @@ pub(super) fn belongs_to(view: &View, cluster: (i64, u64)) -> bool {
 /// The index of the best copy.
 pub(super) fn choose(offers: &[Offer]) -> Option<usize> {
     let rank = |index: &usize| {
-        let it = offers[*index];
+        let offer = offers[*index];
         (
-            it.pace != Pace::Silent,
-            !it.is_behind,
-            it.term,
-            it.leads,
-            it.is_in_use,
+            offer.pace != Pace::Silent,
+            !offer.is_behind,
+            offer.term,
+            offer.leads,
+            offer.is_in_use,
         )
     };
     (0..offers.len()).max_by_key(rank)

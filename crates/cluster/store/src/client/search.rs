@@ -102,7 +102,8 @@ impl<'a> Search<'a> {
         let offers: Vec<Offer> = offers.collect();
         let best = choose(&offers);
         let chosen = best.map(|index| &open[index]);
-        let is_chosen = |link: &Arc<Link>| chosen.is_some_and(|it| Arc::ptr_eq(&it.0, link));
+        let is_chosen =
+            |link: &Arc<Link>| chosen.is_some_and(|(chosen, ..)| Arc::ptr_eq(chosen, link));
 
         let is_troubled = best.is_none_or(|index| !offers[index].is_ideal());
         if std::mem::replace(&mut self.is_troubled, is_troubled) || is_troubled {

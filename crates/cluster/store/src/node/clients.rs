@@ -83,7 +83,7 @@ impl Clients {
             Some(Volunteer { name, zone })
         });
         (
-            heard().map(|it| it.0.clone()).collect(),
+            heard().map(|(name, _)| name.clone()).collect(),
             volunteers.collect(),
         )
     }

@@ -62,7 +62,7 @@ impl Agent {
             if self
                 .files
                 .installed_quadlet(&unit)
-                .is_none_or(|it| it.podman == podman)
+                .is_none_or(|installed| installed.podman == podman)
             {
                 continue;
             }
@@ -98,7 +98,9 @@ impl Agent {
         let podman = &self.containers.podman;
         let mut unused = podman.pulled_images(MIN_AGE);
         let is_named = |image: &String, file: &UnitFile| {
-            file.options().iter().any(|it| it.value.contains(image))
+            file.options()
+                .iter()
+                .any(|option| option.value.contains(image))
         };
         if !unused.is_empty() {
             let own = self.files.read_all();
@@ -110,7 +112,12 @@ impl Agent {
         let Ok(cluster) = self.registry.snapshot(&[RecordKind::Files]).await else {
             return;
         };
-        unused.retain(|image| !cluster.files.values().any(|it| is_named(image, &it.file)));
+        unused.retain(|image| {
+            !cluster
+                .files
+                .values()
+                .any(|record| is_named(image, &record.file))
+        });
         for image in unused {
             match podman.remove_image(&image).await {
                 Ok(()) => tracing::info!(image, "unused image removed"),

@@ -64,7 +64,7 @@ impl Driver {
         let Some(task) = self.claim_tasks.get_mut(claim) else {
             return;
         };
-        let problem = result.as_ref().err().map(|it| it.problem.clone());
+        let problem = result.as_ref().err().map(|failure| failure.problem.clone());
         if std::mem::replace(&mut task.logged_problem, problem.clone()) == problem {
             return;
         }

@@ -28,7 +28,7 @@ impl Drop for Fetch {
 impl Driver {
     pub(super) fn start_fetch(&mut self, unit: UnitName, version: &Arc<Version>) {
         let manifest = version.spec.requirements.files;
-        let reservation = manifest.map(|it| self.agent.files.trees.reserve(it));
+        let reservation = manifest.map(|manifest| self.agent.files.trees.reserve(manifest));
         let files = manifest.zip(reservation.clone());
         let (name, hash, results) = (unit.clone(), version.hash, self.result_sender());
         let (agent, version) = (Arc::clone(&self.agent), Arc::clone(version));

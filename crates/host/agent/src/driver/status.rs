@@ -90,7 +90,7 @@ impl Driver {
         let mut times = optional(timed.is_empty(), systemd.state_times(timed)).await;
         let ended = status
             .iter()
-            .filter(|(name, it)| self.machine.needs_ending(name, it));
+            .filter(|(name, status)| self.machine.needs_ending(name, status));
         let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
         let mut endings = optional(ended.is_empty(), systemd.endings(&ended)).await;
         for (name, status) in status {
@@ -98,7 +98,7 @@ impl Driver {
             // systemd may have forgotten it when the next agent asks
             if let Some(Err(error)) = ending
                 .as_ref()
-                .map(|it| self.agent.files.mark_ended(&name, it))
+                .map(|ending| self.agent.files.mark_ended(&name, ending))
             {
                 tracing::warn!(unit = %name, error = %with_causes(&error), "cannot write launch mark");
             }
@@ -117,8 +117,8 @@ impl Driver {
         let waiting = |all: &Statuses| {
             let waiting = all
                 .iter()
-                .filter(|it| it.1.active_state() == model::ActiveState::Restarting);
-            Vec::from_iter(waiting.map(|it| it.0.clone()))
+                .filter(|(_, status)| status.active_state() == model::ActiveState::Restarting);
+            Vec::from_iter(waiting.map(|(name, _)| name.clone()))
         };
         let mut names = waiting(status);
         names.retain(|name| self.agent.files.has_port_in_use(name));

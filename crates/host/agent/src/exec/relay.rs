@@ -33,7 +33,7 @@ pub(super) async fn relay<F: Future<Output = Frame>>(
     let output = async {
         let errors = streams
             .errors
-            .map(|it| send_output(it, Frame::ErrorOutput, &to_client));
+            .map(|stream| send_output(stream, Frame::ErrorOutput, &to_client));
         let output = send_output(streams.output, Frame::Output, &to_client);
         let (last, (), _) = tokio::join!(command.clone(), output, OptionFuture::from(errors));
         let _ = to_client.send(last).await;

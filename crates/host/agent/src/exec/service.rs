@@ -74,9 +74,9 @@ impl Service<'_> {
         };
         // its volumes, networks and pod; `Requires=` would run the command again after their restart
         let needed = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
-        let needed = Vec::from_iter(
-            needed.filter(|it| it.ends_with("-volume.service") || it.ends_with("-network.service")),
-        )
+        let needed = Vec::from_iter(needed.filter(|unit| {
+            unit.ends_with("-volume.service") || unit.ends_with("-network.service")
+        }))
         .join(" ");
         let mut commands = format!("[Unit]\nWants={needed}\nAfter={needed}\n[Service]\n");
         // writing to a string cannot fail
@@ -87,7 +87,8 @@ impl Service<'_> {
             let _ = writeln!(commands, "ExecStart=-{line} {}", self.command());
         }
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
-        let secrets = generated("Service", "ExecStopPost").filter(|it| it.contains(" secret rm "));
+        let secrets =
+            generated("Service", "ExecStopPost").filter(|line| line.contains(" secret rm "));
         for line in [remove].into_iter().chain(secrets) {
             let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
         }
@@ -116,8 +117,9 @@ impl Service<'_> {
         let (unit, streams) = (self.unit, self.stream_options);
         let context = context(unit, files, execution);
         let terminal = self.start.terminal.iter();
-        let variables = terminal.map(|it| quote_word(&format!("TERM={}", it.name)));
-        let variables = String::from_iter(variables.map(|it| format!("Environment={it}\n")));
+        let variables = terminal.map(|terminal| quote_word(&format!("TERM={}", terminal.name)));
+        let variables =
+            String::from_iter(variables.map(|variable| format!("Environment={variable}\n")));
         format!(
             "# written by fleetd for \"fleetctl exec\"\n[Unit]\nDescription=Command in {unit}\n\
              Conflicts=shutdown.target\nBefore=shutdown.target\n{context}{streams}{variables}{commands}\

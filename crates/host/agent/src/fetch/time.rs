@@ -30,18 +30,25 @@ async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<
     // an instance that was added later has the time of its template
     let names = Vec::from_iter(BTreeSet::from([unit.clone(), service.clone()]));
     let units = registry.placements(&names).await.ok()?.units;
-    let histories = Vec::from_iter(units.values().filter_map(|it| it.versions.clone()));
-    let hashes = Vec::from_iter(histories.iter().flat_map(|it| it.iter().map(|it| it.hash)));
+    let histories = Vec::from_iter(units.values().filter_map(|unit| unit.versions.clone()));
+    let hashes = Vec::from_iter(
+        histories
+            .iter()
+            .flat_map(|history| history.iter().map(|version| version.hash)),
+    );
     let files = registry.files(&hashes).await.ok()?;
     let has_files = |hash| {
         files
             .get(&hash)
-            .is_some_and(|it| files_version(it) == Some(manifest))
+            .is_some_and(|file| files_version(file) == Some(manifest))
     };
     let versions = histories
         .iter()
-        .flat_map(|it| it.iter().take_while(|it| has_files(it.hash)));
-    let earliest = versions.map(|it| it.time).filter(|time| *time > 0).min();
+        .flat_map(|history| history.iter().take_while(|version| has_files(version.hash)));
+    let earliest = versions
+        .map(|version| version.time)
+        .filter(|time| *time > 0)
+        .min();
     if earliest.is_some() {
         return earliest;
     }

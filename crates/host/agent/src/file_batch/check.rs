@@ -16,7 +16,9 @@ pub(super) async fn check_files(
     versions: &[Arc<Version>],
     results: &mut Results,
 ) {
-    let manifests = versions.iter().filter_map(|it| it.spec.requirements.files);
+    let manifests = versions
+        .iter()
+        .filter_map(|version| version.spec.requirements.files);
     let mut is_intact = BTreeMap::new();
     for manifest in manifests.collect::<BTreeSet<Digest>>() {
         let tree = files.trees.tree(manifest);
@@ -26,7 +28,10 @@ pub(super) async fn check_files(
     for spec in versions.iter().map(|version| &version.spec) {
         let is_complete = files.path(&spec.names.record).exists()
             && !files.trees.is_lacking(spec)
-            && spec.requirements.files.is_none_or(|it| is_intact[&it]);
+            && spec
+                .requirements
+                .files
+                .is_none_or(|manifest| is_intact[&manifest]);
         let change = if is_complete {
             FileChange::Unchanged
         } else {

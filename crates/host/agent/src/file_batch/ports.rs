@@ -86,7 +86,7 @@ impl Agent {
             .files
             .directories
             .network
-            .filter(|it| it.mesh().exists())
+            .filter(|files| files.mesh().exists())
         else {
             return Ok(());
         };

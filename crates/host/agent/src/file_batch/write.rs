@@ -141,7 +141,10 @@ fn write_file(
     }
     let mut is_changed = files.write_environment_files(&version.spec, credentials)?;
     is_changed |= files.write_credentials(name, credentials)?;
-    is_changed |= files.write_login(version, generated.and_then(|it| it.login.as_deref()))?;
+    is_changed |= files.write_login(
+        version,
+        generated.and_then(|generated| generated.login.as_deref()),
+    )?;
     is_changed |= match generated {
         Some(generated) => files.write_as(version, &generated.service)?,
         None => files.write(version)?,

@@ -45,7 +45,7 @@ fn search_path(files: &[&UnitFile]) -> String {
     let lines = Vec::from_iter(
         files
             .iter()
-            .flat_map(|it| it.values("Service", "ExecSearchPath")),
+            .flat_map(|file| file.values("Service", "ExecSearchPath")),
     );
     match lines.rsplit(|line| line.is_empty()).next() {
         None | Some([]) => SEARCH_PATH.to_owned(),

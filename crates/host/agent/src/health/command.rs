@@ -113,25 +113,25 @@ impl<'a> CommandRunner<'a> {
         let execution = systemd
             .execution(unit)
             .await
-            .map_err(|it| with_causes(&it))?;
+            .map_err(|error| with_causes(&error))?;
         let drop_ins = read_drop_ins(&execution.drop_ins)?;
         let unit_files = Vec::from_iter([&*self.version.file].into_iter().chain(&drop_ins));
         let socket = files
             .prepare_check_socket(unit)
-            .map_err(|it| with_causes(&it))?;
+            .map_err(|error| with_causes(&error))?;
         let cannot_listen = |error| format!("cannot listen at {}: {error}", socket.display());
         let listener = UnixListener::bind(&socket).map_err(cannot_listen)?;
         self.socket = Some(socket.clone());
         let text = check_service::text(unit, &unit_files, &execution, command, &socket);
         files
             .write_check_service(&service, &text)
-            .map_err(|it| with_causes(&it))?;
+            .map_err(|error| with_causes(&error))?;
 
         let started_at = SystemTime::now();
         let job = systemd
             .start(&service)
             .await
-            .map_err(|it| with_causes(&it))?;
+            .map_err(|error| with_causes(&error))?;
         if let JobResult::Failed(reason) = job.result().await {
             let line = systemd.explain_failure(&service, started_at).await;
             return Err(line.unwrap_or(reason));

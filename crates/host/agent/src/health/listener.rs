@@ -44,15 +44,20 @@ fn owners(peer: SocketAddr) -> Option<Vec<PathBuf>> {
     UdpSocket::bind((peer.ip(), 0)).ok()?;
     let ids = listening_cgroups(peer).ok()?;
     let roots = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"].map(Path::new);
-    let root = roots.iter().find(|it| it.join("cgroup.procs").exists())?;
+    let root = roots
+        .iter()
+        .find(|root| root.join("cgroup.procs").exists())?;
     let (mut owners, mut unvisited) = (Vec::new(), vec![root.to_path_buf()]);
     while let Some(cgroup) = unvisited.pop() {
         // a cgroup may be removed at any time
         let entries = os::file::entries(&cgroup);
-        let children = entries.filter(|entry| entry.file_type().is_ok_and(|it| it.is_dir()));
+        let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         unvisited.extend(children.map(|entry| entry.path()));
         // the ID of a cgroup is the inode of its directory
-        if cgroup.metadata().is_ok_and(|it| ids.contains(&it.ino())) {
+        if cgroup
+            .metadata()
+            .is_ok_and(|metadata| ids.contains(&metadata.ino()))
+        {
             owners.push(cgroup);
         }
     }
@@ -69,9 +74,11 @@ mod tests {
 
     #[test]
     fn only_the_listener_of_a_rival_rejects_a_check() {
-        let [shop, wiki] = ["shop.service", "wiki.service"].map(|it| UnitName::parse(it).unwrap());
+        let [shop, wiki] =
+            ["shop.service", "wiki.service"].map(|name| UnitName::parse(name).unwrap());
         let answering = |owners: &[&str]| {
-            let owners = Vec::from_iter(owners.iter().map(|it| Path::new("/a.slice").join(it)));
+            let owners =
+                Vec::from_iter(owners.iter().map(|owner| Path::new("/a.slice").join(owner)));
             answering_rival(&shop, &[UnitNames::of(&wiki)], &owners)
         };
         assert_eq!(answering(&["wiki.service"]), Some(wiki.clone()));

@@ -173,7 +173,7 @@ async fn judge(response: Response<Incoming>) -> Verdict {
     let (head, mut body) = response.into_parts();
     let has_passed = head.status.is_success() || head.status.is_redirection();
     let content_type = head.headers.get(CONTENT_TYPE);
-    let is_page = content_type.is_some_and(|it| it.as_bytes().starts_with(b"text/html"));
+    let is_page = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
     let (mut length, mut excerpt) = (0, Vec::new());
     let deadline = Instant::now() + BODY_TIME;
     while length < MAX_BODY

@@ -27,7 +27,7 @@ impl Podman {
             .unwrap_or_default();
         printed
             .lines()
-            .filter(|it| it.starts_with('/'))
+            .filter(|line| line.starts_with('/'))
             .map(str::to_owned)
             .collect()
     }

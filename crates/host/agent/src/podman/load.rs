@@ -49,7 +49,7 @@ impl Podman {
         let reference = image.reference();
         self.remember(&reference)?;
         let options = ["--working-directory", "--setenv=TMPDIR"]
-            .map(|it| format!("{it}={}", directory.path().display()));
+            .map(|option| format!("{option}={}", directory.path().display()));
         let loaded = transient::run(
             "Load an image",
             &options,
@@ -85,7 +85,7 @@ fn write(
     fs::create_dir(directory)?;
     for content in contents
         .iter()
-        .filter(|it| !present.contains(&it.digest.to_string()))
+        .filter(|content| !present.contains(&content.digest.to_string()))
     {
         source.copy_to(
             *content,
@@ -94,7 +94,7 @@ fn write(
     }
     let (configuration, layers) = contents.split_first().ok_or(io::ErrorKind::InvalidData)?;
     // Docker's format keeps HEALTHCHECK. podman sees for itself whether a layer is compressed.
-    let describe = |kind: &str, it: &Content| json!({"mediaType": format!("application/vnd.docker.{kind}"), "size": it.size, "digest": format!("sha256:{}", it.digest)});
+    let describe = |kind: &str, content: &Content| json!({"mediaType": format!("application/vnd.docker.{kind}"), "size": content.size, "digest": format!("sha256:{}", content.digest)});
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": "application/vnd.docker.distribution.manifest.v2+json",

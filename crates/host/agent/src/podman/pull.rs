@@ -120,7 +120,7 @@ impl Pull<'_> {
         let mut references = Vec::new();
         for digest in digests
             .split_whitespace()
-            .filter_map(|it| it.rsplit('@').next())
+            .filter_map(|reference| reference.rsplit('@').next())
         {
             let reference = format!("{repository}@{digest}");
             if is_digest_reference(&reference) && !references.contains(&reference) {
@@ -145,7 +145,9 @@ impl Pull<'_> {
     /// The list of images that the registry has under a name; none for a single image.
     async fn list(&self, reference: &str) -> Option<String> {
         let mut options = self.options();
-        options.retain(|it| it.starts_with("--authfile") || it.starts_with("--tls-verify"));
+        options.retain(|option| {
+            option.starts_with("--authfile") || option.starts_with("--tls-verify")
+        });
         let mut arguments = vec!["manifest", "inspect"];
         arguments.extend(options.iter().map(String::as_str).chain([reference]));
         let manifest = podman_with(&self.environment(), &arguments).await.ok();
@@ -154,7 +156,7 @@ impl Pull<'_> {
 
     fn options(&self) -> Vec<String> {
         let login = self.credentials.get(REGISTRY_LOGIN);
-        let login = login.map(|it| format!("--authfile={}", it.path().display()));
+        let login = login.map(|file| format!("--authfile={}", file.path().display()));
         login
             .into_iter()
             .chain(self.image.options.iter().cloned())
@@ -176,7 +178,7 @@ impl Pull<'_> {
             .image
             .environment
             .iter()
-            .map(|it| format!("--setenv={it}"));
+            .map(|variable| format!("--setenv={variable}"));
         variables.chain(files).collect()
     }
 
@@ -205,7 +207,7 @@ impl Pull<'_> {
         let mut names = ended
             .errors
             .lines()
-            .filter_map(|it| it.strip_prefix("Trying to pull "));
+            .filter_map(|line| line.strip_prefix("Trying to pull "));
         Ok(Pulled {
             id: ended.output.trim().to_owned(),
             name: names

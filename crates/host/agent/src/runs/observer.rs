@@ -41,14 +41,14 @@ impl RunObserver {
     pub(crate) async fn observe(&self, systemd: &dyn Systemd, units: &[Arc<Version>]) {
         let of_type = |unit_type| {
             let specs = units.iter().map(|version| &version.spec);
-            specs.filter(move |it| {
-                !it.names.record.is_template() && it.names.systemd.unit_type() == unit_type
+            specs.filter(move |spec| {
+                !spec.names.record.is_template() && spec.names.systemd.unit_type() == unit_type
             })
         };
         of_type(UnitType::Timer).for_each(|timer| self.observe_timer(systemd, timer));
         let has_timer = |name: &UnitName| self.seen.lock().timers.values().any(|unit| unit == name);
         let jobs = of_type(UnitType::Service)
-            .filter(|it| it.kind.is_job() || has_timer(&it.names.systemd));
+            .filter(|spec| spec.kind.is_job() || has_timer(&spec.names.systemd));
         let jobs: Vec<UnitName> = jobs.map(|spec| spec.names.record.clone()).collect();
         if jobs.is_empty() {
             return;

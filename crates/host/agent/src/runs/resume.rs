@@ -25,7 +25,11 @@ pub(crate) async fn resume(
     files: &UnitFiles,
 ) -> Vec<(UnitName, Outcome)> {
     let mut outcomes = Vec::new();
-    let names = Vec::from_iter(starts.iter().map(|(it, _)| it.spec.names.record.clone()));
+    let names = Vec::from_iter(
+        starts
+            .iter()
+            .map(|(version, _)| version.spec.names.record.clone()),
+    );
     if names.is_empty() {
         return outcomes;
     }

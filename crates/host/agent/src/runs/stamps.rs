@@ -22,7 +22,7 @@ pub(super) async fn remove_leftovers(
     let cluster = registry.unit_snapshot(&timers).await?.cluster;
     for timer in timers
         .iter()
-        .filter(|it| !returns_to(&cluster, it, machine))
+        .filter(|timer| !returns_to(&cluster, timer, machine))
     {
         remove_stamp(stamps, timer);
     }

@@ -132,7 +132,7 @@ impl RunWriter {
         self.pending
             .lock()
             .removed_timers
-            .retain(|it| !timers.contains(it));
+            .retain(|timer| !timers.contains(timer));
         let without_result = std::mem::take(&mut self.pending.lock().without_result);
         for (unit, periods) in without_result {
             for period in periods {

@@ -99,7 +99,7 @@ impl UnitFiles {
     ) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
         let mut variables = version.file.values("Service", "Environment");
-        let has_own = variables.any(|it| it.contains("REGISTRY_AUTH_FILE="));
+        let has_own = variables.any(|variable| variable.contains("REGISTRY_AUTH_FILE="));
         let Some(login) = login.filter(|_| !has_own && !name.is_template()) else {
             return self.remove_drop_in(name, LOGIN_DROP_IN);
         };
@@ -196,7 +196,8 @@ impl UnitFiles {
         // an earlier version of fleetd had its copies in /run/credstore, where a directory prevents
         // the start of units with ImportCredential=
         let runtime_directory = self.directories.credentials.ancestors().nth(2);
-        let earlier = runtime_directory.map(|it| it.join("credstore").join(name.as_str()));
+        let earlier =
+            runtime_directory.map(|directory| directory.join("credstore").join(name.as_str()));
         for directory in [Some(directory), earlier].into_iter().flatten() {
             os::file::remove_all(&directory).or_file_error("remove directory", &directory)?;
         }

@@ -21,7 +21,7 @@ impl UnitFiles {
     pub(crate) fn share_tmp_with_check(&self, version: &Version) -> Result<bool, FileError> {
         let Version { file, spec, .. } = version;
         let check = spec.requirements.health_check.as_ref();
-        let is_needed = check.is_some_and(|it| matches!(it.probe, Probe::Command(_)))
+        let is_needed = check.is_some_and(|check| matches!(check.probe, Probe::Command(_)))
             && file.is_enabled("Service", "DynamicUser")
             && file.values("Service", "PrivateTmp").last() != Some("disconnected");
         if !is_needed {

@@ -81,7 +81,7 @@ impl UnitFiles {
             .spec
             .requirements
             .files
-            .map(|it| self.trees.tree(it));
+            .map(|manifest| self.trees.tree(manifest));
         if mentions::in_unit(version, credentials, resolver_is_mentioned_in)
             || tree.is_some_and(|tree| mentions::in_tree(&tree.path, resolver_is_mentioned_in))
             || (quadlet.is_none() && self.is_resolver_configured(version))

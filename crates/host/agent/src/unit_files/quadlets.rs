@@ -28,7 +28,7 @@ impl UnitFiles {
         let name = &version.spec.names.record;
         if self
             .installed_quadlet(name)
-            .is_none_or(|it| it.source != version.file.to_string())
+            .is_none_or(|installed| installed.source != version.file.to_string())
         {
             return Ok(());
         }

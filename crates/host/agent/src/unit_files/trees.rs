@@ -167,7 +167,10 @@ impl Trees {
         let versions = self.root.join(VERSIONS);
         self.retire_unused(&versions)?;
         let mut retired = list(&versions)?;
-        retired.retain(|path| path.extension().is_some_and(|it| it == DELETED));
+        retired.retain(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == DELETED)
+        });
         retired.iter().try_for_each(|path| tree::remove_any(path))
     }
 
@@ -181,7 +184,11 @@ impl Trees {
             &self.root.join(PREVIOUS),
             &self.root.join(STARTED),
         ] {
-            used.extend(list(directory)?.iter().filter_map(|it| linked_manifest(it)));
+            used.extend(
+                list(directory)?
+                    .iter()
+                    .filter_map(|link| linked_manifest(link)),
+            );
         }
         let present = list(versions)?;
         let present = present.iter().filter_map(|path| manifest_named(path));
@@ -204,7 +211,11 @@ impl Trees {
 /// Returns the manifest of the tree that a link leads to; none for anything that fleetd has not created.
 fn linked_manifest(link: &Path) -> Option<Digest> {
     let target = fs::read_link(link).ok()?;
-    manifest_named(&target).filter(|_| target.parent().is_some_and(|it| it.ends_with(VERSIONS)))
+    manifest_named(&target).filter(|_| {
+        target
+            .parent()
+            .is_some_and(|parent| parent.ends_with(VERSIONS))
+    })
 }
 
 fn manifest_named(path: &Path) -> Option<Digest> {
@@ -219,7 +230,7 @@ fn replace_link(path: &Path, target: &str) -> Result<(), FileError> {
 fn list(directory: &Path) -> Result<Vec<PathBuf>, FileError> {
     let paths = match fs::read_dir(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        entries => entries.and_then(|it| it.map(|entry| Ok(entry?.path())).collect()),
+        entries => entries.and_then(|entries| entries.map(|entry| Ok(entry?.path())).collect()),
     };
     paths.or_file_error("read directory", directory)
 }

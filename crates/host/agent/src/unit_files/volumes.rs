@@ -56,7 +56,9 @@ impl UnitFiles {
     /// Whether a backup has frozen a unit, now or a moment ago.
     pub(crate) fn is_frozen(&self, name: &UnitName) -> bool {
         let mark = fs::metadata(self.runtime_directory().join(frozen_path(name)));
-        let age = mark.ok().and_then(|it| it.modified().ok()?.elapsed().ok());
+        let age = mark
+            .ok()
+            .and_then(|metadata| metadata.modified().ok()?.elapsed().ok());
         age.is_some_and(|age| age < THAW_TIME)
     }
 

@@ -38,16 +38,16 @@ impl Catalog {
         let all = self
             .repositories
             .iter()
-            .flat_map(|(repository, all)| all.iter().map(move |it| (it, repository)));
-        let mut complete = Vec::from_iter(all.filter(|(it, _)| it.is_complete));
-        complete.sort_by_key(|(it, _)| it.backup.order());
+            .flat_map(|(repository, all)| all.iter().map(move |snapshot| (snapshot, repository)));
+        let mut complete = Vec::from_iter(all.filter(|(snapshot, _)| snapshot.is_complete));
+        complete.sort_by_key(|(snapshot, _)| snapshot.backup.order());
         complete
     }
 
     pub(super) fn backups(&self) -> Vec<Backup> {
         self.entries()
             .iter()
-            .map(|(it, _)| it.backup.clone())
+            .map(|(snapshot, _)| snapshot.backup.clone())
             .collect()
     }
 
@@ -111,8 +111,8 @@ impl Catalog {
             }
         };
         let mut matching = self.entries();
-        matching.retain(|(it, _)| it.backup.id.starts_with(id));
-        matching.dedup_by_key(|(it, _)| it.backup.id.clone());
+        matching.retain(|(snapshot, _)| snapshot.backup.id.starts_with(id));
+        matching.dedup_by_key(|(snapshot, _)| snapshot.backup.id.clone());
         match matching[..] {
             [found] => Ok(found),
             [] => bail!("{unit} has no backup {id}; {list} lists its backups"),
@@ -161,7 +161,7 @@ impl Volumes {
         for machine in record
             .machines
             .iter()
-            .filter(|it| !online.contains_key(*it))
+            .filter(|id| !online.contains_key(*id))
         {
             progress
                 .say(format!(
@@ -170,15 +170,21 @@ impl Volumes {
                 ))
                 .await;
         }
-        let machines = online.values().filter(|it| {
-            it.protocols.include(protocol::VOLUMES)
-                && (record.machines.contains(&it.id) || online.len() <= MAX_SEARCHED_MACHINES)
+        let machines = online.values().filter(|machine| {
+            machine.protocols.include(protocol::VOLUMES)
+                && (record.machines.contains(&machine.id) || online.len() <= MAX_SEARCHED_MACHINES)
         });
         let locations = outside(&target)
             .into_iter()
-            .chain(machines.map(|it| self.location_of(&it.id)));
-        let searched = Vec::from_iter(locations.map(|it| repository(it, unit.as_str(), &target)));
-        let listings = join_all(searched.iter().map(|it| it.listing(ResticTask::List))).await;
+            .chain(machines.map(|machine| self.location_of(&machine.id)));
+        let searched =
+            Vec::from_iter(locations.map(|location| repository(location, unit.as_str(), &target)));
+        let listings = join_all(
+            searched
+                .iter()
+                .map(|repository| repository.listing(ResticTask::List)),
+        )
+        .await;
         let (mut repositories, mut problems) = (Vec::new(), Vec::new());
         for (repository, listing) in searched.into_iter().zip(listings) {
             let location = repository.location.clone();
@@ -187,11 +193,12 @@ impl Volumes {
                     repositories.push((repository, listing.snapshots));
                     listing.damage
                 }
-                (Err(_), Location::Machine(it)) if !record.machines.contains(it) => None,
+                (Err(_), Location::Machine(machine)) if !record.machines.contains(machine) => None,
                 (Err(error), _) => Some(format!("{error:#}")),
             };
-            problems
-                .extend(problem.map(|it| format!("cannot read the backups at {location}: {it}")));
+            problems.extend(
+                problem.map(|problem| format!("cannot read the backups at {location}: {problem}")),
+            );
         }
         let (unit, target) = (unit.clone(), hash_of(&target));
         let catalog = Catalog {
@@ -222,7 +229,7 @@ impl Volumes {
             !entries.is_empty() || problems.is_empty(),
             problems.join("; ")
         );
-        let latest = catalog.select("").ok().map(|(it, _)| it);
+        let latest = catalog.select("").ok().map(|(snapshot, _)| snapshot);
         for (snapshot, repository) in entries {
             let backup = VolumeBackup {
                 id: snapshot.backup.id.clone(),
@@ -251,7 +258,7 @@ impl Volumes {
             .await?
             .volumes
             .backups;
-        for (unit, record) in records.iter().filter(|(_, it)| it.backup.time > 0) {
+        for (unit, record) in records.iter().filter(|(_, record)| record.backup.time > 0) {
             let backup = VolumeBackup {
                 unit: unit.to_string(),
                 time: record.backup.time,

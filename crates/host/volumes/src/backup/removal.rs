@@ -35,22 +35,22 @@ impl Volumes {
         let sets = self.registry.snapshot(&[RecordKind::Sets]).await?.sets;
         let steps = sets
             .values()
-            .flat_map(|it| &it.deployments)
-            .flat_map(|it| &it.steps);
-        let needed = Vec::from_iter(steps.filter_map(|it| Some(it.task.backup()?.id.as_str())));
-        let is_leftover = |it: &&Snapshot| {
-            !it.is_complete && it.backup.position.series == made.backup.position.series
+            .flat_map(|set| &set.deployments)
+            .flat_map(|deployment| &deployment.steps);
+        let needed = Vec::from_iter(steps.filter_map(|step| Some(step.task.backup()?.id.as_str())));
+        let is_leftover = |snapshot: &&Snapshot| {
+            !snapshot.is_complete && snapshot.backup.position.series == made.backup.position.series
         };
         let leftovers = made
             .listing
             .snapshots
             .iter()
             .filter(is_leftover)
-            .map(|it| &it.backup);
+            .map(|snapshot| &snapshot.backup);
         let ids = Vec::from_iter(
             leftovers
                 .chain(backups::expired(&record, &present, &needed))
-                .map(|it| it.id.clone()),
+                .map(|backup| backup.id.clone()),
         );
         if !ids.is_empty() {
             made.repository.task(ResticTask::Forget(ids)).run().await?;
@@ -86,11 +86,11 @@ impl Volumes {
             selected.push(backup);
         }
         // the earlier passes of a backup have its data too
-        let is_selected = |it: &&Snapshot| {
-            let is_numbered_pass = !it.is_complete && it.backup.position.number > 0;
+        let is_selected = |snapshot: &&Snapshot| {
+            let is_numbered_pass = !snapshot.is_complete && snapshot.backup.position.number > 0;
             selected.iter().any(|backup| {
-                backup.id == it.backup.id
-                    || (is_numbered_pass && backup.position == it.backup.position)
+                backup.id == snapshot.backup.id
+                    || (is_numbered_pass && backup.position == snapshot.backup.position)
             })
         };
         let mut remaining = catalog.backups();
@@ -99,17 +99,19 @@ impl Volumes {
                 snapshots
                     .iter()
                     .filter(is_selected)
-                    .map(|it| it.backup.clone()),
+                    .map(|snapshot| snapshot.backup.clone()),
             );
             if deleted.is_empty() {
                 continue;
             }
             let _packs = self.lock([Lock::Packs(unit.clone())]).await;
-            let ids = deleted.iter().map(|it| it.id.clone()).collect();
+            let ids = deleted.iter().map(|backup| backup.id.clone()).collect();
             repository.task(ResticTask::Forget(ids)).run().await?;
-            remaining.retain(|it| !deleted.contains(it));
-            self.update_backup_record(unit, None, |it| backups::removed(it, &deleted, &remaining))
-                .await?;
+            remaining.retain(|backup| !deleted.contains(backup));
+            self.update_backup_record(unit, None, |record| {
+                backups::removed(record, &deleted, &remaining)
+            })
+            .await?;
             repository.task(ResticTask::Prune(0)).run().await?;
         }
         Ok(String::new())
@@ -140,7 +142,7 @@ impl Volumes {
             .inventories;
         match inventories
             .get(holder)
-            .and_then(|it| it.volumes.get(name)?.unit.as_ref())
+            .and_then(|inventory| inventory.volumes.get(name)?.unit.as_ref())
         {
             Some(unit) => self.keep_backups(unit, *holder == self.machine).await,
             None => Ok(()),

@@ -48,7 +48,7 @@ impl Volumes {
             source
                 .read(&credential(name))
                 .await
-                .map_err(|it| anyhow!(it))
+                .map_err(|error| anyhow!(error))
         };
         let mut key = read(BACKUP_KEY).await?;
         if key.is_none() {
@@ -57,12 +57,12 @@ impl Volumes {
             source
                 .restore(&credential(BACKUP_KEY), new.as_bytes())
                 .await
-                .map_err(|it| anyhow!(it))?;
+                .map_err(|error| anyhow!(error))?;
             key = read(BACKUP_KEY).await?;
         }
         let target = read(BACKUP_TARGET)
             .await?
-            .map(|it| serde_json::from_slice(&it))
+            .map(|json| serde_json::from_slice(&json))
             .transpose()?;
         let key = String::from_utf8(key.context("cannot store the key of the backups")?)?;
         Ok(BackupTarget {
@@ -100,22 +100,26 @@ impl Volumes {
             .await?
             .machines;
         let record = self.registry.backup_record(unit).await?;
-        let zone = machines.get(&self.machine).map_or("", |it| &it.zone);
-        let rank = |it: &&Machine| {
-            let earlier = record.machines.iter().position(|id| *id == it.id);
-            let spread = unitfile::Hash::of(&format!("{unit}{}", it.id));
+        let zone = machines
+            .get(&self.machine)
+            .map_or("", |machine| &machine.zone);
+        let rank = |machine: &&Machine| {
+            let earlier = record.machines.iter().position(|id| *id == machine.id);
+            let spread = unitfile::Hash::of(&format!("{unit}{}", machine.id));
             (
-                it.id == self.machine,
-                it.witness,
-                it.zone == zone,
+                machine.id == self.machine,
+                machine.witness,
+                machine.zone == zone,
                 earlier.unwrap_or(usize::MAX),
                 spread,
             )
         };
         let able = machines
             .values()
-            .filter(|it| it.protocols.include(protocol::VOLUMES) && !it.leaving);
-        let machine = able.min_by_key(rank).map_or(&self.machine, |it| &it.id);
+            .filter(|machine| machine.protocols.include(protocol::VOLUMES) && !machine.leaving);
+        let machine = able
+            .min_by_key(rank)
+            .map_or(&self.machine, |machine| &machine.id);
         Ok(repository(self.location_of(machine), unit.as_str(), target))
     }
 

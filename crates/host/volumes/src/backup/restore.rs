@@ -48,9 +48,13 @@ impl Volumes {
             .registry
             .snapshot(&[RecordKind::Units, RecordKind::Files])
             .await?;
-        let subject = match cluster.units.get(unit).map(|it| it.requirements.as_deref()) {
+        let subject = match cluster
+            .units
+            .get(unit)
+            .map(|unit| unit.requirements.as_deref())
+        {
             Some(requirements) => requirements
-                .and_then(|it| Subject::new(unit, it))
+                .and_then(|requirements| Subject::new(unit, requirements))
                 .context("it has no managed volume")?,
             None if unit == from => future_subject(&cluster, unit, snapshot)?,
             None => bail!("the unit does not exist; --from needs it"),
@@ -66,15 +70,20 @@ impl Volumes {
             ))
             .await;
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
-        let sources = Vec::from_iter(prepared(task.run().await?).map(|it| (it, None)));
+        let sources = Vec::from_iter(prepared(task.run().await?).map(|source| (source, None)));
         is_wanted.await?;
         let is_holder = self.holds(&subject);
         if !is_holder || unit != from {
             self.keep_backups(unit, is_holder).await?;
         }
         if unit == from {
-            let note = |it: &mut _| {
-                backups::restored(it, &snapshot.backup, &catalog.backups(), &catalog.target)
+            let note = |record: &mut _| {
+                backups::restored(
+                    record,
+                    &snapshot.backup,
+                    &catalog.backups(),
+                    &catalog.target,
+                )
             };
             self.update_backup_record(unit, None, note).await?;
         }
@@ -128,9 +137,10 @@ impl Volumes {
         let due = schedule::next_time(&record.verification.schedule)
             .await
             .unwrap_or(0);
-        let problem = result.as_ref().err().map(|it| format!("{it:#}"));
-        let event = problem.as_ref().map(|it| {
-            Event::new(EventKind::BackupFailed).with_reason(format!("cannot be read back: {it}"))
+        let problem = result.as_ref().err().map(|error| format!("{error:#}"));
+        let event = problem.as_ref().map(|problem| {
+            Event::new(EventKind::BackupFailed)
+                .with_reason(format!("cannot be read back: {problem}"))
         });
         let note = |record: &mut BackupRecord| {
             let job = &mut record.verification;
@@ -168,17 +178,22 @@ fn future_subject(cluster: &Cluster, unit: &UnitName, snapshot: &Snapshot) -> Re
     let first = snapshot.contents.first().context(
         "the unit does not exist, and a backup of 1.3.0 does not name its volumes; submit or apply the unit first",
     )?;
-    let names = Vec::from_iter(snapshot.contents.iter().map(|it| it.volume.name.clone()));
+    let names = Vec::from_iter(
+        snapshot
+            .contents
+            .iter()
+            .map(|content| content.volume.name.clone()),
+    );
     let overlaps = |used: &&VolumeName| {
         names
             .iter()
-            .any(|it| it.is_within(used) || used.is_within(it))
+            .any(|name| name.is_within(used) || used.is_within(name))
     };
     for other in cluster.units.values() {
         if let Some(name) = other
             .requirements
             .iter()
-            .flat_map(|it| it.volume_names())
+            .flat_map(|requirements| requirements.volume_names())
             .find(overlaps)
         {
             bail!(

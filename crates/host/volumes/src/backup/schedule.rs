@@ -80,10 +80,11 @@ impl Volumes {
         let assigned = users
             .iter()
             .flatten()
-            .filter(|it| it.is_assigned)
-            .map(|it| &it.version.spec);
-        let subjects = assigned.filter_map(|it| Subject::new(&it.names.record, &it.requirements));
-        subjects.filter(|it| self.holds(it)).collect()
+            .filter(|user| user.is_assigned)
+            .map(|user| &user.version.spec);
+        let subjects =
+            assigned.filter_map(|spec| Subject::new(&spec.names.record, &spec.requirements));
+        subjects.filter(|subject| self.holds(subject)).collect()
     }
 
     async fn repeat(self, unit: UnitName, job: Job) {
@@ -101,11 +102,17 @@ impl Volumes {
 
     /// Returns when to look again; none without a schedule.
     async fn run_if_due(&self, unit: &UnitName, job: Job) -> Result<Option<u64>> {
-        let Some(subject) = self.held_subjects().into_iter().find(|it| it.unit == *unit) else {
+        let Some(subject) = self
+            .held_subjects()
+            .into_iter()
+            .find(|subject| subject.unit == *unit)
+        else {
             return Ok(Some((unix_time() + MAX_SLEEP).as_secs()));
         };
         let schedule = job.schedule(&subject);
-        let next = next_time(schedule).await.map_err(|it| format!("{it:#}"));
+        let next = next_time(schedule)
+            .await
+            .map_err(|error| format!("{error:#}"));
         let now = unix_time().as_secs();
         let update = |record: &mut BackupRecord| {
             let state = match job {
@@ -176,7 +183,11 @@ pub(super) async fn next_time(schedule: &[String]) -> Result<u64> {
 
 /// systemd omits the line in UTC if the machine's zone equals UTC, whatever the zone is called.
 fn next_elapse(output: &str) -> Option<u64> {
-    let value = |label| output.lines().find_map(|it| it.trim().strip_prefix(label));
+    let value = |label| {
+        output
+            .lines()
+            .find_map(|line| line.trim().strip_prefix(label))
+    };
     let mut words = value("(in UTC): ").or(value("Next elapse: "))?.split(' ');
     let (date, time) = (words.nth(1)?, words.next()?);
     let time: jiff::Timestamp = format!("{date}T{time}Z").parse().ok()?;

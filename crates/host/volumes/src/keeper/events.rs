@@ -27,8 +27,8 @@ pub(super) fn of_claim(
     replica: Option<&Replica>,
 ) -> Option<Event> {
     let previous = record
-        .map(|it| &it.machine)
-        .filter(|it| **it != volumes.machine);
+        .map(|record| &record.machine)
+        .filter(|holder| **holder != volumes.machine);
     let reason = match (claim?.source, claim?.reason, previous) {
         (_, Reason::Copy, Some(previous)) => format!("{HAS_MOVED} {}", previous.short()),
         (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
@@ -42,15 +42,15 @@ pub(super) fn of_claim(
                     .as_secs()
                     + 1
             });
-            let missing = age.map_or("later writes".to_owned(), |it| {
-                format!("what was written in the last {it} s at most")
+            let missing = age.map_or("later writes".to_owned(), |seconds| {
+                format!("what was written in the last {seconds} s at most")
             });
             format!("continues with its replica, which lacks {missing}")
         }
         (Source::Restored | Source::Subvolume { .. }, Reason::Choice, _) => {
             "was replaced by an operator".to_owned()
         }
-        (Source::InPlace, _, Some(_)) if record.is_some_and(|it| !it.ended) => {
+        (Source::InPlace, _, Some(_)) if record.is_some_and(|record| !record.ended) => {
             "continues with what this machine has".to_owned()
         }
         _ => return None,

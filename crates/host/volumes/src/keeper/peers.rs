@@ -78,7 +78,7 @@ impl Findings {
 impl Peers {
     /// What holds together with this version of the record.
     pub(super) fn findings(&self, record: Option<&VolumeRecord>) -> Findings {
-        if record.map(|it| it.revision) == self.looked_for.map(|it| it.0) {
+        if record.map(|record| record.revision) == self.looked_for.map(|(revision, ..)| revision) {
             self.findings.clone()
         } else {
             self.findings.outdated()
@@ -118,7 +118,7 @@ impl Peers {
             Some(Question::ValidDirectory)
         };
         let key = Some((record.revision, mode, question));
-        if key == self.looked_for && self.next_look.is_none_or(|it| it > Instant::now()) {
+        if key == self.looked_for && self.next_look.is_none_or(|time| time > Instant::now()) {
             return None;
         }
         (self.findings, self.looked_for, self.next_look) = (self.findings.outdated(), key, None);
@@ -155,7 +155,7 @@ impl Peers {
                     .await?
             }
         };
-        if cluster.volumes.all.get(name).map(|it| it.revision) != Some(record.revision) {
+        if cluster.volumes.all.get(name).map(|stored| stored.revision) != Some(record.revision) {
             // the watch is about to bring the new record
             return Ok(None);
         }
@@ -199,29 +199,32 @@ impl Peers {
         record: &VolumeRecord,
     ) -> Result<Option<BTreeSet<MachineId>>, records::Error> {
         let users = volumes.link.users.borrow().clone().unwrap_or_default();
-        let specs = users.iter().map(|it| &it.version.spec);
-        let ties = Ties::find(name, specs.map(|it| (&it.names.record, &it.requirements)));
+        let specs = users.iter().map(|user| &user.version.spec);
+        let ties = Ties::find(
+            name,
+            specs.map(|spec| (&spec.names.record, &spec.requirements)),
+        );
         // tied volumes follow the choice for the first of them
-        let first = ties.replicated().pop_first().filter(|it| *it != name);
+        let first = ties.replicated().pop_first().filter(|first| *first != name);
         let failed = self
             .failing_since
             .iter()
-            .filter(|it| it.1.elapsed() > PATIENCE);
+            .filter(|(_, since)| since.elapsed() > PATIENCE);
         let members = volumes
             .cluster
             .as_ref()
-            .map(|it| it.access_list.other_members());
+            .map(|cluster| cluster.access_list.other_members());
         let is_removed = |id: &&MachineId| {
             members
                 .as_ref()
-                .is_some_and(|all| all.iter().all(|it| it.0 != **id))
+                .is_some_and(|all| all.iter().all(|(member, ..)| *member != **id))
         };
         let needs = ReplicaNeeds {
             units: ties.requirements().collect(),
             tied: first
-                .and_then(|it| volumes.record(it))
-                .map(|it| it.replicas),
-            failed: failed.map(|it| it.0.clone()).collect(),
+                .and_then(|first| volumes.record(first))
+                .map(|record| record.replicas),
+            failed: failed.map(|(id, _)| id.clone()).collect(),
             removed: record.replicas.iter().filter(is_removed).cloned().collect(),
         };
         let is_settled = needs.are_met_by(&record.replicas);
@@ -265,11 +268,11 @@ impl Peers {
     fn note_failures(&mut self, name: &VolumeName, record: &VolumeRecord, known: &Cluster) {
         let replicas = known.volumes.replicas.get(name);
         let works = |id: &MachineId| {
-            let replica = replicas.and_then(|it| it.get(id));
-            replica.is_some_and(|it| it.problem.is_empty())
+            let replica = replicas.and_then(|replicas| replicas.get(id));
+            replica.is_some_and(|replica| replica.problem.is_empty())
         };
         self.failing_since.retain(|id, _| !works(id));
-        for id in record.replicas.iter().filter(|it| !works(it)) {
+        for id in record.replicas.iter().filter(|id| !works(id)) {
             self.failing_since
                 .entry(id.clone())
                 .or_insert_with(Instant::now);

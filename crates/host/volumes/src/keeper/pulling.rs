@@ -88,7 +88,7 @@ impl Pulling {
         match Task::Upkeep(volume, Upkeep::Inspect)
             .run()
             .await
-            .map(|mut it| it.pop())
+            .map(|mut reports| reports.pop())
         {
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
             Ok(_) => self.replica = Some(Replica::default()),
@@ -103,7 +103,7 @@ impl Pulling {
 
     /// Starts a pull, unless it runs.
     pub(super) fn start(&mut self, volume: Volume, pull: &Pull, history: Box<History>) {
-        if self.task.as_ref().is_some_and(|it| it.pull == *pull) {
+        if self.task.as_ref().is_some_and(|task| task.pull == *pull) {
             return;
         }
         self.abandon();
@@ -112,7 +112,7 @@ impl Pulling {
         }
         let since = self
             .previous_pass
-            .filter(|it| it.0 == pull.generation)
+            .filter(|(generation, _)| *generation == pull.generation)
             .unwrap_or_default()
             .1;
         let task = Task::Change(volume, Change::Pull(pull.clone(), since), history);
@@ -139,11 +139,17 @@ impl Pulling {
 
     /// Ends the pull. A replica then falls behind.
     pub(super) fn abandon(&mut self) {
-        if self.task.take().is_some_and(|it| it.pull.size.is_some()) {
+        if self
+            .task
+            .take()
+            .is_some_and(|task| task.pull.size.is_some())
+        {
             self.copied = Copied::Leftovers;
         }
         self.heard_at = None;
-        self.replica.iter_mut().for_each(|it| it.current = false);
+        self.replica
+            .iter_mut()
+            .for_each(|replica| replica.current = false);
     }
 
     /// Waits for news of the pull. Returns whether data has arrived. Cancel safe.
@@ -172,13 +178,17 @@ impl Pulling {
                 let attempt = Some((pull.generation, pull.may_drop));
                 if self.receiving < attempt {
                     self.receiving = attempt;
-                    self.replica.iter_mut().for_each(|it| it.problem.clear());
+                    self.replica
+                        .iter_mut()
+                        .for_each(|replica| replica.problem.clear());
                 }
             }
             Ok(Some(Report::Obstructed)) => task.is_obstructed = true,
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
-                self.replica.iter_mut().for_each(|it| it.problem.clear());
+                self.replica
+                    .iter_mut()
+                    .for_each(|replica| replica.problem.clear());
             }
             Ok(Some(_)) => {}
             Ok(None) => {
@@ -202,7 +212,12 @@ impl Pulling {
 
     /// A new task knows only when a snapshot was taken, and not for how long nothing was written after it.
     fn note_replica(&mut self, mut replica: Replica, is_from_holder: bool) {
-        if is_from_holder || self.replica.as_ref().is_none_or(|it| it.state().is_none()) {
+        if is_from_holder
+            || self
+                .replica
+                .as_ref()
+                .is_none_or(|known| known.state().is_none())
+        {
             // a snapshot from the future shows that the clock was set back, and may be of any age
             let age = crate::unix_time().abs_diff(replica.complete_until);
             self.loss.note_news(age, self.epoch.elapsed());
@@ -219,14 +234,16 @@ impl Pulling {
 
     /// When the holder has been silent for too long, unless that has happened.
     pub(super) fn next_check(&self) -> Option<Instant> {
-        self.heard_at.map(|it| it + CONFIRMATION_TIME)
+        self.heard_at.map(|time| time + CONFIRMATION_TIME)
     }
 
     /// Writes the record of the replica if it is outdated. At rest that never happens.
     pub(super) async fn publish(&mut self, volumes: &Volumes, name: &VolumeName) {
-        if self.next_check().is_some_and(|it| it <= Instant::now()) {
+        if self.next_check().is_some_and(|time| time <= Instant::now()) {
             self.heard_at = None;
-            self.replica.iter_mut().for_each(|it| it.current = false);
+            self.replica
+                .iter_mut()
+                .for_each(|replica| replica.current = false);
         }
         let Ok(membership) = volumes.membership() else {
             return;
@@ -235,14 +252,16 @@ impl Pulling {
             .record(name)
             .and_then(|record| record.vouched_loss(&volumes.machine, volumes.registry.epoch()));
         let loss = self.loss.loss(membership.ttl, vouched);
-        self.replica.iter_mut().for_each(|it| it.loss = loss);
-        let significant = self.replica.clone().map(|it| Replica {
-            complete_until: if it.current {
+        self.replica
+            .iter_mut()
+            .for_each(|replica| replica.loss = loss);
+        let significant = self.replica.clone().map(|replica| Replica {
+            complete_until: if replica.current {
                 Duration::ZERO
             } else {
-                it.complete_until
+                replica.complete_until
             },
-            ..it
+            ..replica
         });
         let wanted = Some((membership.generation, significant));
         let could_exist = self.copied != Copied::Nothing || self.published.is_some();

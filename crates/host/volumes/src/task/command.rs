@@ -56,7 +56,7 @@ pub(super) fn lock(volume: &VolumeName) -> Result<File> {
 
 /// Creates a directory with its parents, unless it exists.
 pub(super) fn create_directory(path: &Path, mode: u32) -> Result<()> {
-    if let Some(parent) = path.parent().filter(|it| !it.exists()) {
+    if let Some(parent) = path.parent().filter(|parent| !parent.exists()) {
         let is_private = parent.ends_with("var/lib/private");
         create_directory(parent, if is_private { 0o700 } else { 0o755 })?;
     }
@@ -76,14 +76,14 @@ pub(super) fn remove(path: &Path) -> Result<()> {
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
     let renamed = fs::rename(from, to).and_then(|()| {
         let mut parents = [from, to].into_iter().filter_map(Path::parent);
-        parents.try_for_each(|it| File::open(it)?.sync_all())
+        parents.try_for_each(|parent| File::open(parent)?.sync_all())
     });
     renamed.with_context(|| format!("cannot rename {} to {}", from.display(), to.display()))
 }
 
 /// Writes all changes of the file system with `path` to the disk.
 pub(super) fn sync(path: &Path) -> Result<()> {
-    let synced = File::open(path).and_then(|it| Ok(nix::unistd::syncfs(it)?));
+    let synced = File::open(path).and_then(|file| Ok(nix::unistd::syncfs(file)?));
     synced.with_context(|| format!("cannot write {} to the disk", path.display()))
 }
 
@@ -91,7 +91,7 @@ pub(super) fn sync(path: &Path) -> Result<()> {
 pub(super) fn require_space(path: &Path, bytes: u64) -> Result<()> {
     let room = crate::files::space(path)?.room();
     if bytes > room {
-        let [needed, free] = [bytes, room].map(|it| it >> 20);
+        let [needed, free] = [bytes, room].map(|bytes| bytes >> 20);
         bail!(
             "too little space for {}: it needs {needed} MiB, and {free} MiB are free",
             path.display()

@@ -225,7 +225,7 @@ pub(super) fn offer_restored(place: &Place) -> Result<Source> {
 pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
     match upkeep {
         Upkeep::Inspect => {
-            Pool::open(&place.name)?.map_or(Ok(()), |it| report(&Report::Found(it.replica()?)))
+            Pool::open(&place.name)?.map_or(Ok(()), |pool| report(&Report::Found(pool.replica()?)))
         }
         Upkeep::Prepare(location) => report(&Report::Prepared(prepare(place, &location)?)),
         Upkeep::PrepareEmpty => {
@@ -247,8 +247,11 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
         Upkeep::Remove => remove_all(place),
         Upkeep::RemoveOld => {
             let all = place.old_directories();
-            let is_in_image = all.iter().any(|it| Path::new(&it.path).is_symlink());
-            all.iter().try_for_each(|it| old::remove(place, it))?;
+            let is_in_image = all
+                .iter()
+                .any(|directory| Path::new(&directory.path).is_symlink());
+            all.iter()
+                .try_for_each(|directory| old::remove(place, directory))?;
             if is_in_image {
                 Pool::require(&place.name)?.remove_if_unused()
             } else {
@@ -259,8 +262,8 @@ pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
             let mut all = place
                 .old_directories()
                 .into_iter()
-                .filter(|it| expired.contains(it));
-            all.try_for_each(|it| old::remove(place, &it))
+                .filter(|directory| expired.contains(directory));
+            all.try_for_each(|directory| old::remove(place, &directory))
         }
     }
 }
@@ -281,7 +284,7 @@ fn prepare(place: &Place, location: &Location) -> Result<Source> {
             Ok(Source::InPlace)
         }
         Location::Replica => {
-            let pool = pool.filter(|it| it.snapshots().is_ok_and(|all| !all.is_empty()));
+            let pool = pool.filter(|pool| pool.snapshots().is_ok_and(|all| !all.is_empty()));
             Ok(Source::Replica {
                 size: pool.context(missing)?.size()?,
             })

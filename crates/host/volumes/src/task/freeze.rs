@@ -43,7 +43,8 @@ pub(super) struct Frozen {
 
 impl Frozen {
     pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
-        let mark = |it: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&it.unit));
+        let mark =
+            |writer: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&writer.unit));
         let (marks, mut watched) = (Vec::from_iter(writers.iter().map(mark)), Vec::new());
         let (mut groups, mut containers) = (Vec::new(), Vec::new());
         for writer in writers {
@@ -52,18 +53,19 @@ impl Frozen {
             let value = |name: &str| {
                 shown
                     .lines()
-                    .find_map(|it| it.strip_prefix(name))
+                    .find_map(|line| line.strip_prefix(name))
                     .unwrap_or_default()
             };
-            groups.extend(Some(value("ControlGroup=").to_owned()).filter(|it| !it.is_empty()));
+            groups
+                .extend(Some(value("ControlGroup=").to_owned()).filter(|group| !group.is_empty()));
             if !["0", "infinity"].contains(&value("WatchdogUSec=")) {
-                watched.extend(value("MainPID=").parse::<i32>().ok().filter(|it| *it > 0));
+                watched.extend(value("MainPID=").parse::<i32>().ok().filter(|pid| *pid > 0));
             }
             if writer.is_container {
                 containers.extend(running_containers(&writer.unit)?);
             }
         }
-        let groups = Vec::from_iter(groups.iter().map(|it| format!("/sys/fs/cgroup{it}")));
+        let groups = Vec::from_iter(groups.iter().map(|group| format!("/sys/fs/cgroup{group}")));
         fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
         excuse(&marks, &watched);
         let (_excusing, end) = mpsc::channel();
@@ -80,10 +82,10 @@ impl Frozen {
         for container in &containers {
             run!("podman", "pause", container)?;
         }
-        for group in groups.iter().map(Path::new).filter(|it| it.exists()) {
+        for group in groups.iter().map(Path::new).filter(|group| group.exists()) {
             fs::write(group.join("cgroup.freeze"), "1").context("cannot freeze the unit")?;
             while fs::read_to_string(group.join("cgroup.events"))
-                .is_ok_and(|it| it.contains("frozen 0"))
+                .is_ok_and(|events| events.contains("frozen 0"))
             {
                 frozen.pause()?;
             }
@@ -120,8 +122,10 @@ impl Frozen {
 
 /// Keeps health checks, and the watchdogs of these processes, from taking the freeze for a failure.
 fn excuse(marks: &[PathBuf], watched: &[i32]) {
-    marks.iter().for_each(|it| drop(fs::write(it, "frozen\n")));
-    watched.iter().for_each(|it| drop(feed_watchdog(*it)));
+    marks
+        .iter()
+        .for_each(|mark| drop(fs::write(mark, "frozen\n")));
+    watched.iter().for_each(|pid| drop(feed_watchdog(*pid)));
 }
 
 impl Drop for Frozen {

@@ -28,7 +28,7 @@ fn label_next(place: &Place, kind: OldKind, label: Label) -> Result<PathBuf> {
     }
     let text = serde_json::to_vec(&label)?;
     let written = File::create(Label::path(&path))
-        .and_then(|mut it| it.write_all(&text).and_then(|()| it.sync_all()));
+        .and_then(|mut file| file.write_all(&text).and_then(|()| file.sync_all()));
     written.with_context(|| format!("cannot write to {}", place.work.display()))?;
     Ok(path)
 }
@@ -112,11 +112,11 @@ pub(super) fn keep_plain(
     }
     let lineage = state
         .filter(|_| kind == OldKind::Moved)
-        .map(|it| lineage.of(it));
+        .map(|state| lineage.of(state));
     let all = place.old_directories();
     volume_plan::superseded(&all, &lineage.unwrap_or_default())
         .into_iter()
-        .try_for_each(|it| remove(place, it))
+        .try_for_each(|old| remove(place, old))
 }
 
 /// Moves what was set aside out of an image that is getting full.
@@ -134,7 +134,7 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
     for old in place
         .old_directories()
         .iter()
-        .filter(|it| Path::new(&it.path).is_symlink())
+        .filter(|old| Path::new(&old.path).is_symlink())
     {
         command::remove(&copy)?;
         if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok()

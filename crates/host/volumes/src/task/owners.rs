@@ -69,9 +69,9 @@ impl Owners {
         visit_all(directory, |path, metadata| {
             users.insert(metadata.uid());
             groups.insert(metadata.gid());
-            for mut acl in ACLS.iter().filter_map(|it| attribute(path, it)) {
-                users.extend(acl_ids(&mut acl, ACL_USER).map(|it| u32::from_le_bytes(*it)));
-                groups.extend(acl_ids(&mut acl, ACL_GROUP).map(|it| u32::from_le_bytes(*it)));
+            for mut acl in ACLS.iter().filter_map(|name| attribute(path, name)) {
+                users.extend(acl_ids(&mut acl, ACL_USER).map(|id| u32::from_le_bytes(*id)));
+                groups.extend(acl_ids(&mut acl, ACL_GROUP).map(|id| u32::from_le_bytes(*id)));
             }
             Ok(())
         })?;
@@ -99,11 +99,11 @@ impl Owners {
                 .collect()
         };
         let renumbering = Renumbering {
-            users: changes(&self.users, |it| {
-                Some(User::from_name(it).ok()??.uid.into())
+            users: changes(&self.users, |name| {
+                Some(User::from_name(name).ok()??.uid.into())
             }),
-            groups: changes(&self.groups, |it| {
-                Some(Group::from_name(it).ok()??.gid.into())
+            groups: changes(&self.groups, |name| {
+                Some(Group::from_name(name).ok()??.gid.into())
             }),
         };
         if renumbering.users.is_empty() && renumbering.groups.is_empty() {
@@ -127,7 +127,7 @@ impl Owners {
             }
         });
         changed.with_context(|| format!("cannot change the owners in {}", directory.display()))?;
-        set_id.values().try_for_each(|it| renew_inode(it))
+        set_id.values().try_for_each(|names| renew_inode(names))
     }
 }
 
@@ -150,13 +150,13 @@ impl Renumbering {
         }
         for (name, mut acl) in ACLS
             .into_iter()
-            .filter_map(|it| Some((it, attribute(path, it)?)))
+            .filter_map(|name| Some((name, attribute(path, name)?)))
         {
             for (tag, changes) in [(ACL_USER, &self.users), (ACL_GROUP, &self.groups)] {
                 for id in acl_ids(&mut acl, tag) {
                     *id = changes
                         .get(&u32::from_le_bytes(*id))
-                        .map_or(*id, |it| it.to_le_bytes());
+                        .map_or(*id, |new_id| new_id.to_le_bytes());
                 }
             }
             lsetxattr(path, name, &acl, XattrFlags::empty())?;
@@ -186,6 +186,6 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
 fn acl_ids(acl: &mut [u8], tag: u8) -> impl Iterator<Item = &mut [u8; 4]> {
     let entries = acl.get_mut(4..).unwrap_or_default().chunks_exact_mut(8);
     entries
-        .filter(move |it| it[0] == tag)
-        .filter_map(|it| it.last_chunk_mut())
+        .filter(move |entry| entry[0] == tag)
+        .filter_map(|entry| entry.last_chunk_mut())
 }

@@ -95,7 +95,7 @@ impl Pool {
             for prefix in [READING, DIVERGED, PART_PREFIX] {
                 pool.names(prefix)?
                     .iter()
-                    .for_each(|it| drop(pool.delete(it)));
+                    .for_each(|name| drop(pool.delete(name)));
             }
         }
         Ok(Some(pool))
@@ -142,9 +142,9 @@ impl Pool {
 
     /// Lets a full image grow a little, so that a state in it can be set aside.
     pub(super) fn ensure_headroom(&self) {
-        if space(&self.root).is_ok_and(|it| it.free < HEADROOM) {
+        if space(&self.root).is_ok_and(|space| space.free < HEADROOM) {
             // the next step says if the space is still missing
-            let _ = self.size().and_then(|it| self.grow_beyond(it));
+            let _ = self.size().and_then(|size| self.grow_beyond(size));
         }
     }
 
@@ -235,8 +235,8 @@ impl Pool {
     /// The names in the top directory that begin with `prefix`.
     pub(super) fn names(&self, prefix: &str) -> Result<Vec<String>> {
         let entries = fs::read_dir(&self.root)?.flatten();
-        let names = entries.filter_map(|it| it.file_name().into_string().ok());
-        Ok(names.filter(|it| it.starts_with(prefix)).collect())
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        Ok(names.filter(|name| name.starts_with(prefix)).collect())
     }
 
     /// Reads a read-only subvolume through, so that btrfs compares all its checksums.
@@ -288,7 +288,7 @@ impl Pool {
         if let Some(snapshot) = self
             .snapshots()?
             .pop()
-            .filter(|it| !self.is_damaged(&it.path()))
+            .filter(|newest| !self.is_damaged(&newest.path()))
         {
             self.prepare_from(&snapshot.path())?;
         } else {

@@ -40,7 +40,7 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     // a claim that was given up has left it
     pool.delete(NEXT)?;
     let mut parents = pool.snapshots()?;
-    parents.retain(|it| !pool.is_damaged(&it.path()));
+    parents.retain(|snapshot| !pool.is_damaged(&snapshot.path()));
     let mut receiver = Receiver {
         place,
         pool,
@@ -156,8 +156,9 @@ impl Receiver<'_> {
 
     /// Sets the newest snapshot aside, unless `successor` descends from it.
     fn keep_diverged(&self, successor: Option<Snapshot>) -> Result<()> {
-        let state = successor.and_then(|it| self.lineage.snapshot(it.generation, it.number));
-        let lineage = state.map(|it| self.lineage.of(it));
+        let state = successor
+            .and_then(|snapshot| self.lineage.snapshot(snapshot.generation, snapshot.number));
+        let lineage = state.map(|state| self.lineage.of(state));
         old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
     }
 

@@ -112,7 +112,8 @@ pub(super) struct Stored {
 impl Stored {
     /// Returns the ID, unless the snapshot lacks files.
     pub(super) fn whole(self) -> Result<String> {
-        self.unread.map_or(Ok(self.id), |it| Err(it.into()))
+        self.unread
+            .map_or(Ok(self.id), |failure| Err(failure.into()))
     }
 }
 
@@ -152,7 +153,8 @@ impl Repository {
     /// the plain path, restic would continue on the machine's own disk when a mount vanishes.
     fn hold_directory(&self, base: &str) -> Result<PathBuf> {
         static HELD: OnceLock<File> = OnceLock::new();
-        let path_of = |it: &File| PathBuf::from(format!("/proc/self/fd/{}", it.as_raw_fd()));
+        let path_of =
+            |directory: &File| PathBuf::from(format!("/proc/self/fd/{}", directory.as_raw_fd()));
         if let Some(held) = HELD.get() {
             return Ok(path_of(held));
         }
@@ -167,7 +169,7 @@ impl Repository {
             sender.send(
                 File::open(path)
                     .ok()
-                    .filter(|it| path_of(it).join(proof).is_dir()),
+                    .filter(|directory| path_of(directory).join(proof).is_dir()),
             )
         });
         match opened.recv_timeout(ANSWER_LIMIT) {
@@ -241,7 +243,7 @@ impl Repository {
             })
         };
         let result = attempt();
-        let failure = result.as_ref().err().and_then(|it| it.downcast_ref());
+        let failure = result.as_ref().err().and_then(|error| error.downcast_ref());
         match failure.and_then(Failure::lock_holder) {
             Some((pid, host)) if !is_running_restic(pid, host) => {
                 // removes the locks of ended processes, and those that were not renewed for 30 minutes
@@ -319,8 +321,8 @@ pub(super) fn keep_backups() -> Result<()> {
     create_directory(DIRECTORY.as_ref(), 0o700)?;
     let mut servers = SFTP_SERVERS
         .iter()
-        .map(|it| Path::new(it).join("sftp-server"));
-    let server = servers.find(|it| it.exists());
+        .map(|directory| Path::new(directory).join("sftp-server"));
+    let server = servers.find(|path| path.exists());
     connect::hand_over(&mut Command::new(
         server.context("OpenSSH's sftp-server is not installed")?,
     ))

@@ -65,7 +65,11 @@ pub(super) fn send_changes(place: &Place, since: Duration, pass: Pass) -> Result
             bytes: found.bytes,
         },
     )?;
-    for path in found.changed.iter().filter(|it| !it.as_os_str().is_empty()) {
+    for path in found
+        .changed
+        .iter()
+        .filter(|path| !path.as_os_str().is_empty())
+    {
         output.write_all(path.as_os_str().as_bytes())?;
         output.write_all(&[0])?;
     }
@@ -116,7 +120,7 @@ fn prepare_pass(place: &Place, incoming: &Path, pull: &Pull, since: Duration) ->
     let mut holder = connect::open(&pull.from, &session(place, pull, Reading::Changes(since)))?;
     let changes: Changes = read_line(&mut holder)?;
     if pull.pass == Pass::Live {
-        let present = survey(incoming, Duration::MAX).map_or(0, |it| it.bytes);
+        let present = survey(incoming, Duration::MAX).map_or(0, |found| found.bytes);
         require_space(&place.work, changes.bytes.saturating_sub(present))?;
     }
     for path in holder.split(0) {
@@ -133,7 +137,7 @@ pub(super) fn distrust(path: &Path) -> Result<()> {
         .ok()
         .filter(fs::Metadata::is_file);
     // an earlier pass may have copied a link in the place of a directory
-    let Some(metadata) = metadata.filter(|_| fs::canonicalize(path).is_ok_and(|it| it == path))
+    let Some(metadata) = metadata.filter(|_| fs::canonicalize(path).is_ok_and(|real| real == path))
     else {
         return Ok(());
     };
@@ -143,7 +147,7 @@ pub(super) fn distrust(path: &Path) -> Result<()> {
     } else {
         let other =
             SystemTime::UNIX_EPOCH + Duration::from_secs(if metadata.mtime() == 0 { 2 } else { 0 });
-        File::open(path).and_then(|it| it.set_modified(other))
+        File::open(path).and_then(|file| file.set_modified(other))
     };
     result.with_context(|| format!("cannot update {}", path.display()))
 }
@@ -168,11 +172,13 @@ fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<(
         .child
         .stdout
         .take()
-        .map(|it| BufReader::new(it).split(b'\r'));
+        .map(|output| BufReader::new(output).split(b'\r'));
     let mut reported = Instant::now();
     for line in lines.into_iter().flatten() {
         let line = String::from_utf8_lossy(&line?).into_owned();
-        let percent = line.split_whitespace().find_map(|it| it.strip_suffix('%'));
+        let percent = line
+            .split_whitespace()
+            .find_map(|word| word.strip_suffix('%'));
         if let Some(percent) = percent.filter(|_| reported.elapsed() > SHORT_PASS) {
             reported = Instant::now();
             report(&Report::Progress(format!("{percent} %")))?;

@@ -41,8 +41,8 @@ const DAMAGED: &str = "the sender cannot read all its data; continue with a repl
 /// that a program punches into a file arrives as zeros.
 pub(super) fn knows_holes() -> bool {
     let kernel = std::fs::read_to_string("/sys/fs/btrfs/features/send_stream_version");
-    kernel.is_ok_and(|it| it.trim() != "1")
-        && run!("btrfs", "send", "--help").is_ok_and(|it| it.contains("--proto"))
+    kernel.is_ok_and(|version| version.trim() != "1")
+        && run!("btrfs", "send", "--help").is_ok_and(|help| help.contains("--proto"))
 }
 
 /// A line from the sender.
@@ -71,7 +71,7 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
     let pool = Pool::require(volume)?;
     let newest = pool.snapshots()?.pop();
     let newest = newest
-        .filter(|it| it.generation <= generation)
+        .filter(|snapshot| snapshot.generation <= generation)
         .context("it has no replica")?;
     let (mut output, mut input) = (connect::accept()?, io::stdin().lock());
     let theirs: Vec<Snapshot> = read_line(&mut input)?;
@@ -134,8 +134,8 @@ pub(super) fn take_last_snapshot(volume: &Volume, held: State) -> Result<()> {
     let latest = pool
         .snapshots()?
         .pop()
-        .filter(|it| it.generation == held.generation);
-    if latest.map_or(Ok(true), |it| pool.has_changed_since(it))? {
+        .filter(|snapshot| snapshot.generation == held.generation);
+    if latest.map_or(Ok(true), |snapshot| pool.has_changed_since(snapshot))? {
         let take = || pool.take_snapshot(held, owners(volume, &pool)?, &[]);
         take().or_else(|_| pool.grow_beyond(pool.size()?).and_then(|()| take()))?;
     }
@@ -224,10 +224,9 @@ impl Sender<'_> {
             self.pool.snapshots()?,
             self.pool.last_sent(self.to.as_str()),
         );
-        let theirs = self
-            .theirs
-            .last()
-            .filter(|it| it.generation == self.held.generation && !ours.contains(it));
+        let theirs = self.theirs.last().filter(|snapshot| {
+            snapshot.generation == self.held.generation && !ours.contains(snapshot)
+        });
         Ok(theirs
             .zip(sent)
             .is_some_and(|(theirs, sent)| *theirs > sent))
@@ -245,7 +244,7 @@ impl Sender<'_> {
             .pool
             .snapshots()?
             .pop()
-            .filter(|it| it.generation == self.held.generation);
+            .filter(|snapshot| snapshot.generation == self.held.generation);
         if let Some(last) = last {
             let is_fresh = unix_time()
                 .checked_sub(self.pool.complete_until(last))
@@ -275,7 +274,7 @@ impl Sender<'_> {
 fn common_parent(pool: &Pool, theirs: &[Snapshot], wanted: Snapshot) -> Result<Option<Snapshot>> {
     let ours = pool.snapshots()?;
     let mut theirs = theirs.iter().copied();
-    Ok(theirs.rfind(|it| ours.contains(it) && *it <= wanted))
+    Ok(theirs.rfind(|snapshot| ours.contains(snapshot) && *snapshot <= wanted))
 }
 
 /// How a snapshot is sent.
@@ -299,7 +298,7 @@ fn send_snapshot(
     }: Form,
     output: &mut impl Write,
 ) -> Result<()> {
-    let parent = parent.filter(|it| !pool.note(*it).nested.shares_inodes);
+    let parent = parent.filter(|parent| !pool.note(*parent).nested.shares_inodes);
     let is_incremental = parent.is_some();
     if !is_incremental {
         // the replica may give up its own state for this one

@@ -80,13 +80,13 @@ impl Pool {
     /// The complete snapshots, the oldest first.
     pub(super) fn snapshots(&self) -> Result<Vec<Snapshot>> {
         let mut all = self.all_snapshots()?;
-        all.retain(|it| self.mark(*it).exists());
+        all.retain(|snapshot| self.mark(*snapshot).exists());
         Ok(all)
     }
 
     fn all_snapshots(&self) -> Result<Vec<Snapshot>> {
         let entries = fs::read_dir(self.path(SNAPSHOTS)).into_iter().flatten();
-        let names = entries.map(|it| Ok(Snapshot::parse(&it?.file_name().to_string_lossy())));
+        let names = entries.map(|entry| Ok(Snapshot::parse(&entry?.file_name().to_string_lossy())));
         let mut all = Vec::from_iter(names.collect::<Result<Vec<_>>>()?.into_iter().flatten());
         all.sort();
         Ok(all)
@@ -128,24 +128,25 @@ impl Pool {
 
     /// Describes the newest snapshot.
     pub(super) fn replica(&self) -> Result<Replica> {
-        let describe = |it| Replica::of(self.state(it), self.complete_until(it));
+        let describe = |snapshot| Replica::of(self.state(snapshot), self.complete_until(snapshot));
         Ok(self.snapshots()?.pop().map(describe).unwrap_or_default())
     }
 
     /// The time before which a snapshot has all writes.
     pub(super) fn complete_until(&self, snapshot: Snapshot) -> Duration {
-        let noted = fs::metadata(self.mark(snapshot)).and_then(|it| it.modified());
+        let noted = fs::metadata(self.mark(snapshot)).and_then(|metadata| metadata.modified());
         noted.map_or(snapshot.time(), crate::since_epoch)
     }
 
     /// Whether a snapshot holds deleted data although no replica has asked for a new one lately.
     pub(super) fn has_abandoned_snapshot(&self) -> Result<bool> {
-        let is_old =
-            |it: &Snapshot| self.complete_until(*it) + Pressure::Full.pin_time() < unix_time();
+        let is_old = |snapshot: &Snapshot| {
+            self.complete_until(*snapshot) + Pressure::Full.pin_time() < unix_time()
+        };
         self.snapshots()?
             .pop()
             .filter(is_old)
-            .map_or(Ok(false), |it| self.has_changed_since(it))
+            .map_or(Ok(false), |snapshot| self.has_changed_since(snapshot))
     }
 
     /// Deletes all that only shortens copies and restores, and waits until its space is free.
@@ -156,7 +157,7 @@ impl Pool {
     /// As [`free_space`](Self::free_space), and keeps one snapshot.
     pub(super) fn free_space_beside(&self, kept: Option<Snapshot>) -> Result<()> {
         self.delete_backups()?;
-        self.delete_snapshots_where(|it| Some(*it) != kept)?;
+        self.delete_snapshots_where(|snapshot| Some(*snapshot) != kept)?;
         // unlike syncfs(2), this wakes the thread that frees the space
         run!("btrfs", "filesystem", "sync", self.path(""))?;
         run!("btrfs", "subvolume", "sync", self.path(""))?;
@@ -166,7 +167,7 @@ impl Pool {
     pub(super) fn delete_backups(&self) -> Result<()> {
         self.names(BACKUP_PREFIX)?
             .iter()
-            .try_for_each(|it| self.delete(it))
+            .try_for_each(|name| self.delete(name))
     }
 
     /// Takes a snapshot of `live`. Its number is higher than any that a replica has, whatever the clock
@@ -180,16 +181,16 @@ impl Pool {
         let pinned = self
             .names(PIN_PREFIX)?
             .into_iter()
-            .flat_map(|it| self.read_pin(&it));
+            .flat_map(|pin| self.read_pin(&pin));
         let known = pinned
             .chain(self.all_snapshots()?)
             .chain(theirs.iter().copied());
         let (known, now) = (
-            known.filter(|it| it.generation == of.generation),
+            known.filter(|snapshot| snapshot.generation == of.generation),
             unix_time(),
         );
         let number = known
-            .map(|it| it.number.saturating_add(1))
+            .map(|snapshot| snapshot.number.saturating_add(1))
             .fold(u64::try_from(now.as_millis())?, u64::max);
         let snapshot = Snapshot {
             generation: of.generation,
@@ -214,12 +215,12 @@ impl Pool {
         // the sectors that were written
         Ok(statistics
             .ok()
-            .and_then(|it| it.split_whitespace().nth(6)?.parse().ok()))
+            .and_then(|line| line.split_whitespace().nth(6)?.parse().ok()))
     }
 
     /// Keeps snapshots for another machine. In a full image that fails, and only costs a full copy.
     pub(super) fn pin(&self, name: &str, snapshots: &[Snapshot]) {
-        let text = String::from_iter(snapshots.iter().map(|it| format!("{it}\n")));
+        let text = String::from_iter(snapshots.iter().map(|snapshot| format!("{snapshot}\n")));
         let _ = fs::write(self.path(&format!("{PIN_PREFIX}{name}")), text);
     }
 
@@ -238,8 +239,8 @@ impl Pool {
         let others = self
             .names(PIN_PREFIX)?
             .into_iter()
-            .filter(|it| !it.ends_with(holder));
-        others.for_each(|it| drop(fs::remove_file(self.path(&it))));
+            .filter(|pin| !pin.ends_with(holder));
+        others.for_each(|pin| drop(fs::remove_file(self.path(&pin))));
         self.pin(holder, &[snapshot]);
         Ok(())
     }
@@ -249,7 +250,7 @@ impl Pool {
         let renew = |pin: &String| File::open(self.path(pin))?.set_modified(SystemTime::now());
         self.names(PIN_PREFIX)?
             .iter()
-            .for_each(|it| drop(renew(it)));
+            .for_each(|pin| drop(renew(pin)));
         Ok(())
     }
 
@@ -271,22 +272,23 @@ impl Pool {
                 kept.extend(self.read_pin(&pin));
             }
         }
-        let is_recent =
-            |it: &Snapshot| unix_time().abs_diff(self.complete_until(*it)) < KEEP_RECENT;
+        let is_recent = |snapshot: &Snapshot| {
+            unix_time().abs_diff(self.complete_until(*snapshot)) < KEEP_RECENT
+        };
         kept.extend(
             self.snapshots()?
                 .into_iter()
-                .filter(|it| !is_short && is_recent(it)),
+                .filter(|snapshot| !is_short && is_recent(snapshot)),
         );
         if is_short {
             self.delete_backups()?;
         }
-        self.delete_snapshots_where(|it| *it > newest || !kept.contains(it))
+        self.delete_snapshots_where(|snapshot| *snapshot > newest || !kept.contains(snapshot))
     }
 
     pub(super) fn delete_incomplete_snapshots(&self) -> Result<()> {
         let complete = self.snapshots()?;
-        self.delete_snapshots_where(|it| !complete.contains(it))
+        self.delete_snapshots_where(|snapshot| !complete.contains(snapshot))
     }
 
     pub(super) fn delete_snapshots(&self) -> Result<()> {
@@ -295,14 +297,14 @@ impl Pool {
 
     fn delete_snapshots_where(&self, is_selected: impl Fn(&Snapshot) -> bool) -> Result<()> {
         let selected = self.all_snapshots()?.into_iter().filter(is_selected);
-        let paths = Vec::from_iter(selected.map(|it| self.path(&it.path())));
+        let paths = Vec::from_iter(selected.map(|snapshot| self.path(&snapshot.path())));
         if !paths.is_empty() {
             output(command!("btrfs", "subvolume", "delete").args(&paths))?;
         }
         // a mark without its snapshot means nothing
         paths
             .iter()
-            .for_each(|it| drop(fs::remove_file(it.with_extension("ok"))));
+            .for_each(|path| drop(fs::remove_file(path.with_extension("ok"))));
         Ok(())
     }
 }

@@ -43,7 +43,7 @@ struct Subvolume {
 impl Subvolume {
     fn parse(line: &str) -> Option<Subvolume> {
         let (fields, path) = line.split_once(" path ")?;
-        let mut numbers = fields.split(' ').filter_map(|it| it.parse().ok());
+        let mut numbers = fields.split(' ').filter_map(|field| field.parse().ok());
         Some(Subvolume {
             id: numbers.next()?,
             changed: numbers.next()?,
@@ -53,15 +53,17 @@ impl Subvolume {
     }
 
     fn is_nested(&self) -> bool {
-        self.path.split_once('/').is_some_and(|it| it.0 == LIVE)
+        self.path
+            .split_once('/')
+            .is_some_and(|(top, _)| top == LIVE)
     }
 }
 
 /// The transaction that has created a subvolume; 0 if it is missing.
 fn creation(list: &[Subvolume], path: &str) -> u64 {
     list.iter()
-        .filter(|it| it.path == path)
-        .map(|it| it.created)
+        .filter(|subvolume| subvolume.path == path)
+        .map(|subvolume| subvolume.created)
         .min()
         .unwrap_or(0)
 }
@@ -78,12 +80,14 @@ impl Pool {
         let list = self.list()?;
         let live = list
             .iter()
-            .filter(|it| it.path == LIVE)
-            .map(|it| it.changed)
+            .filter(|subvolume| subvolume.path == LIVE)
+            .map(|subvolume| subvolume.changed)
             .max();
-        let has_changed =
-            |it: &Subvolume| it.is_nested() && Some(&it.changed) > nested.captured.get(&it.id);
-        Ok(live.is_none_or(|it| it > creation(&list, name)) || list.iter().any(has_changed))
+        let has_changed = |subvolume: &Subvolume| {
+            subvolume.is_nested() && Some(&subvolume.changed) > nested.captured.get(&subvolume.id)
+        };
+        Ok(live.is_none_or(|changed| changed > creation(&list, name))
+            || list.iter().any(has_changed))
     }
 
     /// Takes a read-only snapshot of `live` with all that is in it.
@@ -119,7 +123,7 @@ impl Pool {
         let mut first_copy = u64::MAX;
         while let Some(path) = open.pop() {
             let (source, copy) = (self.path(LIVE).join(&path), target.join(&path));
-            let inode = fs::symlink_metadata(&source).map_or(0, |it| it.ino());
+            let inode = fs::symlink_metadata(&source).map_or(0, |metadata| metadata.ino());
             if inode == PLACEHOLDER_INODE {
                 // the program's own snapshots have placeholders too
                 continue;
@@ -145,7 +149,7 @@ impl Pool {
             run!("cp", "-aT", "--reflink=auto", self.path(part), &copy)?;
             first_copy = first_copy.min(fs::metadata(copy)?.ino());
             let inner = directories_with(&self.path(part), PLACEHOLDER_INODE)?;
-            open.extend(inner.iter().map(|it| path.join(it)));
+            open.extend(inner.iter().map(|relative| path.join(relative)));
         }
         sync(target)?;
         run!("btrfs", "property", "set", "-ts", target, "ro", "true")?;
@@ -176,7 +180,7 @@ impl Pool {
         let all = Vec::from_iter(
             directories_with(&path, SUBVOLUME_INODE)?
                 .iter()
-                .map(|it| path.join(it)),
+                .map(|relative| path.join(relative)),
         );
         for subvolume in &all {
             // the deletion says what is wrong
@@ -184,7 +188,7 @@ impl Pool {
         }
         all.iter()
             .rev()
-            .try_for_each(|it| run!("btrfs", "subvolume", "delete", it).map(drop))
+            .try_for_each(|subvolume| run!("btrfs", "subvolume", "delete", subvolume).map(drop))
     }
 }
 

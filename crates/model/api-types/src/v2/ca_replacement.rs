@@ -104,8 +104,9 @@ impl ClusterStatus {
 
     /// Whether a member has no certificate of the present CA.
     pub(super) fn is_left_out(&self, id: &str) -> bool {
-        self.ca_replacement.as_ref().is_some_and(|it| {
-            it.phase == Phase::Finished && it.pending.iter().any(|pending| pending == id)
+        self.ca_replacement.as_ref().is_some_and(|replacement| {
+            replacement.phase == Phase::Finished
+                && replacement.pending.iter().any(|pending| pending == id)
         })
     }
 

@@ -63,7 +63,9 @@ impl Capabilities {
             .iter()
             .filter_map(|it| Some((protocol_of(&it.version)?, &*it.machine_id, &*it.version)))
             .min();
-        let protocol = server.and_then(protocol_of).or(oldest.map(|it| it.0));
+        let protocol = server
+            .and_then(protocol_of)
+            .or(oldest.map(|(protocol, ..)| protocol));
         Capabilities::new(protocol.unwrap_or(Protocols::FIRST.latest), oldest)
     }
 
@@ -138,7 +140,7 @@ mod tests {
     #[test]
     fn the_latest_protocol_has_a_release() {
         assert_eq!(
-            RELEASES.last().map(|it| it.0),
+            RELEASES.last().map(|(protocol, _)| *protocol),
             Some(Protocols::SUPPORTED.latest)
         );
     }
@@ -151,7 +153,7 @@ mod tests {
             mixed
                 .require(protocol, "x")
                 .err()
-                .map(|it| it.0)
+                .map(|unsupported| unsupported.0)
                 .unwrap_or_default()
         };
         assert!(refusal(CANARIES).ends_with("machine m2 runs fleetd 1.2.1; upgrade it first"));

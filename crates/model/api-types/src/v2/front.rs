@@ -105,14 +105,16 @@ impl FrontStatus {
                     .to_owned(),
             ];
         }
-        let machines = self.machines.iter().map(|it| {
+        let machines = self.machines.iter().map(|machine| {
             (
-                format!("The front on {}", name(&it.machine_id)),
-                &it.problem,
+                format!("The front on {}", name(&machine.machine_id)),
+                &machine.problem,
             )
         });
         let domains = self.domains.iter().map(|it| (it.url.clone(), &it.problem));
-        let failing = machines.chain(domains).filter(|it| !it.1.is_empty());
+        let failing = machines
+            .chain(domains)
+            .filter(|(_, problem)| !problem.is_empty());
         failing
             .map(|(subject, problem)| format!("{subject}: {problem}"))
             .collect()

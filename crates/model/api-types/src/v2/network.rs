@@ -78,13 +78,14 @@ impl NetworkStatus {
             |it: &NetworkMachine| only.is_none_or(|ids| ids.contains(&it.machine_id.as_str()));
         let (sound, broken): (Vec<_>, Vec<_>) =
             self.machines.iter().partition(|it| it.problem.is_empty());
-        let mut problems = Vec::from_iter(broken.into_iter().filter(|it| is_asked(it)).map(|it| {
-            format!(
-                "The network does not work on {}: {}.",
-                name(&it.machine_id),
-                it.problem
-            )
-        }));
+        let mut problems =
+            Vec::from_iter(broken.into_iter().filter(|it| is_asked(it)).map(|machine| {
+                format!(
+                    "The network does not work on {}: {}.",
+                    name(&machine.machine_id),
+                    machine.problem
+                )
+            }));
         for (index, a) in sound.iter().enumerate() {
             for b in &sound[index + 1..] {
                 let is_broken =

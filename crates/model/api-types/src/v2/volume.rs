@@ -161,11 +161,11 @@ impl Volume {
 
     /// The machines of the replicas, each with its age.
     pub fn describe_replicas(&self, machine: impl Fn(&str) -> String) -> String {
-        let describe = |it: &VolumeReplica| {
-            let age = it
+        let describe = |replica: &VolumeReplica| {
+            let age = replica
                 .age_seconds
                 .map_or("missing".to_owned(), model::format_time_span);
-            format!("{} ({age})", machine(&it.machine_id))
+            format!("{} ({age})", machine(&replica.machine_id))
         };
         Vec::from_iter(self.replicas.iter().map(describe)).join(", ")
     }

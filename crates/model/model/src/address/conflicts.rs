@@ -162,7 +162,7 @@ mod tests {
             (id.to_owned(), BTreeMap::from(metadata))
         };
         let machines = [("aaaaaaaa0", "1"), ("bbbbbbbb0", "2")].map(machine).into();
-        let launched = units.iter().map(|it| &it.1);
+        let launched = units.iter().map(|(_, name)| name);
         conflict_with_unit(&units[1].1, launched, &by_name, &machines).is_some()
     }
 

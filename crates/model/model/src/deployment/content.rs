@@ -189,7 +189,11 @@ impl DeployedUnit {
 
     /// Whether the unit is new or gets another file.
     pub fn has_new_version(&self) -> bool {
-        self.action.is_change() && self.before.as_ref().is_none_or(|it| it.hash != self.hash)
+        self.action.is_change()
+            && self
+                .before
+                .as_ref()
+                .is_none_or(|before| before.hash != self.hash)
     }
 
     /// The desired state that its record gets.
@@ -205,7 +209,9 @@ impl DeployedUnit {
 impl Content {
     /// The unit with this name.
     pub fn unit(&self, name: &str) -> Option<&DeployedUnit> {
-        let index = self.units.binary_search_by(|it| it.name.as_str().cmp(name));
+        let index = self
+            .units
+            .binary_search_by(|unit| unit.name.as_str().cmp(name));
         self.units.get(index.ok()?)
     }
 
@@ -217,7 +223,7 @@ impl Content {
 
     /// The unit files that the deployment needs, for its end or for the way back.
     pub fn unit_files(&self) -> impl Iterator<Item = Hash> + '_ {
-        let before = self.units.iter().filter_map(|it| it.before.as_ref());
+        let before = self.units.iter().filter_map(|unit| unit.before.as_ref());
         let files = self.units.iter().map(|unit| unit.hash);
         files.chain(before.map(|before| before.hash))
     }
@@ -229,7 +235,8 @@ impl Content {
             ..Content::default()
         });
         let mut parts: Vec<Content> = units.collect();
-        let groups = crate::limits::batches(&self.groups, PART_LENGTH, 20_000, |it| it.after.len());
+        let groups =
+            crate::limits::batches(&self.groups, PART_LENGTH, 20_000, |group| group.after.len());
         let credentials = self.credentials.chunks(PART_LENGTH);
         let length = parts.len().max(groups.len()).max(credentials.len());
         parts.resize_with(length.max(1), Content::default);

@@ -164,23 +164,27 @@ impl DataStep {
     pub fn describe(&self) -> String {
         use DataTask::{AttemptBackup, BackUp, Find, Load, Restore, Stop, Unknown};
         use StepOutcome::{Done, Failed};
-        let unit = self.task.backup().map_or("", |it| it.unit.as_str());
+        let unit = self.task.backup().map_or("", |backup| backup.unit.as_str());
         match (&self.task, &self.outcome) {
             (BackUp(_) | AttemptBackup(_), None) => format!("Backing up {unit}"),
-            (BackUp(_) | AttemptBackup(_), Some(Done(it))) => format!("Unit {unit} saved in {it}"),
-            (BackUp(_), Some(Failed(it))) => format!("Unable to back up {unit}: {it}"),
-            (AttemptBackup(_), Some(Failed(it))) => {
-                format!("WARNING: continuing without a backup of {unit}: {it}")
+            (BackUp(_) | AttemptBackup(_), Some(Done(result))) => {
+                format!("Unit {unit} saved in {result}")
+            }
+            (BackUp(_), Some(Failed(problem))) => format!("Unable to back up {unit}: {problem}"),
+            (AttemptBackup(_), Some(Failed(problem))) => {
+                format!("WARNING: continuing without a backup of {unit}: {problem}")
             }
             (Find(backup), None) => format!("Looking for {} of {unit}", backup.describe()),
-            (Find(_), Some(Done(it))) => format!("Found {it}"),
+            (Find(_), Some(Done(result))) => format!("Found {result}"),
             (Stop, None) => "Stopping all units of the set".to_owned(),
             (Stop, Some(_)) => "All units stopped".to_owned(),
             (Load, None) => "Loading the earlier unit files".to_owned(),
             (Load, Some(_)) => "Earlier unit files loaded".to_owned(),
             (Restore(_), None) => format!("Restoring the data of {unit}"),
-            (Restore(_), Some(Done(it))) => format!("Unit {unit} restored from {it}"),
-            (Find(_) | Restore(_), Some(Failed(it))) => format!("Unable to restore {unit}: {it}"),
+            (Restore(_), Some(Done(result))) => format!("Unit {unit} restored from {result}"),
+            (Find(_) | Restore(_), Some(Failed(problem))) => {
+                format!("Unable to restore {unit}: {problem}")
+            }
             (Unknown, _) => "Step of a later release".to_owned(),
         }
     }

@@ -59,11 +59,17 @@ impl Cluster {
             return of_service;
         }
         let rollout = self.rollouts.get(&Rollout::service(&unit.name));
-        let rollout =
-            rollout.filter(|it| it.id == deployment.id && it.phase == RolloutPhase::Running);
-        let targets = rollout.into_iter().flat_map(|it| it.targets_of(&unit.name));
+        let rollout = rollout.filter(|rollout| {
+            rollout.id == deployment.id && rollout.phase == RolloutPhase::Running
+        });
+        let targets = rollout
+            .into_iter()
+            .flat_map(|rollout| rollout.targets_of(&unit.name));
         let mut states = targets.map(|(_, target)| target.state);
-        match states.next().filter(|first| states.all(|it| it == *first)) {
+        match states
+            .next()
+            .filter(|first| states.all(|state| state == *first))
+        {
             Some(progress @ (Progress::Waiting | Progress::Done)) => progress,
             _ => of_service,
         }

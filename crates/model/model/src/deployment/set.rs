@@ -205,13 +205,15 @@ impl SetRecord {
 
     /// The kept deployment with this number.
     pub fn get(&self, number: u64) -> Option<&Deployment> {
-        self.deployments.iter().find(|it| it.number == number)
+        self.deployments
+            .iter()
+            .find(|deployment| deployment.number == number)
     }
 
     /// The latest deployment that has succeeded.
     pub fn last_succeeded(&self) -> Option<&Deployment> {
         let mut deployments = self.deployments.iter();
-        deployments.find(|it| it.phase == Phase::Succeeded)
+        deployments.find(|deployment| deployment.phase == Phase::Succeeded)
     }
 
     /// Adds the next deployment, which replaces one in progress. Returns the deployment that is no
@@ -236,9 +238,9 @@ impl SetRecord {
         if self.deployments.len() <= limits::DEPLOYMENTS.max {
             return None;
         }
-        let needed = self.last_succeeded().map(|it| it.number);
+        let needed = self.last_succeeded().map(|deployment| deployment.number);
         let mut deployments = self.deployments.iter();
-        let oldest = deployments.rposition(|it| Some(it.number) != needed)?;
+        let oldest = deployments.rposition(|deployment| Some(deployment.number) != needed)?;
         Some(self.deployments.remove(oldest))
     }
 }

@@ -49,8 +49,8 @@ impl UpdateAction {
                 UpdateAction::Restart
             }
             (SECTION, name) => match options::option(name) {
-                Some(it) if it.is(Property::Reloads) => UpdateAction::Reload,
-                Some(it) if !it.is(Property::Restarts) => UpdateAction::Keep,
+                Some(option) if option.is(Property::Reloads) => UpdateAction::Reload,
+                Some(option) if !option.is(Property::Restarts) => UpdateAction::Keep,
                 _ => UpdateAction::Restart,
             },
             _ => UpdateAction::Restart,

@@ -241,7 +241,9 @@ fn check_name(
         }
     }
     match &requirements.namespace {
-        Some(it) if !it.contains(unit.as_str()) => Err(RequirementsError::Namespace(it.clone())),
+        Some(namespace) if !namespace.contains(unit.as_str()) => {
+            Err(RequirementsError::Namespace(namespace.clone()))
+        }
         _ => Ok(()),
     }
 }

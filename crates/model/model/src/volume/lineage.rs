@@ -65,16 +65,16 @@ impl Lineage {
 
     /// Whether the tip is `state`, or descends from it.
     pub fn includes(&self, state: State) -> bool {
-        self.0.iter().any(|it| it.includes(state))
+        self.0.iter().any(|end| end.includes(state))
     }
 
     /// Whether the tip descends from a generation that 1.3.0 has begun, and from each one since.
     pub(super) fn includes_unlabeled_moves(&self) -> bool {
-        self.0.first().is_some_and(|it| it.branch == 0)
+        self.0.first().is_some_and(|oldest| oldest.branch == 0)
             && self
                 .0
                 .windows(2)
-                .all(|it| it[0].generation + 1 == it[1].generation)
+                .all(|pair| pair[0].generation + 1 == pair[1].generation)
     }
 
     /// The state of a snapshot of the tip's generation, or of one that has led to it.
@@ -96,7 +96,7 @@ impl Lineage {
 
     /// The lineage of a state, as far as this one has its ancestors.
     pub fn of(&self, state: State) -> Lineage {
-        let Some(index) = self.0.iter().position(|it| it.includes(state.at(0))) else {
+        let Some(index) = self.0.iter().position(|end| end.includes(state.at(0))) else {
             return Lineage(vec![state]);
         };
         Lineage([&self.0[..index], &[self.0[index].at(state.snapshot)]].concat())
@@ -104,7 +104,7 @@ impl Lineage {
 
     /// The lineage of a generation that begins at `base`, or with other data.
     pub fn fork(&self, base: Option<State>, tip: State) -> Lineage {
-        let mut states = base.map(|it| self.of(it).0).unwrap_or_default();
+        let mut states = base.map(|base| self.of(base).0).unwrap_or_default();
         states.push(tip);
         Lineage(states.split_off(states.len().saturating_sub(MAX_GENERATIONS)))
     }

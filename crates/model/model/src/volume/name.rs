@@ -78,7 +78,9 @@ impl VolumeName {
             && !names.contains(&"..")
             && !path.contains(|c: char| c.is_control() || "%$".contains(c))
             && !SHARED.contains(&&*path)
-            && !OF_THE_MACHINE.iter().any(|it| is_within(&path, it));
+            && !OF_THE_MACHINE
+                .iter()
+                .any(|reserved| is_within(&path, reserved));
         is_valid.then_some(VolumeName::Path(path))
     }
 

@@ -67,21 +67,24 @@ fn options(unit: &Unit) -> Option<&Volumes> {
 impl<'a> Directory<'a> {
     /// The `VolumeMode=` that counts; none without a unit.
     pub fn mode(self) -> Option<VolumeMode> {
-        let modes = self.units.iter().filter_map(|it| Some(options(it)?.mode));
+        let modes = self
+            .units
+            .iter()
+            .filter_map(|unit| Some(options(unit)?.mode));
         modes.max_by_key(|mode| (mode.is_managed(), mode.size()))
     }
 
     /// The record of the volume, if this is its valid directory.
     pub fn record(self) -> Option<&'a VolumeRecord> {
         let record = self.cluster.volumes.managed(self.name);
-        record.filter(|it| it.machine == *self.machine)
+        record.filter(|record| record.machine == *self.machine)
     }
 
     /// Judges the directory. `now` is the time since the Unix epoch.
     pub fn protection(self, now: Duration) -> Protection {
         let records = &self.cluster.volumes;
         let inventory = records.inventories.get(self.machine);
-        let entry = inventory.and_then(|it| it.volumes.get(self.name));
+        let entry = inventory.and_then(|inventory| inventory.volumes.get(self.name));
         let (mut gaps, mut successors) = (Vec::new(), Vec::new());
         match (self.mode(), self.record()) {
             (Some(VolumeMode::Local), _) => gaps.push(Gap::Local),
@@ -91,7 +94,7 @@ impl<'a> Directory<'a> {
                         .then(|| Gap::HolderOffline(self.machine.clone())),
                 );
                 gaps.extend(record.lost.then(|| Gap::HolderLost(self.machine.clone())));
-                gaps.extend(entry.filter(|it| it.full).map(|_| Gap::Full));
+                gaps.extend(entry.filter(|entry| entry.full).map(|_| Gap::Full));
                 if let VolumeMode::Replicate { size, max_loss } = mode {
                     gaps.extend(
                         shortfalls(self.cluster, self.name, size)
@@ -113,9 +116,9 @@ impl<'a> Directory<'a> {
         }
         // backups outlast their unit, and say nothing about a directory that is not the valid one
         let former = entry
-            .and_then(|it| it.unit.as_ref())
+            .and_then(|entry| entry.unit.as_ref())
             .filter(|_| self.record().is_some());
-        let units = self.units.iter().map(|it| &it.name).chain(former);
+        let units = self.units.iter().map(|unit| &unit.name).chain(former);
         let mut backups = Vec::new();
         for unit in BTreeSet::from_iter(units) {
             if let Some(record) = records
@@ -134,21 +137,21 @@ impl<'a> Directory<'a> {
             Level::Failover
         } else if self.record().is_some() && self.replicas().next().is_some() {
             Level::Replica
-        } else if backups.iter().any(|it| it.survives(self.machine)) {
+        } else if backups.iter().any(|record| record.survives(self.machine)) {
             Level::Backup
         } else {
             Level::None
         };
-        let backup_time = backups.iter().map(|it| it.backup.time).max();
+        let backup_time = backups.iter().map(|record| record.backup.time).max();
         Protection {
             level,
             successors,
             backup_time,
             verify_time: backups
                 .iter()
-                .map(|it| it.verification.time)
+                .map(|record| record.verification.time)
                 .max()
-                .filter(|it| *it > 0),
+                .filter(|time| *time > 0),
             gaps,
         }
     }
@@ -160,7 +163,7 @@ impl<'a> Directory<'a> {
     /// The replicas of the valid directory on machines that are online.
     pub fn replicas(self) -> impl Iterator<Item = (&'a MachineId, &'a Replica)> {
         let replicas = self.cluster.volumes.replicas_of(self.name);
-        replicas.filter(move |(it, _)| *it != self.machine && self.is_online(it))
+        replicas.filter(move |(id, _)| *id != self.machine && self.is_online(id))
     }
 
     fn replica_gaps(self, record: &VolumeRecord, recent: &[&MachineId], now: Duration) -> Vec<Gap> {
@@ -169,11 +172,15 @@ impl<'a> Directory<'a> {
         }
         let published = self.cluster.volumes.replicas.get(self.name);
         let gap = |machine: &MachineId| {
-            let problem = published.and_then(|it| Some(&it.get(machine)?.problem));
+            let problem = published.and_then(|replicas| Some(&replicas.get(machine)?.problem));
             // without the holder, all replicas fail
-            let problem =
-                problem.filter(|it| !it.is_empty() && !record.lost && self.is_online(self.machine));
-            let (id, replica) = (machine.clone(), self.replicas().find(|it| it.0 == machine));
+            let problem = problem.filter(|problem| {
+                !problem.is_empty() && !record.lost && self.is_online(self.machine)
+            });
+            let (id, replica) = (
+                machine.clone(),
+                self.replicas().find(|(id, _)| *id == machine),
+            );
             Some(match (problem, replica) {
                 _ if !self.is_online(machine) => Gap::ReplicaOffline(id),
                 (Some(problem), _) => Gap::ReplicaFails(id, problem.clone()),
@@ -195,29 +202,29 @@ impl<'a> Directory<'a> {
         let cluster = self.cluster;
         let assigned = cluster.schedule.get(self.machine).into_iter().flatten();
         let units = assigned
-            .filter_map(|(it, _)| cluster.units.get(it))
+            .filter_map(|(name, _)| cluster.units.get(name))
             .chain(self.units.iter().copied());
         let ties = Ties::find(
             self.name,
-            units.filter_map(|it| Some((&it.name, it.requirements.as_deref()?))),
+            units.filter_map(|unit| Some((&unit.name, unit.requirements.as_deref()?))),
         );
         if ties.are_pinned() {
             return Err(Gap::Pinned);
         }
-        machines.retain(|it| *it != self.machine && self.is_online(it));
+        machines.retain(|id| *id != self.machine && self.is_online(id));
         if machines.is_empty() {
             return Ok(Vec::new());
         }
         for other in ties.replicated() {
             let theirs = cluster.volumes.successors(other, max_loss, now);
-            machines.retain(|it| theirs.contains(it));
+            machines.retain(|id| theirs.contains(id));
             if machines.is_empty() {
                 return Err(Gap::TiedVolume(other.clone()));
             }
         }
         machines.retain(|id| {
             ties.requirements()
-                .all(|it| cluster.is_suitable(&cluster.machines[*id], it))
+                .all(|requirements| cluster.is_suitable(&cluster.machines[*id], requirements))
         });
         if machines.is_empty() {
             return Err(Gap::Unsuitable);
@@ -268,7 +275,7 @@ impl<'a> Directory<'a> {
 
     fn backup_gaps(self, now: Duration) -> Vec<Gap> {
         let has_schedule =
-            |unit: &Unit| options(unit).is_some_and(|it| !it.backup_times.is_empty());
+            |unit: &Unit| options(unit).is_some_and(|volumes| !volumes.backup_times.is_empty());
         let mut gaps = Vec::new();
         for unit in self.units {
             let Some(record) = self.cluster.volumes.backups.get(&unit.name) else {
@@ -276,12 +283,12 @@ impl<'a> Directory<'a> {
             };
             let is_wanted = unit.desired != DesiredState::Inactive;
             let fault = record.fault(now.as_secs()).filter(|_| is_wanted);
-            gaps.extend(fault.map(|it| Gap::BackupFault(unit.name.clone(), it)));
+            gaps.extend(fault.map(|fault| Gap::BackupFault(unit.name.clone(), fault)));
             if record.backup.time > 0 && !record.survives(self.machine) {
                 gaps.push(Gap::BackupBeside(unit.name.clone()));
             }
         }
-        if !self.units.iter().any(|it| has_schedule(it)) {
+        if !self.units.iter().any(|unit| has_schedule(unit)) {
             gaps.push(Gap::NoSchedule);
         }
         gaps

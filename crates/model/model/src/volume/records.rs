@@ -135,7 +135,8 @@ impl VolumeRecord {
     /// Whether a machine needs no more than the latest changes before it can run the units.
     pub fn is_prepared_on(&self, machine: &MachineId) -> bool {
         let mut transfer = self.transfer.iter();
-        self.machine == *machine || transfer.any(|it| it.to == *machine && it.copied)
+        self.machine == *machine
+            || transfer.any(|transfer| transfer.to == *machine && transfer.copied)
     }
 }
 
@@ -303,11 +304,13 @@ impl OldDirectory {
     /// From when on it may be deleted, in seconds since the Unix epoch. None if only an operator
     /// deletes it: the valid directory does not descend from it, and its units set no lifetime.
     pub fn expires(&self, record: Option<&VolumeRecord>) -> Option<u64> {
-        let record = record.filter(|it| !it.lost && !it.removed)?;
+        let record = record.filter(|record| !record.lost && !record.removed)?;
         let lineage = record.lineage();
-        let has_descendant = self.state.map_or(lineage.includes_unlabeled_moves(), |it| {
-            lineage.includes(it)
-        });
+        let has_descendant = self
+            .state
+            .map_or(lineage.includes_unlabeled_moves(), |state| {
+                lineage.includes(state)
+            });
         let lifetime = match self.kind {
             OldKind::Moved if has_descendant => KEEP_MOVED,
             _ => record.keep_replaced?,
@@ -390,7 +393,7 @@ impl VolumeRecords {
     /// The machines whose directory of a volume was used last. There are several if no unit has used any.
     pub fn last_used_on(&self, name: &VolumeName) -> Vec<&MachineId> {
         let entries = self.inventories.iter().filter_map(|(machine, inventory)| {
-            let entry = inventory.volumes.get(name).filter(|it| !it.absent)?;
+            let entry = inventory.volumes.get(name).filter(|entry| !entry.absent)?;
             Some((entry.used, machine))
         });
         with_highest(entries)
@@ -435,20 +438,22 @@ impl VolumeRecords {
     ) -> Vec<&MachineId> {
         let recent = self
             .usable_replicas(name)
-            .filter(|it| it.1.loss.unwrap_or(it.1.age(now)) <= max_loss);
+            .filter(|(_, replica)| replica.loss.unwrap_or(replica.age(now)) <= max_loss);
         recent.map(|(machine, _)| machine).collect()
     }
 
     /// The machines that have the latest snapshot of a volume.
     pub fn newest_replicas(&self, name: &VolumeName) -> Vec<&MachineId> {
         let replicas = self.usable_replicas(name);
-        with_highest(replicas.map(|(machine, it)| ((it.generation, it.snapshot), machine)))
+        with_highest(
+            replicas.map(|(machine, replica)| ((replica.generation, replica.snapshot), machine)),
+        )
     }
 
     /// Whether a machine has said that it has btrfs.
     pub fn can_replicate(&self, machine: &MachineId) -> bool {
         let inventory = self.inventories.get(machine);
-        inventory.is_some_and(|it| it.can_replicate)
+        inventory.is_some_and(|inventory| inventory.can_replicate)
     }
 }
 
@@ -457,7 +462,7 @@ impl Cluster {
     /// it has booted. Without that, any earlier state may be the last one.
     pub fn has_valid_directory(&self, name: &VolumeName) -> bool {
         let check = || {
-            let record = self.volumes.all.get(name).filter(|it| !it.lost)?;
+            let record = self.volumes.all.get(name).filter(|record| !record.lost)?;
             let machine = self.machines.get(&record.machine)?;
             let inventory = self.volumes.inventories.get(&machine.id)?;
             let is_recent = ["", &machine.boot_id].contains(&&*inventory.boot_id);

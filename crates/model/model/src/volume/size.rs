@@ -67,16 +67,17 @@ impl VolumeRecords {
 pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortfall> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
     let able = cluster.machines.values();
-    let able = able.filter(|it| !it.witness && records.can_replicate(&it.id));
+    let able = able.filter(|machine| !machine.witness && records.can_replicate(&machine.id));
     let mut all = Vec::from_iter(
         able.clone()
-            .filter_map(|it| records.shortfall(name, &it.id, size)),
+            .filter_map(|machine| records.shortfall(name, &machine.id, size)),
     );
-    let lacks_machines =
-        able.count() - all.len() <= REPLICAS && record.is_none_or(|it| it.replicas.is_empty());
-    let is_chosen =
-        |id: &MachineId| record.is_some_and(|it| it.machine == *id || it.replicas.contains(id));
-    all.retain(|it| lacks_machines || is_chosen(&it.machine));
+    let lacks_machines = able.count() - all.len() <= REPLICAS
+        && record.is_none_or(|record| record.replicas.is_empty());
+    let is_chosen = |id: &MachineId| {
+        record.is_some_and(|record| record.machine == *id || record.replicas.contains(id))
+    };
+    all.retain(|shortfall| lacks_machines || is_chosen(&shortfall.machine));
     all
 }
 

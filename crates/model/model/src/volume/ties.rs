@@ -36,27 +36,29 @@ impl<'a> Ties<'a> {
 
     /// The replicated volumes of the units.
     pub fn replicated(&self) -> BTreeSet<&'a VolumeName> {
-        let volumes = self.requirements().filter_map(|it| it.volumes.as_deref());
-        let replicated = volumes.filter(|it| it.mode.size().is_some());
-        replicated.flat_map(|it| &it.names).collect()
+        let volumes = self
+            .requirements()
+            .filter_map(|requirements| requirements.volumes.as_deref());
+        let replicated = volumes.filter(|volumes| volumes.mode.size().is_some());
+        replicated.flat_map(|volumes| &volumes.names).collect()
     }
 
     /// Whether the units stay assigned to a lost machine, whatever replicas there are.
     pub fn are_pinned(&self) -> bool {
         self.requirements()
-            .any(|it| it.sticky || it.machine_id.is_some())
+            .any(|requirements| requirements.sticky || requirements.machine_id.is_some())
     }
 }
 
 fn are_tied(one: Tied<'_>, other: Tied<'_>) -> bool {
     let follows = |(_, follower): Tied<'_>, (name, _): Tied<'_>| {
-        let mut patterns = follower.peers.iter().map(|it| it.pattern());
-        patterns.any(|it| glob::matches(&it, name.as_str()))
+        let mut patterns = follower.peers.iter().map(|peer| peer.pattern());
+        patterns.any(|pattern| glob::matches(&pattern, name.as_str()))
     };
     let (ours, theirs) = (one.1, other.1);
     let is_shared = |name| theirs.volume_names().contains(name);
     follows(one, other)
         || follows(other, one)
-        || ours.peers.iter().any(|it| theirs.peers.contains(it))
+        || ours.peers.iter().any(|peer| theirs.peers.contains(peer))
         || ours.volume_names().iter().any(is_shared)
 }

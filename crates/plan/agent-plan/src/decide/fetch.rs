@@ -33,7 +33,11 @@ pub(super) fn fetch_versions(draft: &mut Draft<'_>, steps: &[Step<'_>], due: &[&
 /// Returns why a start waits for a unit that systemd does not know yet. As in systemd, a failure of
 /// that unit ends the wait.
 pub(super) fn dependency_wait(units: &Units, spec: &UnitSpec) -> Option<Wait> {
-    let templates = spec.requirements.templates.iter().map(|it| &it.template);
+    let templates = spec
+        .requirements
+        .templates
+        .iter()
+        .map(|reference| &reference.template);
     let needed = spec.starts.iter().chain(&spec.after).chain(templates);
     let is_arriving = |unit: &Unit| unit.is_arriving() && !unit.may_be_up();
     let mut needed = needed.chain(spec.kind.activated_unit());
@@ -47,12 +51,12 @@ pub(super) fn postpone_removals<'a>(draft: &mut Draft<'a>, due: &mut Vec<&Step<'
     if matches!(draft.state.basis, Basis::Leaving(_)) {
         return;
     }
-    let mut leaving: Vec<Leaving<'a>> = due.iter().filter_map(|it| Leaving::of(it)).collect();
-    let awaited = leaving.extract_if(.., |it| it.awaits_fetch(draft));
-    let mut open: Vec<(Leaving<'a>, &UnitName)> = awaited.map(|it| (it, it.name)).collect();
+    let mut leaving: Vec<Leaving<'a>> = due.iter().filter_map(|step| Leaving::of(step)).collect();
+    let awaited = leaving.extract_if(.., |unit| unit.awaits_fetch(draft));
+    let mut open: Vec<(Leaving<'a>, &UnitName)> = awaited.map(|unit| (unit, unit.name)).collect();
     while let Some((held, awaited)) = open.pop() {
-        let tied = leaving.extract_if(.., |it| it.follows(&held) || held.follows(it));
-        open.extend(tied.map(|it| (it, awaited)));
+        let tied = leaving.extract_if(.., |unit| unit.follows(&held) || held.follows(unit));
+        open.extend(tied.map(|unit| (unit, awaited)));
         if !is_stopped_by_operator(draft, held.name, held.unit) {
             draft.wait(held.name, Wait::FetchElsewhere(awaited.clone()));
         }

@@ -45,7 +45,7 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     let mut gate = own_gate(draft, stopping, name);
     let mut others = started_together(units, name);
     let timer = draft.interval_timers.get(name).copied();
-    others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|it| !it.seen.is_up())));
+    others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|unit| !unit.seen.is_up())));
     // all questions are asked at once
     for other in others {
         let of_other = own_gate(draft, stopping, other);
@@ -114,7 +114,7 @@ fn local_wait(stopping: &Stopping<'_>, name: &UnitName, spec: &UnitSpec) -> Opti
     let dependency = spec
         .starts
         .iter()
-        .find(|it| stopping.staying.contains(it))?;
+        .find(|started| stopping.staying.contains(started))?;
     Some(Wait::DependencyStopping(dependency.clone()))
 }
 
@@ -126,8 +126,8 @@ fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {
 /// Whether a unit starts although another machine reports it as running. A fenced unit waits for its
 /// claim instead, but the claim of a job may be released before its run is recorded.
 fn may_overlap(spec: &UnitSpec) -> bool {
-    let it = &spec.requirements;
-    it.global || it.start_first || (it.fence && !spec.kind.is_job())
+    let requirements = &spec.requirements;
+    requirements.global || requirements.start_first || (requirements.fence && !spec.kind.is_job())
 }
 
 fn starting_spec<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitSpec> {

@@ -72,11 +72,13 @@ fn work_wait(
 
 /// Whether a unit keeps running until another machine has started it (`MoveOrder=start-first`).
 fn awaits_handover(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
-    let starts_first = unit.spec().is_some_and(|it| it.requirements.start_first);
+    let starts_first = unit
+        .spec()
+        .is_some_and(|spec| spec.requirements.start_first);
     let departure = draft.state.departure;
     if !starts_first
         || !unit.phase.is_launched()
-        || departure.is_some_and(|it| draft.has_come(it.handovers_until))
+        || departure.is_some_and(|departure| draft.has_come(departure.handovers_until))
     {
         return false;
     }

@@ -92,8 +92,12 @@ impl<'a> Servers<'a> {
 /// Keeps units withdrawn from the request of a stop until systemd reports it.
 pub(super) fn keep_withdrawn(draft: &mut Draft<'_>) {
     let units = &draft.state.units;
-    let is_stopping = |name: &UnitName| units.get(name).is_some_and(|it| it.phase.is_stopping());
-    for (name, unit) in units.iter().filter(|(_, it)| it.withdrawn_since.is_some()) {
+    let is_stopping =
+        |name: &UnitName| units.get(name).is_some_and(|unit| unit.phase.is_stopping());
+    for (name, unit) in units
+        .iter()
+        .filter(|(_, unit)| unit.withdrawn_since.is_some())
+    {
         let mut needed = with_stop_dependencies(units, name).into_iter();
         if unit.takes_requests() && needed.any(is_stopping) {
             draft.withdrawn.insert(name.clone());
@@ -113,7 +117,7 @@ fn leaving_companions<'a>(units: &'a Units, spec: &UnitSpec) -> Vec<&'a UnitName
     };
     let leaving = units
         .iter()
-        .filter(|(_, it)| it.order.intent == Intent::Remove);
-    let companions = leaving.filter(|(_, it)| it.spec().is_some_and(is_companion));
+        .filter(|(_, unit)| unit.order.intent == Intent::Remove);
+    let companions = leaving.filter(|(_, unit)| unit.spec().is_some_and(is_companion));
     companions.map(|(name, _)| name).collect()
 }

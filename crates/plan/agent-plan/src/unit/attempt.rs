@@ -107,7 +107,11 @@ impl Attempt {
         match &self.failure {
             None => Some(Duration::ZERO),
             // a removal is repeated even then: nothing else would end it
-            Some(it) if it.kind == FailureKind::Permanent && self.intent.hash().is_some() => None,
+            Some(failure)
+                if failure.kind == FailureKind::Permanent && self.intent.hash().is_some() =>
+            {
+                None
+            }
             Some(_) => Some(self.retry_at),
         }
     }
@@ -120,6 +124,8 @@ impl Attempt {
     }
 
     pub(crate) fn failed_with(&self, kind: &FailureKind) -> bool {
-        self.failure.as_ref().is_some_and(|it| it.kind == *kind)
+        self.failure
+            .as_ref()
+            .is_some_and(|failure| failure.kind == *kind)
     }
 }

@@ -42,7 +42,7 @@ impl CheckTally {
 
     fn publish_if_due(&mut self) {
         let CheckCount { failed, total } = self.counted.current;
-        let is_due = match self.published.as_ref().map(|it| it.current) {
+        let is_due = match self.published.as_ref().map(|published| published.current) {
             None => failed > 0,
             Some(known) => failed > known.failed + known.failed / 8 || total >= 2 * known.total,
         };

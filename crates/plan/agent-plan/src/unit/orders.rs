@@ -41,7 +41,11 @@ impl Orders {
 
     /// Ends an order. `failure` is empty if it has succeeded.
     pub(crate) fn finish(&mut self, order: Order, failure: &str) {
-        if let Some(handled) = self.handled.as_mut().filter(|it| it.serial < order.serial) {
+        if let Some(handled) = self
+            .handled
+            .as_mut()
+            .filter(|handled| handled.serial < order.serial)
+        {
             (handled.serial, handled.failure) = (order.serial, failure.to_owned());
         }
     }

@@ -30,9 +30,11 @@ impl Unit {
         let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
         match self.file.version() {
             // the processes of an edited file may have been started from any text
-            Some(it) if it.hash == next.hash || it.is_edited() => UpdateAction::Restart,
-            Some(it) if stays_up && is_sound && !self.origin.is_outdated => {
-                UpdateAction::between(&it.file, &next.file)
+            Some(present) if present.hash == next.hash || present.is_edited() => {
+                UpdateAction::Restart
+            }
+            Some(present) if stays_up && is_sound && !self.origin.is_outdated => {
+                UpdateAction::between(&present.file, &next.file)
             }
             _ => UpdateAction::Restart,
         }
@@ -52,7 +54,10 @@ impl Unit {
     }
 
     pub(crate) fn begin_reload(&mut self, now: Time) {
-        let order = self.orders.open().filter(|it| it.verb == Verb::Reload);
+        let order = self
+            .orders
+            .open()
+            .filter(|order| order.verb == Verb::Reload);
         self.reload.in_progress = Some((self.file.present_hash(), order));
         self.watch_running(now);
     }
@@ -70,7 +75,7 @@ impl Unit {
             return;
         };
         self.health.check_again();
-        let failure = result.err().map(|it| format!("reload failed: {it}"));
+        let failure = result.err().map(|error| format!("reload failed: {error}"));
         if let Some(order) = order {
             let failure = failure.as_deref().unwrap_or_default();
             self.orders.finish(order, failure);

@@ -65,8 +65,8 @@ impl Unit {
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),
             fetch_failed: self.attempt.failed_with(&FailureKind::NotFetched),
             rejected_hash: failed_intent
-                .and_then(|it| it.hash())
-                .filter(|it| *it != hash),
+                .and_then(|intent| intent.hash())
+                .filter(|rejected| *rejected != hash),
             crash: self.launch.crash.reason().to_owned(),
             start_failed: matches!(self.launch.crash, Crash::StartFailed(_)),
             since: self.seen.since.map_or(0, |time| time.as_secs()),
@@ -137,7 +137,11 @@ impl Unit {
     }
 
     fn problem(&self) -> Option<String> {
-        let failure = self.attempt.failure.as_ref().map(|it| &it.problem);
+        let failure = self
+            .attempt
+            .failure
+            .as_ref()
+            .map(|failure| &failure.problem);
         let problem = failure
             .or(self.restart_backoff.problem())
             .or(self.launch.problem.as_ref())

@@ -19,7 +19,7 @@ pub(super) fn rewrite(text: &str, error: &ScanError) -> Option<String> {
     let column = line
         .char_indices()
         .nth(error.marker().col())
-        .map_or(line.len(), |it| it.0);
+        .map_or(line.len(), |(offset, _)| offset);
     let (before, rest) = text.split_at(above.len() + column);
     let is = |cause: &str| error.info().contains(cause);
     let rewritten = if is("indentation in quoted scalar") {
@@ -54,7 +54,7 @@ fn split_quoted(text: &str) -> Option<(&str, &str)> {
     loop {
         match (chars.next()?, quote) {
             ((_, '\\'), '"') => drop(chars.next()),
-            ((_, '\''), '\'') if chars.next_if(|it| it.1 == '\'').is_some() => {}
+            ((_, '\''), '\'') if chars.next_if(|(_, next)| *next == '\'').is_some() => {}
             ((end, char), _) if char == quote => return Some(text.split_at(end)),
             _ => {}
         }

@@ -9,7 +9,7 @@ fn front(hosts: usize) -> Front {
     front.settings.enabled = true;
     front
         .hosts
-        .extend((0..hosts).map(|it| (format!("{it}.example.com"), Vec::new())));
+        .extend((0..hosts).map(|number| (format!("{number}.example.com"), Vec::new())));
     front
 }
 
@@ -73,7 +73,7 @@ fn problem(front: &Front, time: u64) -> String {
 fn stays_below(times: &[u64], limit: usize, period: u64) -> bool {
     times
         .windows(limit)
-        .all(|it| it[limit - 1] - it[0] >= period)
+        .all(|window| window[limit - 1] - window[0] >= period)
 }
 
 #[test]
@@ -114,7 +114,7 @@ fn an_impatient_administrator_stays_within_the_limits() {
             .records
             .orders
             .values_mut()
-            .for_each(|it| it.requested = true);
+            .for_each(|orders| orders.requested = true);
         play(&mut front, minute * MINUTE, MINUTE, |_| Err(Cause::Other))
     });
     assert_eq!(times.count(), 2 * PER_HOST_AND_HOUR);
@@ -153,7 +153,7 @@ fn retry_after_holds_even_for_an_administrator_but_only_for_its_name() {
         .records
         .orders
         .values_mut()
-        .for_each(|it| it.requested = true);
+        .for_each(|orders| orders.requested = true);
     assert!(
         problem(&front, HOUR).ends_with("the next attempt is in 1h, as the authority has asked")
     );

@@ -34,10 +34,11 @@ impl<'a> Run<'a, '_> {
     /// the order of the groups.
     pub(super) fn after_promotion(&self, group: usize) -> Result<Option<GroupState>, Setback> {
         let services = self.layout.services(group);
-        let rollouts = Vec::from_iter(services.filter_map(|(it, _)| self.rollout_with_pause(it)));
+        let rollouts =
+            Vec::from_iter(services.filter_map(|(service, _)| self.rollout_with_pause(service)));
         if self.deployment.canary
             || rollouts.is_empty()
-            || rollouts.iter().any(|it| it.failure.is_some())
+            || rollouts.iter().any(|rollout| rollout.failure.is_some())
         {
             return Ok(None);
         }
@@ -59,7 +60,7 @@ impl<'a> Run<'a, '_> {
     /// The rollout of this deployment for a service, if it has a pause.
     pub(super) fn rollout_with_pause(&self, service: &UnitName) -> Option<&'a Rollout> {
         let rollout = self.cluster.rollouts.get(service);
-        rollout.filter(|it| it.id == self.deployment.id && it.pause.is_some())
+        rollout.filter(|rollout| rollout.id == self.deployment.id && rollout.pause.is_some())
     }
 
     /// The pause of a new rollout.
@@ -79,7 +80,8 @@ impl<'a> Run<'a, '_> {
         };
         for unit in self.cluster.units.values().filter(is_added) {
             let mut targets = paused.targets.iter();
-            let like = targets.find(|(id, it)| it.from == unit.hash && id.machine.is_none());
+            let like =
+                targets.find(|(id, target)| target.from == unit.hash && id.machine.is_none());
             if let Some((_, like)) = like.filter(|_| paused.is_active()) {
                 let id = TargetId {
                     unit: unit.name.clone(),

@@ -12,7 +12,7 @@ impl Run<'_, '_> {
             .cluster
             .operations
             .values()
-            .filter(|it| *it.id == *self.deployment.id);
+            .filter(|operation| *operation.id == *self.deployment.id);
         let reason = own.find_map(model::operation::Operation::cancel_request)?;
         Some(format!("cancelled, because {reason}"))
     }
@@ -25,16 +25,16 @@ impl Run<'_, '_> {
             return;
         };
         let states = self.deployment.groups.iter().enumerate();
-        let open = states.filter(|(_, it)| !it.has_ended() && !it.is_unsuccessful());
+        let open = states.filter(|(_, state)| !state.has_ended() && !state.is_unsuccessful());
         let open = Vec::from_iter(open.map(|(group, _)| group));
         if open.is_empty() && self.deployment.phase != Phase::Preparing {
             return;
         }
         let units = open
             .iter()
-            .flat_map(|it| self.layout.units(*it))
+            .flat_map(|group| self.layout.units(*group))
             .chain(&self.layout.content.units);
-        if let Some(unit) = units.min_by_key(|it| it.name.is_template()) {
+        if let Some(unit) = units.min_by_key(|unit| unit.name.is_template()) {
             self.record_failure(failure(&unit.name, reason));
         }
         self.deployment.phase = Phase::Running;

@@ -55,7 +55,9 @@ impl<'a> Run<'a, '_> {
         let pause = self.pause().filter(|_| direction == Direction::Forward);
         let new = new.map(|rollout| Rollout { pause, ..rollout });
         let mut is_complete = new.is_none();
-        if let Some(paused) = requested.filter(|it| it.pause.is_some() && !self.deployment.canary) {
+        if let Some(paused) =
+            requested.filter(|rollout| rollout.pause.is_some() && !self.deployment.canary)
+        {
             self.resume(service, paused);
             is_complete = false;
         }
@@ -156,7 +158,7 @@ impl<'a> Run<'a, '_> {
     fn machine_of_predecessor(&self, unit: &DeployedUnit) -> Option<&'a MachineId> {
         let predecessors = self.predecessors(unit.group?);
         let is_like =
-            |it: &&&DeployedUnit| it.name.instance().is_some() == unit.name.instance().is_some();
+            |old: &&&DeployedUnit| old.name.instance().is_some() == unit.name.instance().is_some();
         let first = &predecessors.iter().find(is_like)?.name;
         let predecessor = match unit.name.instance() {
             Some(instance) => format!("{}@{instance}.{}", first.prefix(), first.suffix()),

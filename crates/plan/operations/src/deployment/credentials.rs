@@ -21,12 +21,14 @@ pub fn withdrawn_credentials(
     let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
     let is_failure = rollout.failure.is_some() && stored.phase != RolloutPhase::Restoring;
     let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
-    if !is_failure || deployments.any(|it| rollout.id.starts_with(&*it.id)) {
+    if !is_failure || deployments.any(|deployment| rollout.id.starts_with(&*deployment.id)) {
         return None;
     }
     let targets = rollout.targets.values();
-    let changes: BTreeSet<(Hash, Hash)> = targets.map(|it| (it.from, it.to)).collect();
-    let values = changes.into_iter().flat_map(|it| new_values(cluster, it));
+    let changes: BTreeSet<(Hash, Hash)> = targets.map(|target| (target.from, target.to)).collect();
+    let values = changes
+        .into_iter()
+        .flat_map(|change| new_values(cluster, change));
     let values: BTreeSet<WithdrawnValue> = values.collect();
     if values.is_empty() {
         return None;
@@ -82,8 +84,8 @@ fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write>
     let is_running = states.any(|(_, state)| state.occupies_machine());
     let is_idle = !is_running && (is_job || unit.desired != DesiredState::Launched);
     // such as a template, which goes with its instances
-    let has_rollout = |it: &Rollout| {
-        let mut targets = it.targets.iter();
+    let has_rollout = |rollout: &Rollout| {
+        let mut targets = rollout.targets.iter();
         targets.any(|(id, target)| id.unit == unit.name && target.to == unit.hash)
     };
     if !is_idle || rollout.is_some_and(has_rollout) {

@@ -40,7 +40,11 @@ impl Run<'_, '_> {
 
     /// Why no machine carries out a step, when a failover has had its time.
     fn missing_holder(&mut self, UnitBackup { unit, volume, .. }: &UnitBackup) -> Option<String> {
-        let holder = self.cluster.volumes.managed(volume).map(|it| &it.machine);
+        let holder = self
+            .cluster
+            .volumes
+            .managed(volume)
+            .map(|record| &record.machine);
         let problem = match holder.map(|id| (id.short(), self.cluster.machines.get(id))) {
             Some((_, Some(machine))) if machine.protocols.include(DATA_STEPS) => return None,
             Some((id, Some(_))) => format!("machine {id} needs fleetd 1.4.0"),
@@ -58,8 +62,9 @@ impl Run<'_, '_> {
                 // what a socket or a timer has started stops only when it is unloaded
                 let mut states = self.observer.states(&unit.name);
                 let is_activated = unit.desired != Launched
-                    && states
-                        .any(|(_, it)| it.current_state == Loaded && it.active_state().is_up());
+                    && states.any(|(_, state)| {
+                        state.current_state == Loaded && state.active_state().is_up()
+                    });
                 let limit = if is_activated { Inactive } else { Loaded };
                 is_complete &= self.set_desired(unit, unit.desired.min(limit));
             }
@@ -73,8 +78,11 @@ impl Run<'_, '_> {
         let mut is_complete = true;
         let content = &self.layout.content;
         for (service, rollout) in &self.cluster.rollouts {
-            let mut services = content.units.iter().map(|it| Rollout::service(&it.name));
-            if rollout.is_active_update() && services.any(|it| it == *service) {
+            let mut services = content
+                .units
+                .iter()
+                .map(|unit| Rollout::service(&unit.name));
+            if rollout.is_active_update() && services.any(|own| own == *service) {
                 is_complete = false;
                 if rollout.phase != RolloutPhase::Restoring {
                     self.withdraw_rollout(service, rollout);

@@ -49,7 +49,7 @@ impl<'a> Run<'a, '_> {
         let groups = 0..self.deployment.groups.len();
         let ready = self.groups_to_overtake();
         groups
-            .filter_map(|it| self.advance(it, &ready).err())
+            .filter_map(|group| self.advance(group, &ready).err())
             .collect()
     }
 
@@ -122,7 +122,7 @@ impl<'a> Run<'a, '_> {
         let was_loaded = unit
             .before
             .as_ref()
-            .is_some_and(|it| it.state == DesiredState::Loaded);
+            .is_some_and(|before| before.state == DesiredState::Loaded);
         let unloads = unit.unloads || (was_loaded && !unit.is_present());
         let stopped = if unloads {
             DesiredState::Inactive
@@ -206,7 +206,7 @@ impl<'a> Run<'a, '_> {
     fn was_stopped_by_operator(&self, group: usize, planned: &DeployedUnit) -> bool {
         let is_launched = |state| state == DesiredState::Launched;
         let unit = self.cluster.units.get(&planned.name);
-        planned.before.as_ref().is_some_and(|it| is_launched(it.state))
+        planned.before.as_ref().is_some_and(|before| is_launched(before.state))
             && is_launched(planned.desired())
             && unit.is_some_and(|unit| !is_launched(unit.desired))
             // deployments stop units, too
@@ -287,8 +287,9 @@ impl<'a> Run<'a, '_> {
                 // A rollout has judged its targets, apart from those that no machine could run. Those
                 // say nothing about the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
-                let is_left =
-                    |it: &TargetUpdate| it.state == Progress::Pending && !unit.is_global(false);
+                let is_left = |target: &TargetUpdate| {
+                    target.state == Progress::Pending && !unit.is_global(false)
+                };
                 if target.is_some_and(|target| !is_left(target)) {
                     continue;
                 }
@@ -348,18 +349,24 @@ impl<'a> Run<'a, '_> {
     }
 
     pub(super) fn is_second_attempt(&self, group: usize) -> bool {
-        self.deployment.displaced.values().any(|it| *it == group)
+        self.deployment
+            .displaced
+            .values()
+            .any(|displacing| *displacing == group)
     }
 }
 
 /// Whether a unit had another version that worked.
 fn has_way_back(unit: &DeployedUnit) -> bool {
     let before = unit.before.as_ref();
-    before.is_some_and(|it| it.hash != unit.hash && it.state != DesiredState::Inactive && !it.down)
+    before.is_some_and(|before| {
+        before.hash != unit.hash && before.state != DesiredState::Inactive && !before.down
+    })
 }
 
 /// The failure of a rollout that was to give a unit its new version.
 fn failure_with(rollout: &Rollout, unit: &DeployedUnit) -> Option<Failure> {
-    let is_of_version = first_target(rollout, &unit.name).is_some_and(|it| it.to == unit.hash);
+    let is_of_version =
+        first_target(rollout, &unit.name).is_some_and(|target| target.to == unit.hash);
     rollout.failure.clone().filter(|_| is_of_version)
 }

@@ -24,8 +24,10 @@ impl<'a> Run<'a, '_> {
     pub(super) fn hand_over_instances(&mut self, group: usize) -> Result<bool, Setback> {
         let mut pairs = self.pairs(group).unwrap_or_default();
         // first those that have begun, then those that lose nothing
-        pairs.sort_by_cached_key(|it| (self.is_launched(it.old), self.is_ready(it.old)));
-        let at_a_time = pairs.first().map_or(1, |it| it.policy.parallelism as usize);
+        pairs.sort_by_cached_key(|pair| (self.is_launched(pair.old), self.is_ready(pair.old)));
+        let at_a_time = pairs
+            .first()
+            .map_or(1, |pair| pair.policy.parallelism as usize);
         let is_all_at_once = at_a_time >= pairs.len().max(2);
         for batch in pairs.chunks(at_a_time) {
             let mut is_complete = true;
@@ -58,7 +60,7 @@ impl<'a> Run<'a, '_> {
     /// not ready, and then one at a time. Returns whether all have them.
     pub(super) fn hand_back_instances(&mut self, group: usize) -> bool {
         let mut pairs = self.pairs(group).unwrap_or_default();
-        pairs.sort_by_cached_key(|it| self.is_ready(it.new));
+        pairs.sort_by_cached_key(|pair| self.is_ready(pair.new));
         let mut is_complete = true;
         for Pair { old, new, .. } in pairs {
             if self.is_ready(new) && !(is_complete && self.admit(new)) {
@@ -71,12 +73,12 @@ impl<'a> Run<'a, '_> {
 
     fn admit(&mut self, unit: &DeployedUnit) -> bool {
         let machine = self.cluster.targets.get(&unit.name);
-        machine.is_none_or(|it| self.observer.admit(it, &unit.name, Cause::Rename))
+        machine.is_none_or(|machine| self.observer.admit(machine, &unit.name, Cause::Rename))
     }
 
     fn is_launched(&self, unit: &DeployedUnit) -> bool {
         let record = self.cluster.units.get(&unit.name);
-        record.is_some_and(|it| it.desired == DesiredState::Launched)
+        record.is_some_and(|record| record.desired == DesiredState::Launched)
     }
 
     fn is_ready(&self, unit: &DeployedUnit) -> bool {
@@ -84,7 +86,7 @@ impl<'a> Run<'a, '_> {
             && self
                 .observer
                 .states(&unit.name)
-                .any(|(_, it)| it.is_ready())
+                .any(|(_, state)| state.is_ready())
     }
 
     fn hand_over(&mut self, Pair { old, new, policy }: &Pair<'a>) -> Verdict {
@@ -116,19 +118,23 @@ impl<'a> Run<'a, '_> {
         let was_launched = |old: &&&DeployedUnit| {
             old.before
                 .as_ref()
-                .is_some_and(|it| it.state == DesiredState::Launched)
+                .is_some_and(|before| before.state == DesiredState::Launched)
         };
         let running = predecessors.iter().filter(was_launched);
         let running =
-            BTreeMap::from_iter(running.filter_map(|it| Some((it.name.instance()?, *it))));
+            BTreeMap::from_iter(running.filter_map(|old| Some((old.name.instance()?, *old))));
         let mut pairs = Vec::new();
         for new in self.layout.units(group) {
-            let old = new.name.instance().and_then(|it| running.get(it));
+            let old = new
+                .name
+                .instance()
+                .and_then(|instance| running.get(instance));
             let Some(&old) = old.filter(|_| new.state == DesiredState::Launched) else {
                 continue;
             };
             let stored = self.cluster.units.get(&new.name);
-            let is_new = new.before.is_none() && stored.is_none_or(|it| it.hash == new.hash);
+            let is_new =
+                new.before.is_none() && stored.is_none_or(|stored| stored.hash == new.hash);
             let file = self.file(new.hash)?;
             let has = self.cluster.units.get(&old.name)?.requirements.as_deref()?;
             if !is_new || !takes_same_place(has, &Requirements::from_unit_file(&new.name, file)) {
@@ -142,6 +148,8 @@ impl<'a> Run<'a, '_> {
 }
 
 fn takes_same_place(old: &Requirements, new: &Requirements) -> bool {
-    let ports = |it: &Requirements| BTreeSet::from_iter(it.ports.iter().map(|port| port.number));
+    let ports = |requirements: &Requirements| {
+        BTreeSet::from_iter(requirements.ports.iter().map(|port| port.number))
+    };
     ports(old) == ports(new) && old.addresses == new.addresses && old.global == new.global
 }

@@ -22,24 +22,25 @@ impl Run<'_, '_> {
         let has_new_value = content
             .credentials
             .iter()
-            .any(|it| it.action == CredentialAction::Set);
+            .any(|credential| credential.action == CredentialAction::Set);
         if self.deployment.canary || !has_new_value {
             return BTreeSet::new();
         }
         let states = &self.deployment.groups;
-        let groups_in = |state| (0..states.len()).filter(move |it| states[*it] == state);
+        let groups_in = |state| (0..states.len()).filter(move |group| states[*group] == state);
         let is_client = |unit: &DeployedUnit| {
             unit.before
                 .iter()
-                .any(|it| is_locked_out(self.cluster, &unit.name, it.hash, unit.hash))
+                .any(|before| is_locked_out(self.cluster, &unit.name, before.hash, unit.hash))
         };
-        let clients = groups_in(GroupState::Waiting).filter(|it| layout.units(*it).any(is_client));
-        let ties = BTreeSet::from_iter(clients.map(|it| content.groups[it].tie));
+        let clients =
+            groups_in(GroupState::Waiting).filter(|group| layout.units(*group).any(is_client));
+        let ties = BTreeSet::from_iter(clients.map(|group| content.groups[group].tie));
         let mut groups = BTreeSet::from_iter(groups_in(GroupState::Checking));
-        groups.retain(|it| {
-            ties.contains(&content.groups[*it].tie)
+        groups.retain(|group| {
+            ties.contains(&content.groups[*group].tie)
                 && layout
-                    .units(*it)
+                    .units(*group)
                     .filter(|unit| !self.has_started(unit))
                     .count()
                     == 0
@@ -55,9 +56,12 @@ impl Run<'_, '_> {
 
     fn has_started(&mut self, planned: &DeployedUnit) -> bool {
         let unit = self.cluster.units.get(&planned.name);
-        unit.filter(|it| it.hash == planned.hash)
+        unit.filter(|unit| unit.hash == planned.hash)
             .is_some_and(|unit| {
-                let has_check = unit.requirements.iter().any(|it| it.health_check.is_some());
+                let has_check = unit
+                    .requirements
+                    .iter()
+                    .any(|requirements| requirements.health_check.is_some());
                 let time = if has_check {
                     Duration::ZERO
                 } else {

@@ -87,13 +87,14 @@ fn groups_before_pause(cluster: &Cluster, content: &Content) -> Vec<bool> {
         let stored = cluster
             .units
             .get(&unit.name)
-            .and_then(|it| it.requirements.as_ref());
-        let has_copies =
-            stored.is_some_and(|it| !it.is_job && (it.global || unit.name.instance().is_some()));
+            .and_then(|record| record.requirements.as_ref());
+        let has_copies = stored.is_some_and(|requirements| {
+            !requirements.is_job && (requirements.global || unit.name.instance().is_some())
+        });
         let was_in_service = unit
             .before
             .iter()
-            .any(|it| it.state != DesiredState::Inactive);
+            .any(|before| before.state != DesiredState::Inactive);
         has_copies && was_in_service && unit.has_new_version()
     };
     let mut precedes = vec![false; content.groups.len()];
@@ -101,7 +102,7 @@ fn groups_before_pause(cluster: &Cluster, content: &Content) -> Vec<bool> {
         .units
         .iter()
         .filter(has_canary)
-        .filter_map(|it| it.group)
+        .filter_map(|unit| unit.group)
     {
         precedes[group] = true;
     }
@@ -131,7 +132,10 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
     let taking_over: BTreeSet<usize> = pruned.filter_map(|unit| unit.group).collect();
     let may_be_later = |anchor: &DeployedUnit, follower: &DeployedUnit| {
         let stage = content.stage_of(anchor);
-        let waits = stage > 1 || anchor.group.is_some_and(|it| taking_over.contains(&it));
+        let waits = stage > 1
+            || anchor
+                .group
+                .is_some_and(|group| taking_over.contains(&group));
         waits && anchor.group != follower.group && stage >= content.stage_of(follower)
     };
 
@@ -143,13 +147,15 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
         let file = file.filter(|_| !follower.name.is_template());
         for tie in file
             .into_iter()
-            .flat_map(|it| ties(&follower.name, &it.file))
+            .flat_map(|record| ties(&follower.name, &record.file))
         {
             let anchors = matches.entry(tie.name.clone()).or_insert_with(|| {
                 if !tie.is_pattern() {
                     return Vec::from_iter(launched.get(tie.name.as_str()).copied());
                 }
-                let matching = launched.iter().filter(|it| glob::matches(&tie.name, it.0));
+                let matching = launched
+                    .iter()
+                    .filter(|(name, _)| glob::matches(&tie.name, name));
                 matching.map(|(_, anchor)| *anchor).collect()
             });
             for &anchor in anchors.iter() {

@@ -16,7 +16,9 @@ impl Run<'_, '_> {
     /// Destroys the units that the set no longer has. Returns whether they have stopped.
     pub(super) fn prune(&mut self) -> bool {
         let removals = self.layout.removals();
-        let removals: Vec<_> = removals.filter(|it| self.deployment.removes(it)).collect();
+        let removals: Vec<_> = removals
+            .filter(|unit| self.deployment.removes(unit))
+            .collect();
         if !self.end_jobs(&removals) {
             return false;
         }
@@ -37,9 +39,11 @@ impl Run<'_, '_> {
         let mut of_timers: BTreeSet<UnitName> = BTreeSet::new();
         for timer in units
             .iter()
-            .filter(|it| it.name.unit_type() == UnitType::Timer)
+            .filter(|unit| unit.name.unit_type() == UnitType::Timer)
         {
-            let kind = self.file(timer.hash).map(|it| Kind::of(&timer.name, it));
+            let kind = self
+                .file(timer.hash)
+                .map(|file| Kind::of(&timer.name, file));
             of_timers.extend(kind.as_ref().and_then(Kind::activated_unit).cloned());
             is_complete &= self.set_desired(timer, timer.desired.min(DesiredState::Loaded))
                 && !self.observer.may_run(&timer.name);
@@ -87,6 +91,7 @@ impl Run<'_, '_> {
         let files: BTreeSet<Hash> = files.collect();
         let files = files.into_iter().filter_map(|hash| self.file(hash));
         let used = files.flat_map(used_credentials);
-        used.map(|it| (it.name, it.version)).collect()
+        used.map(|credential| (credential.name, credential.version))
+            .collect()
     }
 }

@@ -63,7 +63,10 @@ impl<'a, 'c> Run<'a, 'c> {
             );
             // the next command of a script may need them, and they replace nothing
             let credentials = self.layout.content.credentials.iter();
-            self.credentials = credentials.filter(|it| it.is_first).cloned().collect();
+            self.credentials = credentials
+                .filter(|credential| credential.is_first)
+                .cloned()
+                .collect();
         }
         let groups = self.layout.content.groups.len();
         self.deployment.groups.resize(groups, GroupState::Waiting);
@@ -118,7 +121,9 @@ impl<'a, 'c> Run<'a, 'c> {
         if has_failed {
             // they may be for groups that are withdrawn now
             self.writes.clear();
-            setbacks.into_iter().for_each(|it| self.set_back(it));
+            setbacks
+                .into_iter()
+                .for_each(|setback| self.set_back(setback));
         }
         let is_restored = self.restore_groups();
         let mut states = self.deployment.groups.iter();
@@ -148,7 +153,8 @@ impl<'a, 'c> Run<'a, 'c> {
     /// Records a failure, unless the unit has one: tied rollouts all report the same.
     pub(super) fn record_failure(&mut self, mut failure: Failure) {
         let failures = &mut self.deployment.failures;
-        if failures.len() < MAX_FAILURES && failures.iter().all(|it| it.unit != failure.unit) {
+        if failures.len() < MAX_FAILURES && failures.iter().all(|known| known.unit != failure.unit)
+        {
             failure.reason = failure.reason.chars().take(MAX_REASON_LENGTH).collect();
             failures.push(failure);
         }

@@ -56,10 +56,13 @@ impl<'a> Run<'a, '_> {
             return true;
         }
         // those that were down at the beginning have a `before`
-        let unchanged = units().filter(|it| it.action == Action::Unchanged && it.before.is_none());
-        let failures: Vec<Failure> = unchanged.filter_map(|it| self.failure_of(it)).collect();
+        let unchanged =
+            units().filter(|unit| unit.action == Action::Unchanged && unit.before.is_none());
+        let failures: Vec<Failure> = unchanged.filter_map(|unit| self.failure_of(unit)).collect();
         let withdraws = self.deployment.atomic && !failures.is_empty();
-        failures.into_iter().for_each(|it| self.record_failure(it));
+        failures
+            .into_iter()
+            .for_each(|failure| self.record_failure(failure));
         if withdraws {
             self.withdraw(0);
         }
@@ -121,7 +124,8 @@ impl<'a> Run<'a, '_> {
     /// Whether a replaced deployment has started a new unit that keeps running although its group is
     /// skipped: the failure is not its own, and no predecessor needs its place.
     fn stays(&self, group: usize, unit: &DeployedUnit) -> bool {
-        let is_started = |it: &Unit| it.desired == DesiredState::Launched || it.name.is_template();
+        let is_started =
+            |record: &Unit| record.desired == DesiredState::Launched || record.name.is_template();
         self.deployment.groups[group] == GroupState::Skipped
             && !self.deployment.atomic
             && self.predecessors(group).is_empty()
@@ -177,7 +181,8 @@ impl<'a> Run<'a, '_> {
     fn restore(&mut self, group: usize) -> bool {
         let mut is_complete = true;
         for (service, units) in self.layout.services(group) {
-            let units = units.filter(|it| self.has_touched(group, it) && !self.stays(group, it));
+            let units =
+                units.filter(|unit| self.has_touched(group, unit) && !self.stays(group, unit));
             let units: Vec<_> = units.collect();
             is_complete &= self.restore_service(service, &units);
         }
@@ -196,7 +201,7 @@ impl<'a> Run<'a, '_> {
             .cluster
             .units
             .get(&unit.name)
-            .filter(|it| self.owns(it));
+            .filter(|record| self.owns(record));
         let Some((record, before)) = record.zip(unit.before.as_ref()) else {
             return true;
         };

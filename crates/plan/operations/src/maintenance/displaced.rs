@@ -90,7 +90,7 @@ impl Returns {
 
     fn has_leader_restarted(&self, cluster: &Cluster) -> bool {
         let leader = cluster.leader.as_ref();
-        leader.is_some_and(|it| self.restarted.contains(it))
+        leader.is_some_and(|leader| self.restarted.contains(leader))
     }
 }
 
@@ -121,22 +121,31 @@ fn changed_machines<'a>(cluster: &'a Cluster, changes: &'a ChangeSet) -> BTreeSe
 }
 
 fn is_present(cluster: &Cluster, machine: &MachineId) -> bool {
-    cluster.machines.get(machine).is_some_and(|it| !it.leaving)
+    cluster
+        .machines
+        .get(machine)
+        .is_some_and(|record| !record.leaving)
 }
 
 /// Whether a machine shuts down cleanly, or has done so. A lost one may only be cut off, and the end of
 /// such an outage must move no unit.
 fn has_left(cluster: &Cluster, machine: &MachineId) -> bool {
-    cluster.machines.get(machine).is_some_and(|it| it.leaving)
+    cluster
+        .machines
+        .get(machine)
+        .is_some_and(|record| record.leaving)
         || cluster
             .lost_machines
             .get(machine)
-            .is_some_and(|it| it.announced)
+            .is_some_and(|loss| loss.announced)
 }
 
 /// Whether a machine is back after a clean shutdown, and has no schedule yet.
 fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
-    let generation = cluster.machines.get(machine).map(|it| it.generation);
+    let generation = cluster
+        .machines
+        .get(machine)
+        .map(|record| record.generation);
     let is_new = cluster.scheduled_generations.get(machine).copied() != generation;
     let was_down = has_left(cluster, machine) || cluster.displaced.contains_key(machine);
     is_present(cluster, machine) && is_new && was_down
@@ -146,7 +155,8 @@ fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
 pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, now: Duration) {
     let is_known = |unit: &UnitName| {
         let mut records = cluster.displaced.values();
-        cluster.move_requests.contains_key(unit) || records.any(|it| it.units.contains(unit))
+        cluster.move_requests.contains_key(unit)
+            || records.any(|record| record.units.contains(unit))
     };
     let assigned = cluster.schedule.get(machine).into_iter().flatten();
     let units = assigned.map(|(unit, _)| unit);
@@ -166,8 +176,9 @@ fn may_return(cluster: &Cluster, unit: &UnitName) -> bool {
     let requirements = cluster
         .units
         .get(unit)
-        .and_then(|it| it.requirements.as_ref());
-    cluster.targets.contains_key(unit) && requirements.is_some_and(|it| !it.sticky)
+        .and_then(|record| record.requirements.as_ref());
+    cluster.targets.contains_key(unit)
+        && requirements.is_some_and(|requirements| !requirements.sticky)
 }
 
 /// Moves the units that run nowhere at once, and the others one at a time. Each is asked to move once:
@@ -179,8 +190,12 @@ fn next_return(
     now: Duration,
 ) -> Option<Edit> {
     // whether a unit may leave a lost machine is for the scheduler to decide
-    let mut targets = record.units.iter().filter_map(|it| cluster.targets.get(it));
-    if !is_present(cluster, machine) || targets.any(|it| !cluster.machines.contains_key(it)) {
+    let mut targets = record
+        .units
+        .iter()
+        .filter_map(|unit| cluster.targets.get(unit));
+    if !is_present(cluster, machine) || targets.any(|target| !cluster.machines.contains_key(target))
+    {
         return None;
     }
     let is_away =
@@ -233,10 +248,13 @@ pub(super) fn arriving_unit<'a>(cluster: &'a Cluster, machine: &MachineId) -> Op
         let requirements = cluster
             .units
             .get(unit)
-            .and_then(|it| it.requirements.as_ref());
-        let state = cluster.unit_states.get(unit).and_then(|it| it.get(machine));
+            .and_then(|record| record.requirements.as_ref());
+        let state = cluster
+            .unit_states
+            .get(unit)
+            .and_then(|states| states.get(machine));
         state.is_none_or(|state| {
-            let is_job = requirements.is_some_and(|it| it.is_job);
+            let is_job = requirements.is_some_and(|requirements| requirements.is_job);
             !is_job && state.activity().is_transitional() && state.readiness() != Readiness::Down
         })
     };

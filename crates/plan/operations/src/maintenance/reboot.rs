@@ -117,7 +117,7 @@ impl<'a> Planning<'a> {
             .cluster
             .machines
             .get(self.machine)
-            .is_none_or(|it| it.leaving)
+            .is_none_or(|machine| machine.leaving)
         {
             wait("the machine to be online")
         } else if !can_lose_machine() {
@@ -136,7 +136,7 @@ impl<'a> Planning<'a> {
             .turn
             .units
             .iter()
-            .find(|it| !stays(it) && self.state_here(it).is_some())
+            .find(|unit| !stays(unit) && self.state_here(unit).is_some())
         {
             return wait(format!("{unit} to stop"));
         }
@@ -178,7 +178,7 @@ impl<'a> Planning<'a> {
         let job = self.job_state();
         match self.cluster.machines.get(self.machine) {
             Some(machine) if machine.boot_id != self.turn.boot_id => Ok(()),
-            Some(machine) if !machine.leaving => match job.map(|it| (it.activity(), it)) {
+            Some(machine) if !machine.leaving => match job.map(|state| (state.activity(), state)) {
                 Some((Activity::Failed, state)) => {
                     Err(Obstacle::Failure(reboot_job::failure(reason(state))))
                 }
@@ -206,7 +206,7 @@ impl<'a> Planning<'a> {
         let mut starting = None;
         for name in &self.turn.units {
             let unit = self.cluster.units.get(name);
-            let Some(unit) = unit.filter(|it| it.desired == DesiredState::Launched) else {
+            let Some(unit) = unit.filter(|unit| unit.desired == DesiredState::Launched) else {
                 continue;
             };
             let target = self.cluster.targets.get(name);
@@ -219,8 +219,9 @@ impl<'a> Planning<'a> {
             } else {
                 target
             };
-            let state = machine.and_then(|it| self.cluster.unit_states.get(name)?.get(it));
-            match state.map(|it| (it.activity(), it)) {
+            let state =
+                machine.and_then(|machine| self.cluster.unit_states.get(name)?.get(machine));
+            match state.map(|state| (state.activity(), state)) {
                 Some((Activity::Running | Activity::Finished, _)) => {}
                 Some((Activity::Failed, state)) => {
                     let reason = format!("{name} has failed: {}", reason(state));
@@ -243,7 +244,7 @@ impl<'a> Planning<'a> {
             let job = UnitSpec::new(unit, file).kind.activated_unit()?.clone();
             let mut states = self.cluster.unit_states.get(&job)?.values();
             states
-                .any(|it| it.active_state() == ActiveState::Activating)
+                .any(|state| state.active_state() == ActiveState::Activating)
                 .then_some(job)
         };
         match running_job() {
@@ -277,7 +278,7 @@ impl<'a> Planning<'a> {
             RebootStep::Draining => {
                 let registration = cluster.machines.get(machine);
                 turn.boot_id = registration
-                    .map(|it| it.boot_id.clone())
+                    .map(|machine| machine.boot_id.clone())
                     .unwrap_or_default();
                 let Some((name, file)) =
                     reboot_job::name().zip(reboot_job::file(&self.reboot, machine))
@@ -380,6 +381,6 @@ fn wait(awaited: impl Into<String>) -> Result<(), Obstacle> {
 fn reason(state: &UnitState) -> &str {
     let known = [&state.problem, &state.crash]
         .into_iter()
-        .find(|it| !it.is_empty());
+        .find(|text| !text.is_empty());
     known.map_or("see its journal", String::as_str)
 }

@@ -160,9 +160,9 @@ fn may_recover(cluster: &Cluster, state: &UnitState) -> bool {
     !state.crash.is_empty()
         && state.active_state().is_up()
         && state.restarts <= EARLY_RESTARTS
-        && cluster.files.get(&state.hash).is_some_and(|it| {
-            QuadletName::of(&it.file).is_some()
-                && it.file.values("Unit", "StartLimitIntervalSec").last() == Some("0")
+        && cluster.files.get(&state.hash).is_some_and(|record| {
+            QuadletName::of(&record.file).is_some()
+                && record.file.values("Unit", "StartLimitIntervalSec").last() == Some("0")
         })
 }
 

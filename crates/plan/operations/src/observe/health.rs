@@ -28,7 +28,7 @@ impl Observer<'_> {
     ) -> Verdict {
         let (cluster, timers) = (self.cluster, &mut self.memory.attempts);
         let condition = Condition::of(cluster, id, target, order);
-        let attempt = (id.clone(), target.current, order.map(|it| it.serial));
+        let attempt = (id.clone(), target.current, order.map(|order| order.serial));
         let (whole, present) = ((attempt.clone(), None), (attempt, Some(condition.clone())));
         if !matches!(condition, Condition::Absent(_) | Condition::Postponed) {
             timers.run(whole.clone());
@@ -77,7 +77,7 @@ fn time_to_fail(
         UpdateAction::Restart => false,
         UpdateAction::Reload => true,
         UpdateAction::Keep => {
-            order.is_some_and(|it| it.verb == Verb::Reload)
+            order.is_some_and(|order| order.verb == Verb::Reload)
                 || check_of(old).is_some_and(|old| old != check)
         }
     };

@@ -16,7 +16,9 @@ const BIND_TIME: Duration = Duration::from_secs(5);
 pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Verdict {
     let cluster = observer.cluster;
     let target = cluster.targets.get(&unit.name);
-    if target.is_some_and(|it| it.as_str() == from || drain_of(cluster, it).is_some()) {
+    if target
+        .is_some_and(|machine| machine.as_str() == from || drain_of(cluster, machine).is_some())
+    {
         return Verdict::Unsettled;
     }
     let settle_time = match target {
@@ -32,19 +34,29 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
 }
 
 fn shares_port(cluster: &Cluster, unit: &Unit, machine: &MachineId) -> bool {
-    let mut ports = unit.requirements.iter().flat_map(|it| &it.ports);
+    let mut ports = unit
+        .requirements
+        .iter()
+        .flat_map(|requirements| &requirements.ports);
     ports.any(|port| {
         let scheduled = cluster.schedule.get(machine).into_iter().flatten();
         scheduled
             .filter(|(name, _)| **name != unit.name)
             .filter_map(|(name, _)| cluster.units.get(name)?.requirements.as_ref())
-            .any(|other| other.ports.iter().any(|it| it.number == port.number))
+            .any(|other| {
+                other
+                    .ports
+                    .iter()
+                    .any(|theirs| theirs.number == port.number)
+            })
     })
 }
 
 /// Whether the machine `from` has yet to remove a unit.
 pub(super) fn lingers(observer: &Observer<'_>, from: &str, unit: &UnitName) -> bool {
-    observer.states(unit).any(|(it, _)| it.as_str() == from)
+    observer
+        .states(unit)
+        .any(|(machine, _)| machine.as_str() == from)
 }
 
 /// Refuses the open steps of a drain if none of them can succeed. One move may make room for another,
@@ -56,8 +68,9 @@ pub(super) fn give_up(
     let cluster = observer.cluster;
     let mut by_machine = BTreeMap::<&MachineId, Vec<_>>::new();
     for &(index, step) in open {
-        let stays =
-            |it: &&MachineId| step.machine.as_ref() == Some(*it) || drain_of(cluster, it).is_some();
+        let stays = |machine: &&MachineId| {
+            step.machine.as_ref() == Some(*machine) || drain_of(cluster, machine).is_some()
+        };
         let machine = cluster
             .targets
             .get(&step.unit)
@@ -79,7 +92,8 @@ pub(super) fn give_up(
                     .then(|| format!("the drain waits for {wait}; --deadline ends the wait")),
                 _ => blocked.remove(&step.unit),
             };
-            refused.extend(reason.map(|it| (index, step.clone().with(Progress::Refused, it))));
+            refused
+                .extend(reason.map(|reason| (index, step.clone().with(Progress::Refused, reason))));
         }
     }
     (refused.len() == open.len()).then_some(refused)
@@ -104,7 +118,11 @@ pub(super) fn cancel(cluster: &Cluster, operation: &Operation) -> Option<Edit> {
 pub(super) fn hasten_overdue(observer: &mut Observer<'_>) -> Vec<Write> {
     let cordons = observer.cluster.cordons.iter();
     cordons
-        .filter(|(_, cordon)| cordon.deadline.is_some_and(|it| observer.has_come(it)))
+        .filter(|(_, cordon)| {
+            cordon
+                .deadline
+                .is_some_and(|deadline| observer.has_come(deadline))
+        })
         .map(|(machine, cordon)| set_pace(machine, cordon, Some(u32::MAX), "its deadline").into())
         .collect()
 }
@@ -123,5 +141,8 @@ fn set_pace(machine: &MachineId, cordon: &Cordon, drain: Option<u32>, author: &s
 }
 
 fn drain_of<'a>(cluster: &'a Cluster, machine: &MachineId) -> Option<&'a Cordon> {
-    cluster.cordons.get(machine).filter(|it| it.drain.is_some())
+    cluster
+        .cordons
+        .get(machine)
+        .filter(|cordon| cordon.drain.is_some())
 }

@@ -25,7 +25,7 @@ pub(super) fn judge(
         let lost = step
             .machine
             .as_ref()
-            .filter(|it| !cluster.machines.contains_key(*it))?;
+            .filter(|machine| !cluster.machines.contains_key(*machine))?;
         observer.has_waited_for_holder(&step.unit).then_some(())?;
         let (machine, unit) = (lost.short(), &step.unit);
         let reason =
@@ -64,7 +64,14 @@ pub(super) fn judge(
             None if operation.kind == Kind::Move => observer.judge_arrival(unit, Duration::ZERO),
             None => observer.judge(unit, Duration::ZERO),
         },
-        (Action::AwaitReady, _) if unit.requirements.iter().any(|it| it.is_job) => Verdict::Healthy,
+        (Action::AwaitReady, _)
+            if unit
+                .requirements
+                .iter()
+                .any(|requirements| requirements.is_job) =>
+        {
+            Verdict::Healthy
+        }
         _ => {
             let file = &cluster.files.get(&unit.hash)?.file;
             let settle_time = UpdatePolicy::from_unit_file(&unit.name, file).settle_time;
@@ -118,16 +125,18 @@ fn missed_move(
         .cluster
         .reschedules
         .get(&unit.name)
-        .and_then(|it| it.attempts.get(to));
-    if let Some(attempt) = attempt.filter(|it| it.at >= since) {
+        .and_then(|record| record.attempts.get(to));
+    if let Some(attempt) = attempt.filter(|attempt| attempt.at >= since) {
         return Some(outcome_of(attempt));
     }
     let target = observer.cluster.targets.get(&unit.name);
     (target != Some(to)).then(|| {
         let gate = Gate::new(observer.cluster);
-        let wait = target.and_then(|it| gate.may_stop(it, &[&unit.name], Cause::Move).err());
-        let reason = wait
-            .map(|it| format!("it must wait for {it}; \"fleetctl move --force\" does not wait"));
+        let wait =
+            target.and_then(|machine| gate.may_stop(machine, &[&unit.name], Cause::Move).err());
+        let reason = wait.map(|wait| {
+            format!("it must wait for {wait}; \"fleetctl move --force\" does not wait")
+        });
         (Progress::Refused, reason.unwrap_or_default())
     })
 }

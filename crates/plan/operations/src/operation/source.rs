@@ -33,7 +33,11 @@ pub(super) enum Source<'a> {
 /// Gives operations to the requests in progress that have none.
 pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
     let mut requests = BTreeMap::<&str, (Kind, &str, &str)>::new();
-    for (service, rollout) in cluster.rollouts.iter().filter(|(_, it)| it.is_active()) {
+    for (service, rollout) in cluster
+        .rollouts
+        .iter()
+        .filter(|(_, rollout)| rollout.is_active())
+    {
         requests.entry(&rollout.id).or_insert((
             describe(rollout).0,
             service.as_str(),
@@ -42,7 +46,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
     }
     if !requests.is_empty() {
         // these rollouts are steps
-        for deployment in cluster.sets.values().flat_map(|it| &it.deployments) {
+        for deployment in cluster.sets.values().flat_map(|set| &set.deployments) {
             requests.retain(|id, _| !id.starts_with(&*deployment.id));
         }
     }
@@ -50,12 +54,19 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
         requests.extend(
             record
                 .active()
-                .map(|it| (&*it.id, (Kind::Deploy, &**set, &*it.author))),
+                .map(|deployment| (&*deployment.id, (Kind::Deploy, &**set, &*deployment.author))),
         );
     }
-    let reboot = cluster.reboot.iter().filter(|it| it.machine().is_some());
-    requests.extend(reboot.map(|it| (&*it.id, (Kind::Reboot, "", &*it.author))));
-    for operation in cluster.operations.values().filter(|it| it.is_running()) {
+    let reboot = cluster
+        .reboot
+        .iter()
+        .filter(|reboot| reboot.machine().is_some());
+    requests.extend(reboot.map(|reboot| (&*reboot.id, (Kind::Reboot, "", &*reboot.author))));
+    for operation in cluster
+        .operations
+        .values()
+        .filter(|operation| operation.is_running())
+    {
         requests.remove(&*operation.id);
     }
 
@@ -74,7 +85,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
                 ..Operation::new(kind, subject, author, Vec::new(), now)
             });
     operations
-        .map(|it| Edit::default().putting(&it).into())
+        .map(|operation| Edit::default().putting(&operation).into())
         .collect()
 }
 
@@ -85,20 +96,24 @@ impl<'a> Source<'a> {
         let found = match operation.kind {
             Kind::Deploy => {
                 let set = cluster.sets.get(operation.subject.as_str()).into_iter();
-                set.flat_map(|it| &it.deployments)
-                    .find(|it| *it.id == *id)
+                set.flat_map(|set| &set.deployments)
+                    .find(|deployment| *deployment.id == *id)
                     .map(Source::Deployment)
             }
             Kind::Update | Kind::Restart | Kind::Reload => {
-                let mut own =
-                    Vec::from_iter(cluster.rollouts.iter().filter(|(_, it)| *it.id == *id));
-                own.sort_by_key(|(_, it)| it.turn);
+                let mut own = Vec::from_iter(
+                    cluster
+                        .rollouts
+                        .iter()
+                        .filter(|(_, rollout)| *rollout.id == *id),
+                );
+                own.sort_by_key(|(_, rollout)| rollout.turn);
                 (!own.is_empty()).then_some(Source::Rollouts(own))
             }
             Kind::Reboot => cluster
                 .reboot
                 .as_ref()
-                .filter(|it| it.id == id)
+                .filter(|reboot| reboot.id == id)
                 .map(Source::Reboot),
             _ => return None,
         };
@@ -125,7 +140,7 @@ impl<'a> Source<'a> {
         }
         operation.steps = self.steps(cluster);
         if operation.steps.len() > MAX_KEPT_STEPS {
-            operation.steps.sort_by_key(|it| it.reason.is_empty());
+            operation.steps.sort_by_key(|step| step.reason.is_empty());
             operation.steps.truncate(MAX_KEPT_STEPS);
         }
         operation.limit_reasons();
@@ -142,8 +157,9 @@ impl<'a> Source<'a> {
                 phase => (phase.is_active(), phase == Phase::Failed),
             },
             Source::Rollouts(all) => (
-                all.iter().any(|(_, it)| it.is_active()),
-                all.iter().any(|(_, it)| it.phase == RolloutPhase::Failed),
+                all.iter().any(|(_, rollout)| rollout.is_active()),
+                all.iter()
+                    .any(|(_, rollout)| rollout.phase == RolloutPhase::Failed),
             ),
             Source::Reboot(reboot) => (reboot.machine().is_some(), reboot.failure.is_some()),
         };
@@ -158,10 +174,10 @@ impl<'a> Source<'a> {
     fn cancel(&self, cluster: &Cluster, operation: &Operation, reason: &str) -> Vec<Write> {
         match self {
             Source::Rollouts(all) => {
-                let open = all
-                    .iter()
-                    .filter(|(_, it)| it.is_active() && it.phase != RolloutPhase::Restoring);
-                open.map(|(service, it)| cancel_rollout(cluster, service, it, reason))
+                let open = all.iter().filter(|(_, rollout)| {
+                    rollout.is_active() && rollout.phase != RolloutPhase::Restoring
+                });
+                open.map(|(service, rollout)| cancel_rollout(cluster, service, rollout, reason))
                     .collect()
             }
             Source::Reboot(reboot) if reboot.cancelled_by.is_none() => {
@@ -183,12 +199,17 @@ impl<'a> Source<'a> {
 
     pub(super) fn steps(&self, cluster: &Cluster) -> Vec<Step> {
         match self {
-            Source::Deployment(it) => with_failures(deployment_steps(cluster, it), &it.failures),
-            Source::Rollouts(all) => {
-                let steps = all.iter().flat_map(|(_, it)| rollout_steps(it)).collect();
-                with_failures(steps, all.iter().flat_map(|(_, it)| &it.failure))
+            Source::Deployment(deployment) => {
+                with_failures(deployment_steps(cluster, deployment), &deployment.failures)
             }
-            Source::Reboot(it) => reboot_steps(it),
+            Source::Rollouts(all) => {
+                let steps = all
+                    .iter()
+                    .flat_map(|(_, rollout)| rollout_steps(rollout))
+                    .collect();
+                with_failures(steps, all.iter().flat_map(|(_, rollout)| &rollout.failure))
+            }
+            Source::Reboot(reboot) => reboot_steps(reboot),
             Source::Replaced => Vec::new(),
         }
     }
@@ -196,8 +217,8 @@ impl<'a> Source<'a> {
 
 fn cancel_rollout(cluster: &Cluster, service: &UnitName, stored: &Rollout, reason: &str) -> Write {
     let reason = format!("cancelled, because {reason}");
-    let mut units = stored.targets.keys().map(|it| &it.unit);
-    let unit = units.find(|it| !it.is_template()).unwrap_or(service);
+    let mut units = stored.targets.keys().map(|id| &id.unit);
+    let unit = units.find(|unit| !unit.is_template()).unwrap_or(service);
     let step = RolloutStep {
         events: vec![
             Event::new(EventKind::RolloutFailed)
@@ -218,7 +239,7 @@ fn cancel_rollout(cluster: &Cluster, service: &UnitName, stored: &Rollout, reaso
 }
 
 fn describe(rollout: &Rollout) -> (Kind, Action) {
-    match rollout.order.map(|it| it.verb) {
+    match rollout.order.map(|order| order.verb) {
         None => (Kind::Update, Action::Update),
         Some(Verb::Reload) => (Kind::Reload, Action::Reload),
         Some(Verb::Restart | Verb::Stop) => (Kind::Restart, Action::Restart),
@@ -251,8 +272,8 @@ fn deployment_steps(cluster: &Cluster, deployment: &Deployment) -> Vec<Step> {
             )
         });
     let content = cluster.deployment_content(deployment).unwrap_or_default();
-    let mut units = Vec::from_iter(content.units.iter().filter(|it| !it.name.is_template()));
-    units.sort_by_key(|it| (it.action.is_removal(), it.group));
+    let mut units = Vec::from_iter(content.units.iter().filter(|unit| !unit.name.is_template()));
+    units.sort_by_key(|unit| (unit.action.is_removal(), unit.group));
     let unit_steps = units.into_iter().filter_map(|unit| {
         let action = match unit.action {
             Planned::Add => Action::Add,
@@ -279,7 +300,7 @@ fn rollout_steps(rollout: &Rollout) -> impl Iterator<Item = Step> {
             && rollout
                 .failure
                 .iter()
-                .any(|it| it.unit == id.unit && it.machine.is_some());
+                .any(|failure| failure.unit == id.unit && failure.machine.is_some());
         let progress = match target.state {
             Progress::InProgress if has_failed => Progress::Failed,
             progress => progress.of_step(),
@@ -317,13 +338,15 @@ fn with_failures<'a>(
         unit,
         machine,
         reason,
-    } in failures.into_iter().filter(|it| seen.insert(&it.unit))
+    } in failures
+        .into_iter()
+        .filter(|failure| seen.insert(&failure.unit))
     {
         let is_there =
-            |it: &Step| it.machine.is_none() || machine.is_none() || it.machine == *machine;
+            |step: &Step| step.machine.is_none() || machine.is_none() || step.machine == *machine;
         match steps
             .iter_mut()
-            .rfind(|it| it.unit == *unit && is_there(it))
+            .rfind(|step| step.unit == *unit && is_there(step))
         {
             Some(step) => step.reason.clone_from(reason),
             None => steps

@@ -35,7 +35,7 @@ pub(super) fn advance(observer: &mut Observer<'_>, stored: &Operation) -> Option
     }
     let (mut outcomes, mut open) = (Vec::new(), Vec::new());
     let steps = stored.steps.iter().enumerate();
-    for (index, step) in steps.filter(|(_, it)| it.progress == Progress::InProgress) {
+    for (index, step) in steps.filter(|(_, step)| step.progress == Progress::InProgress) {
         match judge(observer, stored, step) {
             Some(outcome) => outcomes.push((index, outcome)),
             None => open.push((index, step)),
@@ -73,7 +73,7 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
     let next = operation
         .steps
         .iter_mut()
-        .find(|it| it.progress == Progress::Waiting);
+        .find(|step| step.progress == Progress::Waiting);
     let Some(step) = next.filter(|_| !has_failed) else {
         operation.state = if has_failed {
             State::Failed
@@ -92,7 +92,7 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
             if let Some(machine) = step
                 .machine
                 .as_ref()
-                .filter(|to| present.is_some_and(|it| it != *to))
+                .filter(|to| present.is_some_and(|from| from != *to))
             {
                 edit.moves.insert(step.unit.clone(), Some(machine.clone()));
                 let event = Event::requested(&step.unit, "move", &operation.author);
@@ -107,7 +107,7 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
 /// As an update does, the step goes ahead when the other instances stay down: it may be their remedy.
 fn passes_gate(observer: &mut Observer<'_>, Step { unit, .. }: &Step) -> bool {
     let machine = observer.cluster.targets.get(unit);
-    machine.is_none_or(|it| observer.admit(it, unit, Cause::Restore))
+    machine.is_none_or(|machine| observer.admit(machine, unit, Cause::Restore))
 }
 
 /// The removals are the last steps of `scale`. A later request may count on the instances.
@@ -118,9 +118,9 @@ fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edi
     let mut rivals = cluster
         .operations
         .values()
-        .filter(|it| it.kind == Kind::Scale);
+        .filter(|other| other.kind == Kind::Scale);
     if operation.number > 0
-        && rivals.any(|it| it.subject == operation.subject && it.number > operation.number)
+        && rivals.any(|other| other.subject == operation.subject && other.number > operation.number)
     {
         return operation.cancel("a later request has replaced it".to_owned(), now);
     }
@@ -128,16 +128,16 @@ fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edi
         operation
             .steps
             .iter_mut()
-            .filter(|it| it.action == Action::Remove),
+            .filter(|step| step.action == Action::Remove),
     );
     let mut remaining = removals
         .iter()
-        .filter(|it| cluster.units.contains_key(&it.unit));
+        .filter(|step| cluster.units.contains_key(&step.unit));
     edit.units.extend(
         remaining
             .by_ref()
             .take(MAX_REMOVALS)
-            .map(|it| (it.unit.clone(), None)),
+            .map(|step| (step.unit.clone(), None)),
     );
     if remaining.next().is_none() {
         for step in removals {
@@ -170,16 +170,21 @@ fn cancel(cluster: &Cluster, mut operation: Operation, reason: String, now: Dura
     for step in operation
         .steps
         .iter_mut()
-        .filter(|it| it.progress == Progress::InProgress)
+        .filter(|step| step.progress == Progress::InProgress)
     {
-        let requested = cluster.move_requests.get(&step.unit).map(|it| &it.machine);
+        let requested = cluster
+            .move_requests
+            .get(&step.unit)
+            .map(|request| &request.machine);
         let target = cluster.targets.get(&step.unit);
         step.progress = match step.action {
             Action::Move if requested == step.machine.as_ref() => {
                 edit.moves.insert(step.unit.clone(), None);
                 Progress::Waiting
             }
-            Action::Evict if target.is_some_and(|it| it.as_str() == operation.subject) => {
+            Action::Evict
+                if target.is_some_and(|machine| machine.as_str() == operation.subject) =>
+            {
                 Progress::Waiting
             }
             _ => continue,

@@ -25,9 +25,9 @@ impl Crashes {
         self.0.retain(|id, _| {
             let rollout = cluster.rollouts.get(&Rollout::service(&id.unit));
             let target = rollout
-                .filter(|it| it.is_active())
-                .and_then(|it| it.targets.get(id));
-            target.is_some_and(|it| it.state == Progress::Done)
+                .filter(|rollout| rollout.is_active())
+                .and_then(|rollout| rollout.targets.get(id));
+            target.is_some_and(|target| target.state == Progress::Done)
         });
     }
 

@@ -26,9 +26,11 @@ pub(super) fn plan_orders(
     let mut steps = Vec::new();
     for request in rollouts.chunk_by(|(_, a, _), (_, b, _)| a.id == b.id) {
         // the others wait for the first one that has not succeeded, and end when it has failed
-        let failure = request.first().and_then(|(_, it, _)| it.failure.as_ref());
+        let failure = request
+            .first()
+            .and_then(|(_, rollout, _)| rollout.failure.as_ref());
         let due = request.iter().take(failure.map_or(1, |_| usize::MAX));
-        for &(service, previous, order) in due.filter(|(_, it, _)| it.is_active()) {
+        for &(service, previous, order) in due.filter(|(_, rollout, _)| rollout.is_active()) {
             let mut step = Step::new(cluster, observer.now(), service, previous);
             match failure {
                 Some(failure) => step.fail_with(failure),
@@ -92,7 +94,7 @@ impl Step<'_> {
             }
             if target.state == Progress::Done && !is_changed {
                 let crash = crashes.find(cluster, id, now);
-                failure = failure.or(crash.filter(|it| it.reason != CLEAN_EXIT));
+                failure = failure.or(crash.filter(|crash| crash.reason != CLEAN_EXIT));
             }
         }
         failure

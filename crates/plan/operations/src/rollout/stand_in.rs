@@ -26,7 +26,7 @@ impl Step<'_> {
             return true;
         };
         let present = self.cluster.units.get(&name);
-        if present.is_some_and(|it| !it.is_stand_in()) {
+        if present.is_some_and(|unit| !unit.is_stand_in()) {
             return true;
         }
         let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
@@ -34,7 +34,7 @@ impl Step<'_> {
             .rollout
             .targets
             .values()
-            .any(|it| matches!(it.state, Progress::InProgress | Progress::RollingBack));
+            .any(|target| matches!(target.state, Progress::InProgress | Progress::RollingBack));
         let next = self.next_stop();
         // whatever its version, it may be all that serves
         if let Some(present) = present
@@ -48,7 +48,7 @@ impl Step<'_> {
         };
         needed.insert(name, version);
         let Some(present) =
-            present.filter(|it| it.hash == version && it.desired == DesiredState::Launched)
+            present.filter(|unit| unit.hash == version && unit.desired == DesiredState::Launched)
         else {
             return false;
         };
@@ -61,20 +61,20 @@ impl Step<'_> {
             Verdict::Unsettled => false,
             // without room for a stand-in, the other instances cover for this one
             Verdict::Pending(_)
-                if self.rollout.targets.keys().any(|it| {
-                    it.unit != unit && readiness(self.cluster, it) == Readiness::Ready
+                if self.rollout.targets.keys().any(|id| {
+                    id.unit != unit && readiness(self.cluster, id) == Readiness::Ready
                 }) =>
             {
                 true
             }
             // a rollback must end
             _ if is_restoring => true,
-            Verdict::Failed(it) | Verdict::Pending(it) => {
+            Verdict::Failed(failure) | Verdict::Pending(failure) => {
                 self.begin();
                 self.fail(RolloutFailure {
-                    reason: format!("{}: {}", it.unit, it.reason),
+                    reason: format!("{}: {}", failure.unit, failure.reason),
                     unit,
-                    ..it
+                    ..failure
                 });
                 false
             }
@@ -103,7 +103,7 @@ impl Step<'_> {
         self.rollout
             .targets
             .values()
-            .any(|it| self.next_version(it).is_some())
+            .any(|target| self.next_version(target).is_some())
     }
 
     /// A ready unit that is yet to stop, and its next version, if that asks for a stand-in.
@@ -114,7 +114,7 @@ impl Step<'_> {
                 && cluster
                     .units
                     .get(&id.unit)
-                    .is_some_and(|it| it.desired == DesiredState::Launched)
+                    .is_some_and(|unit| unit.desired == DesiredState::Launched)
                 && is_stopped_by(cluster, &self.rollout, id) == Some(true)
         };
         self.rollout.targets.iter().find_map(|(id, target)| {
@@ -141,7 +141,8 @@ fn taken_port(cluster: &Cluster, stand_in: &Unit, unit: &UnitName) -> Option<Rol
     let mut beside = cluster.schedule.get(machine)?.iter().filter(|(name, _)| {
         name.prefix() == unit.prefix() && **name != stand_in.name && !name.is_template()
     });
-    let port = beside.find_map(|(name, it)| own.common_port(&ports(name, &it.hash)?))?;
+    let port =
+        beside.find_map(|(name, assignment)| own.common_port(&ports(name, &assignment.hash)?))?;
     Some(failure(
         &stand_in.name,
         format!("the port {port} is taken on its machine; use Port=NAME:auto"),
@@ -155,8 +156,8 @@ pub(super) fn converge(observer: &Observer<'_>, needed: &StandIns) -> Vec<Edit> 
         .stand_ins
         .iter()
         .filter_map(|name| cluster.units.get(name));
-    let unneeded = present.filter(|it| {
-        needed.get(&it.name) != Some(&it.hash) || it.desired != DesiredState::Launched
+    let unneeded = present.filter(|unit| {
+        needed.get(&unit.name) != Some(&unit.hash) || unit.desired != DesiredState::Launched
     });
     let missing = needed
         .iter()
@@ -167,7 +168,7 @@ pub(super) fn converge(observer: &Observer<'_>, needed: &StandIns) -> Vec<Edit> 
             Some((*cluster.files.get(version)?.file).clone()),
         ))
     });
-    let changes = unneeded.map(|it| (it.name.clone(), None)).chain(new);
+    let changes = unneeded.map(|unit| (unit.name.clone(), None)).chain(new);
     changes
         .map(|change| Edit {
             units: [change].into(),

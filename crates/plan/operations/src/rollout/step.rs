@@ -58,7 +58,7 @@ impl<'a> Step<'a> {
     pub(super) fn begin(&mut self) {
         if self.rollout.phase == RolloutPhase::Requested {
             self.rollout.phase = RolloutPhase::Running;
-            let verb = self.rollout.order.map_or("", |it| it.verb.as_str());
+            let verb = self.rollout.order.map_or("", |order| order.verb.as_str());
             let reason = match &*self.rollout.author {
                 "" => verb.to_owned(),
                 author => format!("{verb} requested by {author}")
@@ -75,7 +75,7 @@ impl<'a> Step<'a> {
         let participle = self
             .rollout
             .order
-            .map_or("updated", |it| it.verb.participle());
+            .map_or("updated", |order| order.verb.participle());
         let reason = match self.count_units(Progress::Pending) {
             0 => format!("{done} {participle}"),
             pending => format!("{done} {participle}, {pending} pending"),
@@ -86,10 +86,10 @@ impl<'a> Step<'a> {
     /// Gives the rollout up because one of its targets has failed.
     pub(super) fn fail(&mut self, failure: RolloutFailure) {
         let reason = match self.rollout.order {
-            Some(it) => format!(
+            Some(order) => format!(
                 "{}; no further unit is {}",
                 failure.reason,
-                it.verb.participle()
+                order.verb.participle()
             ),
             None => format!("{}; the previous version is restored", failure.reason),
         };
@@ -105,7 +105,7 @@ impl<'a> Step<'a> {
     pub(super) fn fail_with(&mut self, failure: &RolloutFailure) {
         let RolloutFailure { unit, reason, .. } = failure;
         let reason = match self.rollout.order {
-            Some(it) => format!("not {}: {unit} has failed", it.verb.participle()),
+            Some(order) => format!("not {}: {unit} has failed", order.verb.participle()),
             None => format!("{unit}: {reason}; the previous version is restored"),
         };
         self.report(EventKind::RolloutFailed, reason);

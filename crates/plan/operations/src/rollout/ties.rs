@@ -37,9 +37,15 @@ pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     let mut versions = Vec::new();
     for (node, (_, rollout)) in active.enumerate() {
         let targets = rollout.targets.iter();
-        let hashes = targets.flat_map(|(id, it)| [(&id.unit, it.from), (&id.unit, it.to)]);
+        let hashes =
+            targets.flat_map(|(id, target)| [(&id.unit, target.from), (&id.unit, target.to)]);
         for (unit, hash) in BTreeSet::from_iter(hashes) {
-            versions.extend(cluster.files.get(&hash).map(|it| (node, unit, &*it.file)));
+            versions.extend(
+                cluster
+                    .files
+                    .get(&hash)
+                    .map(|record| (node, unit, &*record.file)),
+            );
         }
     }
     let graph = Graph::of_ties(services.len(), &versions, |unit| {

@@ -26,7 +26,7 @@ pub fn may_change(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Result
 /// reached its limit.
 pub(super) fn admit(observer: &mut Observer<'_>, rollout: &Rollout, id: &TargetId) -> bool {
     let machine = place_of_stop(observer.cluster, rollout, id);
-    machine.is_none_or(|it| observer.admit(it, &id.unit, Cause::Rollout(rollout)))
+    machine.is_none_or(|machine| observer.admit(machine, &id.unit, Cause::Rollout(rollout)))
 }
 
 fn place_of_stop<'a>(
@@ -50,9 +50,17 @@ pub(super) fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId)
     let present = state_of(cluster, id)?.hash;
     let (old, new) = (cluster.files.get(&present)?, cluster.files.get(&next)?);
     let place = |file| {
-        let it = Requirements::from_unit_file(&id.unit, file);
-        let metadata = (it.selector.metadata, it.selector.constraints);
-        (it.machine_id, metadata, it.peers, it.conflicts)
+        let requirements = Requirements::from_unit_file(&id.unit, file);
+        let metadata = (
+            requirements.selector.metadata,
+            requirements.selector.constraints,
+        );
+        (
+            requirements.machine_id,
+            metadata,
+            requirements.peers,
+            requirements.conflicts,
+        )
     };
     Some(
         UpdateAction::between(&old.file, &new.file) == UpdateAction::Restart

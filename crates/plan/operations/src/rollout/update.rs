@@ -166,7 +166,7 @@ impl Step<'_> {
         let targets = self.rollout.targets.iter();
         for (id, target) in targets.filter(|(_, target)| target.state == Progress::Done) {
             let is_of_update = target.from != target.to
-                && state_of(cluster, id).is_some_and(|it| it.hash == target.to);
+                && state_of(cluster, id).is_some_and(|state| state.hash == target.to);
             let crash = crashes.find(cluster, id, self.now).filter(|_| is_of_update);
             failure = failure.or(crash);
         }
@@ -194,7 +194,9 @@ impl Step<'_> {
             .targets
             .iter()
             .find(|(id, _)| !id.unit.is_template());
-        first.is_some_and(|(id, it)| is_locked_out(self.cluster, &id.unit, it.from, it.to))
+        first.is_some_and(|(id, target)| {
+            is_locked_out(self.cluster, &id.unit, target.from, target.to)
+        })
     }
 
     /// The targets that have not had their turn. Those come first that lose nothing: they are not

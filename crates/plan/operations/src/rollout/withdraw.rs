@@ -20,7 +20,8 @@ impl Step<'_> {
             Progress::Waiting,
             Progress::Done,
         ];
-        let mut targets = Vec::from_iter(order.into_iter().flat_map(|it| self.targets_in(it)));
+        let mut targets =
+            Vec::from_iter(order.into_iter().flat_map(|state| self.targets_in(state)));
         targets.sort_by_cached_key(|id| {
             let is_later = self.rollout.targets[id].state != Progress::InProgress;
             (is_later, readiness(self.cluster, id) == Readiness::Ready)

@@ -88,8 +88,9 @@ impl Pass<'_> {
     fn count_losses(&self, cluster: &Cluster) -> Vec<Change> {
         let now = self.snapshot.departures.now;
         let mut counted = cluster.losses.clone();
-        for Departure { id, record, .. } in
-            self.lost_machines(cluster).filter(|it| it.is_recent(now))
+        for Departure { id, record, .. } in self
+            .lost_machines(cluster)
+            .filter(|lost| lost.is_recent(now))
         {
             let losses = Losses::after(counted.get(id).copied(), record.since);
             counted.insert(id.clone(), losses);

@@ -157,7 +157,8 @@ impl Pass<'_> {
                 && needed.insert(&template.name)
             {
                 let requirements = template.requirements.iter();
-                references.extend(requirements.flat_map(|it| it.templates.clone()));
+                references
+                    .extend(requirements.flat_map(|requirements| requirements.templates.clone()));
             }
         }
         needed
@@ -176,7 +177,7 @@ impl Pass<'_> {
             entry.requirements().is_some() && !self.snapshot.rollout_versions.contains_key(&unit);
         if is_latest {
             let requirements = entry.requirements();
-            return requirements.map_or(Vec::new(), |it| it.templates.clone());
+            return requirements.map_or(Vec::new(), |requirements| requirements.templates.clone());
         }
         let Some(Assignment { hash, .. }) = self.assignment(unit, machine) else {
             return Vec::new();

@@ -55,8 +55,8 @@ impl Pass<'_> {
             None => unit.assignment(machine),
         };
         Assignment {
-            start_request: requests.map_or(0, |it| it.start_request),
-            order: requests.and_then(|it| it.order),
+            start_request: requests.map_or(0, |requests| requests.start_request),
+            order: requests.and_then(|requests| requests.order),
             ..assignment
         }
     }

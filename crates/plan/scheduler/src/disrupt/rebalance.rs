@@ -83,10 +83,10 @@ impl View<'_> {
     ///
     /// Moves for a preference come first: they often even out the load as well.
     fn find_improvement(self, moved_units: &BTreeSet<UnitKey>) -> Option<Improvement> {
-        let is_preferred = |it: &Improvement| {
-            let first = it.group.first();
+        let is_preferred = |improvement: &Improvement| {
+            let first = improvement.group.first();
             first.is_some_and(|&unit| {
-                self.penalty(unit, it.to) < self.penalty_in_place(unit, it.from)
+                self.penalty(unit, improvement.to) < self.penalty_in_place(unit, improvement.from)
             })
         };
         let preferred = self.improvements(moved_units).find(is_preferred);
@@ -101,7 +101,8 @@ impl View<'_> {
                 .into_iter()
                 .map(move |group| (group, from))
         });
-        let unmoved = groups.filter(|(group, _)| !group.iter().any(|it| moved_units.contains(it)));
+        let unmoved =
+            groups.filter(|(group, _)| !group.iter().any(|unit| moved_units.contains(unit)));
         unmoved.filter_map(move |(group, from)| {
             let to = self.better_machine(&group, from)?;
             Some(Improvement { group, from, to })

@@ -256,7 +256,10 @@ fn stability_event(
     machine: &MachineId,
     losses: Option<Losses>,
 ) -> Option<Event> {
-    let was_unstable = cluster.losses.get(machine).is_some_and(|it| it.are_many());
+    let was_unstable = cluster
+        .losses
+        .get(machine)
+        .is_some_and(|losses| losses.are_many());
     let period = format_time_span(Losses::PERIOD.as_secs());
     let event = match losses.filter(|losses| losses.are_many()) {
         Some(Losses { count, .. }) if !was_unstable => Event::new(EventKind::MachineUnstable).with_reason(format!(

@@ -51,7 +51,7 @@ impl Snapshot {
         let nodes = Vec::from_iter(reachable(replacers, |node| self.evicted_by(node)));
         let edges = nodes.iter().map(|&node| {
             let evicted = self.evicted_by(node).into_iter();
-            evicted.flat_map(|it| nodes.binary_search(&it)).collect()
+            evicted.flat_map(|key| nodes.binary_search(&key)).collect()
         });
         let graph = Graph {
             edges: edges.collect(),

@@ -113,7 +113,8 @@ impl Snapshot {
             return false;
         };
         let unit = &self.units[unit];
-        unit.requirements().is_some_and(|it| it.has_conditions)
+        unit.requirements()
+            .is_some_and(|requirements| requirements.has_conditions)
             && states.on(target).is_some_and(UnitState::has_run)
             && !cluster.has_run_on(&unit.name, &self.machines[target].id)
     }
@@ -171,7 +172,8 @@ impl Snapshot {
             current.find_map(|(machine, _, state)| Some((*machine, state.worked_at()?)));
         let state = unit.target.and_then(|target| states.on(target));
         unit.keeps_failing = has_failed
-            && state.is_some_and(|it| it.activity() == Activity::Failed || it.restarts > 1);
+            && state
+                .is_some_and(|state| state.activity() == Activity::Failed || state.restarts > 1);
         let record = cluster.ran_on.get(&unit.name).filter(|_| has_failed);
         unit.ran_on = record
             .iter()
@@ -202,7 +204,9 @@ impl Snapshot {
     /// Whether the target of a unit cannot fetch its version, and no machine has one that could stay
     /// instead. A sticky unit waits for its machine.
     fn cannot_be_fetched(&self, unit: UnitKey, states: &States<'_>) -> bool {
-        let state = self.placement_of(unit).and_then(|it| states.on(it.0));
+        let state = self
+            .placement_of(unit)
+            .and_then(|(machine, ..)| states.on(machine));
         let mut all = states.0.iter();
         state.is_some_and(|state| state.fetch_failed)
             && all.all(|(.., state)| state.current_state == DesiredState::Inactive)

@@ -190,7 +190,9 @@ impl Unit {
     }
 
     fn report(&self, machine: MachineKey) -> Option<&Report> {
-        let position = self.reports.binary_search_by_key(&machine, |it| it.machine);
+        let position = self
+            .reports
+            .binary_search_by_key(&machine, |report| report.machine);
         self.reports.get(position.ok()?)
     }
 
@@ -205,7 +207,8 @@ impl Unit {
     }
 
     fn has_unassigned_copy_on(&self, machine: MachineKey) -> bool {
-        self.report(machine).is_some_and(|it| it.unassigned_copy)
+        self.report(machine)
+            .is_some_and(|report| report.unassigned_copy)
     }
 
     /// Where the unit belongs according to the records. A global unit: every machine that it is

@@ -68,17 +68,19 @@ pub fn latest<'a>(
 ) -> Result<&'a Backup, NoChoice> {
     let newest = all
         .iter()
-        .max_by_key(|it| it.order())
+        .max_by_key(|backup| backup.order())
         .ok_or(NoChoice::None)?;
     // an upgraded cluster continues the backups of 1.3.0 with a series
-    let numbered = all.iter().filter(|it| !it.position.series.is_empty());
+    let numbered = all
+        .iter()
+        .filter(|backup| !backup.position.series.is_empty());
     let precedes_series = |old: &Backup| {
-        old.position.series.is_empty() && numbered.clone().all(|it| it.time > old.time)
+        old.position.series.is_empty() && numbered.clone().all(|backup| backup.time > old.time)
     };
     if record.backup.time == 0 {
-        let is_one_series = all
-            .iter()
-            .all(|it| it.position.series == newest.position.series || precedes_series(it));
+        let is_one_series = all.iter().all(|backup| {
+            backup.position.series == newest.position.series || precedes_series(backup)
+        });
         return is_one_series.then_some(newest).ok_or(NoChoice::Ambiguous);
     }
     // restored records of 1.3.0 lack its later backups, and nothing tells those from another cluster's
@@ -89,13 +91,18 @@ pub fn latest<'a>(
         return Ok(newest);
     }
     // a new cluster may have saved an empty volume beside the backups of the lost one
-    if record.history.settled_target != target && !all.iter().all(|it| it.is_own(record)) {
+    if record.history.settled_target != target && !all.iter().all(|backup| backup.is_own(record)) {
         return Err(NoChoice::Ambiguous);
     }
     // restored records lack the backups that were made after them
     let is_unrecorded =
-        |it: &&Backup| it.is_own(record) && it.position.number > record.history.number;
-    let unrecorded = all.iter().filter(is_unrecorded).max_by_key(|it| it.order());
-    let recorded = all.iter().find(|it| it.is_recorded_as_latest(record));
+        |backup: &&Backup| backup.is_own(record) && backup.position.number > record.history.number;
+    let unrecorded = all
+        .iter()
+        .filter(is_unrecorded)
+        .max_by_key(|backup| backup.order());
+    let recorded = all
+        .iter()
+        .find(|backup| backup.is_recorded_as_latest(record));
     unrecorded.or(recorded).ok_or(NoChoice::OutOfReach)
 }

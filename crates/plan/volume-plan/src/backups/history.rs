@@ -28,7 +28,7 @@ pub fn begin(
     target: &str,
     random: &str,
 ) -> Position {
-    if present.iter().all(|it| it.is_own(record)) {
+    if present.iter().all(|backup| backup.is_own(record)) {
         target.clone_into(&mut record.history.settled_target);
     }
     let series = &mut record.history.series;
@@ -76,15 +76,18 @@ pub fn restored(record: &mut BackupRecord, backup: &Backup, all: &[Backup], targ
 
 /// Notes that an operator has deleted backups.
 pub fn removed(record: &mut BackupRecord, deleted: &[Backup], remaining: &[Backup]) {
-    if deleted.iter().any(|it| it.is_recorded_as_latest(record)) {
-        let own = remaining.iter().filter(|it| it.is_own(record));
-        let latest = own.max_by_key(|it| it.order()).cloned();
+    if deleted
+        .iter()
+        .any(|backup| backup.is_recorded_as_latest(record))
+    {
+        let own = remaining.iter().filter(|backup| backup.is_own(record));
+        let latest = own.max_by_key(|backup| backup.order()).cloned();
         made(record, &latest.unwrap_or_default());
         (record.verification.time, record.verification.problem) = (0, String::new());
     }
 }
 
 fn highest_number(record: &BackupRecord, all: &[Backup]) -> u64 {
-    let numbers = all.iter().map(|it| it.position.number);
+    let numbers = all.iter().map(|backup| backup.position.number);
     numbers.fold(record.history.number, u64::max)
 }

@@ -24,26 +24,28 @@ pub fn expired<'a>(
     present: &'a [Backup],
     needed: &[&str],
 ) -> Vec<&'a Backup> {
-    let has_latest = present.iter().any(|it| it.is_recorded_as_latest(record));
+    let has_latest = present
+        .iter()
+        .any(|backup| backup.is_recorded_as_latest(record));
     if !has_latest || !record.verification.problem.is_empty() {
         return Vec::new();
     }
-    let is_ancestor = |it: &&Backup| {
-        let (position, history) = (&it.position, &record.history);
-        it.is_own(record)
+    let is_ancestor = |backup: &&Backup| {
+        let (position, history) = (&backup.position, &record.history);
+        backup.is_own(record)
             && (position.series.is_empty() || history.series.last() == Some(&position.series))
             && history.diverged_at < Some(position.number)
     };
     let mut ancestors = Vec::from_iter(present.iter().filter(is_ancestor));
-    ancestors.sort_by_key(|it| Reverse(it.order()));
-    let mut kept = BTreeSet::from_iter(ancestors.iter().take(KEEP_LAST).map(|it| &it.id));
+    ancestors.sort_by_key(|backup| Reverse(backup.order()));
+    let mut kept = BTreeSet::from_iter(ancestors.iter().take(KEEP_LAST).map(|backup| &backup.id));
     for (length, count) in KEEP_PERIODS {
         let mut periods = BTreeSet::new();
         let last_of_period = ancestors
             .iter()
-            .filter(|it| periods.insert(it.time / length));
-        kept.extend(last_of_period.take(count).map(|it| &it.id));
+            .filter(|backup| periods.insert(backup.time / length));
+        kept.extend(last_of_period.take(count).map(|backup| &backup.id));
     }
-    ancestors.retain(|it| !kept.contains(&it.id) && !needed.contains(&it.id.as_str()));
+    ancestors.retain(|backup| !kept.contains(&backup.id) && !needed.contains(&backup.id.as_str()));
     ancestors
 }

@@ -54,7 +54,7 @@ fn tidy(schema: &mut Schema) {
     schema.remove("default");
     if schema
         .get("format")
-        .is_some_and(|it| it.as_str().is_some_and(|it| it.contains("int")))
+        .is_some_and(|format| format.as_str().is_some_and(|name| name.contains("int")))
     {
         schema.insert("format".to_owned(), "int64".into());
     }
@@ -68,7 +68,10 @@ fn the_description_has_every_route() {
     let mut settings = SchemaSettings::draft2020_12().with_transform(RecursiveTransform(tidy));
     settings.definitions_path = "/components/schemas".into();
     let (mut schemas, mut paths) = (settings.into_generator(), Value::Null);
-    for (prefix, routes) in super::all().iter().filter(|it| it.0.starts_with("/fleet/")) {
+    for (prefix, routes) in super::all()
+        .iter()
+        .filter(|(prefix, _)| prefix.starts_with("/fleet/"))
+    {
         for route in routes {
             paths[format!("{prefix}{}", route.path)][route.method.as_str().to_lowercase()] =
                 operation(route, &mut schemas);

@@ -213,7 +213,9 @@ impl OrderRequest<'_> {
 
     fn add(&self, rollout: &mut Rollout, unit: &Unit, targets: Vec<TargetId>) {
         match self.cluster.files.get(&unit.hash) {
-            Some(it) => rollout.follow_policy(UpdatePolicy::from_unit_file(&unit.name, &it.file)),
+            Some(record) => {
+                rollout.follow_policy(UpdatePolicy::from_unit_file(&unit.name, &record.file))
+            }
             None => rollout.parallelism = 1,
         }
         let update = |id| (id, TargetUpdate::new(unit.hash, unit.hash));

@@ -38,8 +38,9 @@ pub(crate) async fn list(
 ) -> Result<Json<Vec<Credential>>, ApiError> {
     let namespace = query.namespace()?;
     let mut credentials = api.latest_credentials().await?;
-    credentials.retain(|it| {
-        reach.contains(&it.name) && crate::selection::is_in(namespace.as_ref(), &it.name)
+    credentials.retain(|credential| {
+        reach.contains(&credential.name)
+            && crate::selection::is_in(namespace.as_ref(), &credential.name)
     });
     if !credentials.is_empty() {
         let mut users = api.credential_users().await?;
@@ -283,9 +284,9 @@ impl Api {
         }
         let sizes = self.credential_sizes().await?;
         for (unit, used) in units {
-            let size = |it: &UsedCredential| {
-                let new = new.get(it.name.as_str()).copied();
-                new.unwrap_or_else(|| sizes.get(&it.name).copied().unwrap_or(0))
+            let size = |credential: &UsedCredential| {
+                let new = new.get(credential.name.as_str()).copied();
+                new.unwrap_or_else(|| sizes.get(&credential.name).copied().unwrap_or(0))
             };
             let used = used.iter().map(|it| (it.name.as_str(), size(it)));
             check_credentials(&unit, used).map_err(ApiError::too_large)?;

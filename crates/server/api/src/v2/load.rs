@@ -93,10 +93,10 @@ fn summary_lifetime(summary: &Load) -> Duration {
 fn respond(mut load: Load, reach: &Reach) -> Json<Load> {
     for machine in &mut load.machines {
         machine.units.retain(|it| reach.contains(&it.unit));
-        machine.disks.retain(|it| {
-            it.volume
+        machine.disks.retain(|disk| {
+            disk.volume
                 .as_ref()
-                .is_none_or(|name| name.split(['/', ':']).any(|it| reach.contains(it)))
+                .is_none_or(|name| name.split(['/', ':']).any(|part| reach.contains(part)))
         });
     }
     Json::of(&load)

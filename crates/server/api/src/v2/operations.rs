@@ -38,8 +38,9 @@ pub(crate) async fn list(
     if query.is_on(param::All) {
         listed.sort_by_key(|it| it.number);
     } else {
-        listed.retain(|it| {
-            it.kind.is_named_by_subject() && cluster.operation(&it.subject) == Some(it)
+        listed.retain(|operation| {
+            operation.kind.is_named_by_subject()
+                && cluster.operation(&operation.subject) == Some(operation)
         });
         listed.sort_by(|a, b| a.subject.cmp(&b.subject));
     }
@@ -121,14 +122,14 @@ pub(crate) async fn cancel(
             begun.map(|step| Edit::Interrupt(step.unit.clone())),
         ))
         .await?;
-    let changed = api.change_running(stored, |it| {
-        it.cancelled_by = Some(author.to_string());
+    let changed = api.change_running(stored, |operation| {
+        operation.cancelled_by = Some(author.to_string());
         // the leader has nothing to take back, and may be of 1.3.0
-        if let Some(reason) = it
+        if let Some(reason) = operation
             .cancel_request()
-            .filter(|_| it.kind.is_named_by_subject())
+            .filter(|_| operation.kind.is_named_by_subject())
         {
-            it.cancel(reason, clock::unix_time());
+            operation.cancel(reason, clock::unix_time());
         }
     });
     let changed = changed.await?;
@@ -223,9 +224,9 @@ impl Api {
         known: &Operation,
         change: impl Fn(&mut Operation),
     ) -> Result<Operation, ApiError> {
-        let changed = self.registry.change_operation(known, |it| {
-            if it.is_running() {
-                change(it);
+        let changed = self.registry.change_operation(known, |operation| {
+            if operation.is_running() {
+                change(operation);
             }
         });
         Ok(changed

@@ -171,7 +171,12 @@ impl OrderWriter<'_> {
         writes: &[UnitWrite<'_>],
         serial: u64,
     ) -> Result<bool, ApiError> {
-        let has_order = |it: &UnitWrite<'_>| it.record.order.is_some_and(|it| it.serial == serial);
+        let has_order = |write: &UnitWrite<'_>| {
+            write
+                .record
+                .order
+                .is_some_and(|order| order.serial == serial)
+        };
         let ordered = writes.iter().filter(|write| has_order(write));
         let events = ordered.map(|it| Event::requested(&it.name, self.verb.as_str(), &self.author));
         let outcomes = self.api.put_units(writes, events.collect()).await?;

@@ -182,8 +182,9 @@ async fn choose<R: Ord>(
     let (this_machine, can_forward) = (api.this_machine()?.0.clone(), api.cluster.is_some());
     let best = api.query(move |snapshot| {
         let cluster = snapshot.cluster();
-        let possible = cluster.machines.values().filter(|it| {
-            it.podman >= Some(PodmanVersion::EARLIEST) && (can_forward || it.id == this_machine)
+        let possible = cluster.machines.values().filter(|machine| {
+            machine.podman >= Some(PodmanVersion::EARLIEST)
+                && (can_forward || machine.id == this_machine)
         });
         let best = possible.min_by_key(|it| (it.leaving, rank(cluster, it), it.id != this_machine));
         best.map(|machine| machine.id.clone())

@@ -54,8 +54,10 @@ fn select(cluster: &Cluster, services: &[String], reach: &Reach) -> Vec<Rollout>
         .iter()
         .filter(|(service, _)| is_selected(service.as_str()) && reach.contains(service.as_str()));
     selected
-        .map(|(service, it)| {
-            Rollout::new(service.as_str(), it, |unit: &str| cluster.targets.get(unit))
+        .map(|(service, rollout)| {
+            Rollout::new(service.as_str(), rollout, |unit: &str| {
+                cluster.targets.get(unit)
+            })
         })
         .collect()
 }

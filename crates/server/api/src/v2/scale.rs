@@ -71,8 +71,8 @@ async fn scale(
             judge,
         )
         .await?;
-        api.change_running(&running, |it| {
-            it.cancel(
+        api.change_running(&running, |operation| {
+            operation.cancel(
                 "a later request has replaced it".to_owned(),
                 clock::unix_time(),
             )

@@ -129,7 +129,7 @@ fn simulate(
             _ => None,
         })
         .flatten();
-    let lost = Vec::from_iter(hypotheses.iter().filter_map(|it| match it {
+    let lost = Vec::from_iter(hypotheses.iter().filter_map(|hypothesis| match hypothesis {
         Hypothesis::Lost(id) => Some(id.as_str()),
         _ => None,
     }));

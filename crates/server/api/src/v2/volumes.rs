@@ -56,8 +56,8 @@ pub(crate) async fn list(
         let measured: Volumes =
             ask_machines(&api, machines, &uri, measure(&api, volumes.clone())).await?;
         for volume in &mut volumes {
-            let is_same = |it: &&Volume| {
-                (&it.machine_id, &it.name, &it.path)
+            let is_same = |other: &&Volume| {
+                (&other.machine_id, &other.name, &other.path)
                     == (&volume.machine_id, &volume.name, &volume.path)
             };
             volume.size_bytes = measured
@@ -73,9 +73,9 @@ pub(crate) async fn list(
 
 async fn measure(api: &Api, mut volumes: Vec<Volume>) -> io::Result<Vec<Volume>> {
     let own = api.volumes().map_err(|it| io::Error::other(it.message))?;
-    volumes.retain(|it| {
+    volumes.retain(|volume| {
         api.this_machine()
-            .is_ok_and(|(id, _)| id.as_str() == it.machine_id)
+            .is_ok_and(|(id, _)| id.as_str() == volume.machine_id)
     });
     let wanted = volumes
         .iter()

@@ -180,8 +180,10 @@ pub(super) fn dns_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
     let parse = |item: &str| {
         let with_default_port = |_| item.parse().map(|ip: IpAddr| (ip, 53).into());
         let address: Option<SocketAddr> = item.parse().or_else(with_default_port).ok();
-        let is_usable = |it: &SocketAddr| {
-            !it.ip().is_unspecified() && it.port() > 0 && it.ip() != dns::SERVER_ADDRESS.ip()
+        let is_usable = |address: &SocketAddr| {
+            !address.ip().is_unspecified()
+                && address.port() > 0
+                && address.ip() != dns::SERVER_ADDRESS.ip()
         };
         address.filter(is_usable).ok_or_else(|| {
             "expected addresses of this machine, such as 10.0.0.1 or [fd00::1]:5353".to_owned()

@@ -57,7 +57,7 @@ fn cause(error: &anyhow::Error) -> Cause {
         Some(Error::Other(inner)) => inner.downcast_ref::<Refusal>(),
         _ => error.downcast_ref(),
     };
-    refusal.map_or(Cause::Other, |it| it.cause)
+    refusal.map_or(Cause::Other, |refusal| refusal.cause)
 }
 
 pub(super) async fn advice(front: &Front, certificate: &Certificate) -> Result<Advice> {
@@ -163,10 +163,11 @@ fn directory(front: &Front) -> String {
 }
 
 async fn authorize(order: &mut Order) -> Result<()> {
-    if let Some(mut it) = order.authorizations().next().await.transpose()?
-        && it.status == AuthorizationStatus::Pending
+    if let Some(mut authorization) = order.authorizations().next().await.transpose()?
+        && authorization.status == AuthorizationStatus::Pending
     {
-        it.challenge(ChallengeType::Http01)
+        authorization
+            .challenge(ChallengeType::Http01)
             .context("the authority offers no challenge over HTTP")?
             .set_ready()
             .await?;
@@ -187,7 +188,7 @@ async fn authorize(order: &mut Order) -> Result<()> {
             .await?
             .challenges
             .iter()
-            .find_map(|it| it.error.as_ref())
+            .find_map(|challenge| challenge.error.as_ref())
     {
         bail!(Refusal {
             detail: problem
@@ -217,7 +218,7 @@ impl HttpClient for Transport {
             let response = client
                 .send(Request::from_parts(head, body.to_bytes()))
                 .await
-                .map_err(|it| Error::Other(it.into()))?;
+                .map_err(|error| Error::Other(error.into()))?;
             match postponement(&response) {
                 Some(refusal) => Err(Error::Other(refusal.into())),
                 None => Ok(response.map(Full::new).into()),
@@ -234,7 +235,7 @@ fn postponement(response: &Response<Bytes>) -> Option<Refusal> {
     let problem = serde_json::from_slice::<Problem>(response.body()).ok();
     Some(Refusal {
         detail: problem
-            .and_then(|it| it.detail)
+            .and_then(|problem| problem.detail)
             .unwrap_or_else(|| format!("status {status}")),
         cause: Cause::Postponed(pause.as_secs()),
     })

@@ -120,7 +120,7 @@ fn describe(
     let lines = lines
         .into_iter()
         .chain(open.iter().map(|it| ("Open:", it)))
-        .filter(|it| !it.1.is_empty());
+        .filter(|(_, value)| !value.is_empty());
     lines
         .map(|(label, text)| format!("{label} {}\n", model::escape::cell(text)))
         .collect()

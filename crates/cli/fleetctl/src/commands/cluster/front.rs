@@ -209,10 +209,10 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
 
 /// Joins files; none if there are none.
 fn read(paths: &[PathBuf]) -> Result<Option<String>> {
-    let texts = paths.iter().map(|it| {
-        std::fs::read(it)
-            .map(|it| unitfile::decode_lossy(&it))
-            .with_context(|| format!("cannot read {}", it.display()))
+    let texts = paths.iter().map(|path| {
+        std::fs::read(path)
+            .map(|bytes| unitfile::decode_lossy(&bytes))
+            .with_context(|| format!("cannot read {}", path.display()))
     });
     Ok(Some(
         texts
@@ -228,15 +228,15 @@ fn describe(front: &FrontStatus) -> String {
     if !front.settings.enabled {
         return "The cluster has no front; \"fleetctl cluster front enable\" starts one".to_owned();
     }
-    let row = |it: &FrontMachine| {
-        let state = match it {
-            _ if !it.problem.is_empty() => "failed",
+    let row = |machine: &FrontMachine| {
+        let state = match machine {
+            _ if !machine.problem.is_empty() => "failed",
             FrontMachine { changing: true, .. } => "changing",
             _ => "serving",
         };
         [
-            format::machine_id(&it.machine_id, false),
-            it.address.clone(),
+            format::machine_id(&machine.machine_id, false),
+            machine.address.clone(),
             state.to_owned(),
         ]
     };
@@ -262,7 +262,7 @@ mod tests {
         for (argument, expected) in [
             ("example.com", Some("example.com")),
             ("https://example.com/", Some("example.com")),
-            ("http://192.0.2.1", None),
+            ("http://192.0.2.1", Some("192.0.2.1")),
             ("example.com/shop", None),
         ] {
             assert_eq!(host_name(argument).ok().as_deref(), expected);

@@ -235,12 +235,13 @@ fn describe(status: &NetworkStatus) -> String {
         return "The cluster has no network; \"fleetctl cluster network enable\" creates one"
             .to_owned();
     };
-    let row = |it: &NetworkMachine| {
+    let row = |machine: &NetworkMachine| {
         [
-            format::machine_id(&it.machine_id, false),
-            it.address
-                .map_or_else(|| "-".to_owned(), |it| it.to_string()),
-            if it.behind_nat { "yes" } else { "no" }.to_owned(),
+            format::machine_id(&machine.machine_id, false),
+            machine
+                .address
+                .map_or_else(|| "-".to_owned(), |address| address.to_string()),
+            if machine.behind_nat { "yes" } else { "no" }.to_owned(),
         ]
     };
     let state = if network.is_closed() {

@@ -52,8 +52,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 
 async fn wait_for_addresses(client: &Client, network: IpNetwork) -> anyhow::Result<()> {
     let deadline = Instant::now() + PATIENCE;
-    let is_outside = |it: &&MachineSummary| {
-        it.live && !it.primary_ip.parse().is_ok_and(|ip| network.contains(ip))
+    let is_outside = |machine: &&MachineSummary| {
+        machine.live
+            && !machine
+                .primary_ip
+                .parse()
+                .is_ok_and(|ip| network.contains(ip))
     };
     loop {
         let machines = client.machine_summaries().await?;

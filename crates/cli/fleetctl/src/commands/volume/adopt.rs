@@ -185,13 +185,13 @@ fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
     if all.is_empty() {
         return;
     }
-    let rows = all.into_iter().map(|it| {
-        let time = it.time.map(crate::timestamp::format_seconds);
+    let rows = all.into_iter().map(|candidate| {
+        let time = candidate.time.map(crate::timestamp::format_seconds);
         [
-            it.volume,
-            format::machine_id(&it.machine_id, false),
+            candidate.volume,
+            format::machine_id(&candidate.machine_id, false),
             format::or_dash(&time.unwrap_or_default()),
-            it.path.unwrap_or_else(|| "replica".to_owned()),
+            candidate.path.unwrap_or_else(|| "replica".to_owned()),
         ]
     });
     output::eprint(&format!(

@@ -164,9 +164,9 @@ impl Remove {
                 _ => bail!("several backups begin with {id}"),
             }
         }
-        let is_wanted = |it: &&VolumeBackup| {
-            (self.all && (self.foreign || !it.foreign))
-                || self.backups.iter().any(|id| it.id.starts_with(id))
+        let is_wanted = |backup: &&VolumeBackup| {
+            (self.all && (self.foreign || !backup.foreign))
+                || self.backups.iter().any(|id| backup.id.starts_with(id))
         };
         let selected = Vec::from_iter(all.iter().filter(is_wanted).cloned());
         ensure!(

@@ -39,9 +39,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     for unit in units.iter().filter(|unit| !has_volume(unit)) {
         require_unit(client, unit).await?;
     }
-    listed.volumes.retain(|it| {
+    listed.volumes.retain(|volume| {
         units.is_empty()
-            || it
+            || volume
                 .units
                 .iter()
                 .any(|unit| is_selected(client.namespace(), &units, unit))

@@ -38,21 +38,21 @@ Examples:
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let failed = || format!("Unable to remove {}", options.volume);
     let (selected, only_old) = select(client, options).await.with_context(failed)?;
-    for it in &selected {
-        let size = it
+    for volume in &selected {
+        let size = volume
             .size_bytes
-            .map(|it| format!(", {}", format_size(it)))
+            .map(|bytes| format!(", {}", format_size(bytes)))
             .unwrap_or_default();
-        let unit = it
+        let unit = volume
             .units
             .first()
-            .map(|it| format!(", of {it}"))
+            .map(|unit| format!(", of {unit}"))
             .unwrap_or_default();
         output::eprint(&format!(
             "{} on machine {:.8}: {}{size}{unit}",
-            it.directory(),
-            it.machine_id,
-            it.state.as_str()
+            volume.directory(),
+            volume.machine_id,
+            volume.state.as_str()
         ));
     }
     if !options.yes {

@@ -31,12 +31,19 @@ pub(super) fn of_service(version: &Version, directories: &Directories) -> Addres
     let mut filter = AddressFilter::default();
     add(&mut filter, "Service", &files);
 
-    let slice = files.iter().flat_map(|it| it.values("Service", "Slice"));
-    let slice = slice.last().and_then(|it| it.strip_suffix(".slice"));
+    let slice = files
+        .iter()
+        .flat_map(|file| file.values("Service", "Slice"));
+    let slice = slice.last().and_then(|name| name.strip_suffix(".slice"));
     let slice = slice.unwrap_or("system");
     let parents = slice.match_indices('-').map(|(end, _)| &slice[..end]);
-    for slice in parents.chain([slice, "-"]).map(|it| format!("{it}.slice")) {
-        let file = path.iter().find_map(|it| read(&it.join(&slice)));
+    for slice in parents
+        .chain([slice, "-"])
+        .map(|name| format!("{name}.slice"))
+    {
+        let file = path
+            .iter()
+            .find_map(|directory| read(&directory.join(&slice)));
         let drop_ins = read_drop_ins(&path, [slice.as_str()].into_iter());
         add(
             &mut filter,
@@ -48,7 +55,11 @@ pub(super) fn of_service(version: &Version, directories: &Directories) -> Addres
 }
 
 fn add(filter: &mut AddressFilter, section: &str, files: &[&UnitFile]) {
-    let values = |option| files.iter().flat_map(move |it| it.values(section, option));
+    let values = |option| {
+        files
+            .iter()
+            .flat_map(move |file| file.values(section, option))
+    };
     filter.add(values("IPAddressAllow"), values("IPAddressDeny"));
 }
 
@@ -58,13 +69,16 @@ fn read_drop_ins<'a>(path: &[&Path], units: impl Iterator<Item = &'a str>) -> Ve
     for unit in units {
         let lists = path
             .iter()
-            .map(|it| fs::read_dir(it.join(format!("{unit}.d"))));
+            .map(|directory| fs::read_dir(directory.join(format!("{unit}.d"))));
         for entry in lists.flatten().flatten().flatten() {
             found.entry(entry.file_name()).or_insert(entry.path());
         }
     }
     found.retain(|name, path| {
-        name != DROP_IN_NAME && path.extension().is_some_and(|it| it == "conf")
+        name != DROP_IN_NAME
+            && path
+                .extension()
+                .is_some_and(|extension| extension == "conf")
     });
     found.values().filter_map(|path| read(path)).collect()
 }

@@ -25,7 +25,10 @@ type Search = fn(&[u8]) -> bool;
 pub(super) fn in_unit(version: &Version, credentials: &Credentials, search: Search) -> bool {
     let Version { file, spec, .. } = version;
     let in_machine_file = |path: &Path| {
-        SEARCHED_DIRECTORIES.iter().any(|it| path.starts_with(it)) && in_file(path, search)
+        SEARCHED_DIRECTORIES
+            .iter()
+            .any(|directory| path.starts_with(directory))
+            && in_file(path, search)
     };
     let in_credential = |credential: &Credential| match credential {
         Credential::Cluster(value) => search(value),
@@ -33,9 +36,9 @@ pub(super) fn in_unit(version: &Version, credentials: &Credentials, search: Sear
     };
     let sections = ["Service", "Container", "Pod", SECTION];
     let options = || sections.iter().flat_map(|section| file.section(section));
-    let with_files = options().filter(|it| {
-        it.name.starts_with("Exec")
-            || ["EnvironmentFile", "HealthCheck"].contains(&it.name.as_str())
+    let with_files = options().filter(|option| {
+        option.name.starts_with("Exec")
+            || ["EnvironmentFile", "HealthCheck"].contains(&option.name.as_str())
     });
     let mut lines = with_files.map(|option| expand_specifiers(&option.value, &spec.names.systemd));
     options().any(|option| search(option.value.as_bytes()))
@@ -62,14 +65,16 @@ pub(super) fn in_configuration(search: Search) -> bool {
     fn below(directory: &Path, search: Search) -> bool {
         let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
         entries.any(|entry| match entry.file_type() {
-            Ok(it) if it.is_dir() => entry.file_name() != "systemd" && below(&entry.path(), search),
-            Ok(it) => it.is_file() && in_file(&entry.path(), search),
+            Ok(kind) if kind.is_dir() => {
+                entry.file_name() != "systemd" && below(&entry.path(), search)
+            }
+            Ok(kind) => kind.is_file() && in_file(&entry.path(), search),
             Err(_) => false,
         })
     }
     ["/etc", "/usr/local/etc"]
         .iter()
-        .any(|it| below(Path::new(it), search))
+        .any(|directory| below(Path::new(directory), search))
 }
 
 /// Returns the absolute paths in a command line, also after a prefix such as `-` or `--config=`.
@@ -79,6 +84,7 @@ fn paths_in(line: &str) -> impl Iterator<Item = &Path> {
 }
 
 fn in_file(path: &Path, search: Search) -> bool {
-    let is_small_file = |it: fs::Metadata| it.is_file() && it.len() <= MAX_SEARCHED_BYTES;
-    fs::metadata(path).is_ok_and(is_small_file) && fs::read(path).is_ok_and(|it| search(&it))
+    let is_small_file =
+        |metadata: fs::Metadata| metadata.is_file() && metadata.len() <= MAX_SEARCHED_BYTES;
+    fs::metadata(path).is_ok_and(is_small_file) && fs::read(path).is_ok_and(|bytes| search(&bytes))
 }

@@ -79,7 +79,7 @@ impl Tree {
     ) -> Result<(), FileError> {
         create_directory(&self.path, 0o755)?;
         let present = self.inspect();
-        let previous = previous.and_then(|it| Some((it.read_manifest()?, it.inspect())));
+        let previous = previous.and_then(|tree| Some((tree.read_manifest()?, tree.inspect())));
         let link_previous = |name: &String, entry: &Entry, path: &Path| {
             previous.as_ref().is_some_and(|(manifest, tree)| {
                 manifest.entries().get(name) == Some(entry)
@@ -120,7 +120,7 @@ impl Tree {
     pub(crate) fn time(&self) -> Option<SystemTime> {
         self.manifest_path()
             .metadata()
-            .and_then(|it| it.modified())
+            .and_then(|metadata| metadata.modified())
             .ok()
     }
 
@@ -150,7 +150,11 @@ impl Tree {
     fn inspect(&self) -> Inspection<'_> {
         Inspection {
             root: &self.path,
-            verified_at: self.mark.metadata().and_then(|it| it.modified()).ok(),
+            verified_at: self
+                .mark
+                .metadata()
+                .and_then(|metadata| metadata.modified())
+                .ok(),
         }
     }
 
@@ -160,7 +164,7 @@ impl Tree {
 
     fn read_manifest(&self) -> Option<Manifest> {
         let bytes = fs::read(self.manifest_path()).ok();
-        Manifest::parse(&bytes.filter(|it| Digest::of(it) == self.manifest)?).ok()
+        Manifest::parse(&bytes.filter(|bytes| Digest::of(bytes) == self.manifest)?).ok()
     }
 
     fn write_mark(&self) -> Result<(), FileError> {
@@ -171,7 +175,7 @@ impl Tree {
     /// Fails if files of these sizes would fill the disk.
     fn check_space(&self, sizes: impl Iterator<Item = u64>) -> Result<(), FileError> {
         // some file systems do not know their size
-        let Some(disk) = statvfs(&self.path).ok().filter(|it| it.blocks() > 0) else {
+        let Some(disk) = statvfs(&self.path).ok().filter(|disk| disk.blocks() > 0) else {
             return Ok(());
         };
         // the types are narrower on 32-bit machines
@@ -206,7 +210,9 @@ impl Inspection<'_> {
         };
         match entry {
             Entry::Directory => found.is_dir(),
-            Entry::Link(target) => fs::read_link(&path).is_ok_and(|it| it == Path::new(target)),
+            Entry::Link(target) => {
+                fs::read_link(&path).is_ok_and(|found| found == Path::new(target))
+            }
             Entry::File {
                 content,
                 executable,

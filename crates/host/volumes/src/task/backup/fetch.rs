@@ -34,15 +34,15 @@ pub(super) fn restore(
         .iter()
         .map(Place::find)
         .collect::<Result<Vec<_>>>()?;
-    let directories = Vec::from_iter(places.iter().map(|it| it.directory.to_string_lossy()));
+    let directories = Vec::from_iter(places.iter().map(|place| place.directory.to_string_lossy()));
     let paths = matching_paths(
         &snapshot.paths,
-        &Vec::from_iter(directories.iter().map(|it| &**it)),
+        &Vec::from_iter(directories.iter().map(|directory| &**directory)),
     )?;
     for (place, path) in places.iter().zip(paths) {
         let kept = subvolume_of(&snapshot.original);
         let source = match Pool::open(&place.name)?
-            .filter(|it| it.path(&kept).exists() && place.has_subvolume())
+            .filter(|pool| pool.path(&kept).exists() && place.has_subvolume())
         {
             // it shares its blocks with the data whose damage may be the reason for this restore
             Some(pool)
@@ -112,8 +112,8 @@ fn print(mut archive: ChildStdout) -> io::Result<u64> {
 
 /// restic compares all that it reads with its hash.
 pub(super) fn verify(repository: &Repository, snapshot: &Snapshot) -> Result<()> {
-    read_archive(repository, snapshot, |mut it| {
-        io::copy(&mut it, &mut io::sink())
+    read_archive(repository, snapshot, |mut archive| {
+        io::copy(&mut archive, &mut io::sink())
     })
 }
 
@@ -164,12 +164,12 @@ fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Re
     let contents = snapshot
         .contents
         .iter()
-        .filter(|it| paths.contains(&&*it.path));
+        .filter(|content| paths.contains(&&*content.path));
     let is_dump = paths == [crate::DUMP_PATH];
     if paths.len() == snapshot.paths.len() && (is_dump || !restores_holes()?) {
         file_bytes(repository, snapshot, CACHE)
     } else {
-        Ok(contents.map(|it| it.bytes).sum())
+        Ok(contents.map(|content| content.bytes).sum())
     }
 }
 
@@ -188,7 +188,11 @@ fn fetch(
     let mut options = vec![format!("--target={}", target.display())];
     options.extend(restores_holes()?.then(|| "--sparse".to_owned()));
     if paths.len() < snapshot.paths.len() {
-        options.extend(paths.iter().map(|it| format!("--include={}", literal(it))));
+        options.extend(
+            paths
+                .iter()
+                .map(|path| format!("--include={}", literal(path))),
+        );
     }
     let mut arguments = vec![
         "restore",
@@ -202,7 +206,7 @@ fn fetch(
     for content in snapshot
         .contents
         .iter()
-        .filter(|it| paths.contains(&&*it.path))
+        .filter(|content| paths.contains(&&*content.path))
     {
         let directory = below(target, &content.path);
         dig_holes(&directory, content.bytes)?;
@@ -217,12 +221,12 @@ fn below(directory: &Path, path: &str) -> PathBuf {
 
 /// The pattern of restic that matches only this path.
 fn literal(path: &str) -> String {
-    let escape = |it| {
+    let escape = |character| {
         r"\[]*?"
-            .contains(it)
+            .contains(character)
             .then_some('\\')
             .into_iter()
-            .chain([it])
+            .chain([character])
     };
     path.chars().flat_map(escape).collect()
 }
@@ -233,7 +237,11 @@ fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
     if found.bytes < bytes + MIN_HOLE.max(bytes / 50) {
         return Ok(());
     }
-    for path in found.changed.iter().map(|it| directory.join(it)) {
+    for path in found
+        .changed
+        .iter()
+        .map(|relative| directory.join(relative))
+    {
         let metadata = fs::symlink_metadata(&path)?;
         // some file systems have no holes
         if metadata.is_file()
@@ -251,12 +259,12 @@ fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&
     let find = |directory: &&str| {
         let similar = paths
             .iter()
-            .filter(|it| plain_name(it) == plain_name(directory));
+            .filter(|path| plain_name(path) == plain_name(directory));
         let namesakes = directories
             .iter()
-            .filter(|it| plain_name(it) == plain_name(directory));
+            .filter(|other| plain_name(other) == plain_name(directory));
         match (
-            paths.iter().find(|it| it == directory),
+            paths.iter().find(|path| path == directory),
             &Vec::from_iter(similar)[..],
             paths,
         ) {
@@ -293,7 +301,7 @@ mod tests {
         let paths = Vec::from_iter(backup.split(' ').map(str::to_owned));
         matching_paths(&paths, &Vec::from_iter(unit.split(' ')))
             .ok()
-            .map(|it| it.join(" "))
+            .map(|matched| matched.join(" "))
     }
 
     #[test]

@@ -24,7 +24,9 @@ impl Scratch {
         let _parent = locked(parent)?;
         for entry in fs::read_dir(parent)?.flatten() {
             let is_scratch = entry.file_name().to_string_lossy().starts_with(PREFIX);
-            if is_scratch && File::open(entry.path()).is_ok_and(|it| it.try_lock().is_ok()) {
+            if is_scratch
+                && File::open(entry.path()).is_ok_and(|directory| directory.try_lock().is_ok())
+            {
                 remove(&entry.path())?;
             }
         }
@@ -54,7 +56,7 @@ pub(in crate::task) fn remove_scratch() -> Result<()> {
     let list = fs::read_to_string(list_path()?).unwrap_or_default();
     let whole = list
         .split_inclusive('\0')
-        .filter_map(|it| it.strip_suffix('\0'));
+        .filter_map(|path| path.strip_suffix('\0'));
     whole.map(Path::new).try_for_each(remove)?;
     remove(&list_path()?)
 }

@@ -89,7 +89,7 @@ impl Store {
         {
             return upload.store_snapshot(place, &pool);
         }
-        upload.store_directories(contents.iter().map(|it| it.bytes).sum())
+        upload.store_directories(contents.iter().map(|content| content.bytes).sum())
     }
 }
 
@@ -121,8 +121,8 @@ impl Upload<'_> {
 
     fn store_directories(&mut self, bytes: u64) -> Result<String> {
         let places = self.places;
-        let fits = |it| {
-            create_work(it)
+        let fits = |place| {
+            create_work(place)
                 .and_then(|work| require_space(work, bytes + bytes / 4))
                 .is_ok()
         };
@@ -167,9 +167,9 @@ impl Upload<'_> {
         let scratches = self
             .places
             .iter()
-            .map(|it| Scratch::new(&it.work))
+            .map(|place| Scratch::new(&place.work))
             .collect::<Result<Vec<_>>>()?;
-        let copies = Vec::from_iter(scratches.iter().map(|it| it.path.join("copy")));
+        let copies = Vec::from_iter(scratches.iter().map(|scratch| scratch.path.join("copy")));
         let flushed = self.flush()?;
         for (place, copy) in self.places.iter().zip(&copies) {
             finish(start_copying(place, copy)?, VANISHED)?;
@@ -178,7 +178,9 @@ impl Upload<'_> {
         let since = unix_time();
         for (place, copy) in self.places.iter().zip(&copies) {
             let changed = look_at(place, flushed)?.changed;
-            changed.iter().try_for_each(|it| distrust(&copy.join(it)))?;
+            changed
+                .iter()
+                .try_for_each(|path| distrust(&copy.join(path)))?;
             frozen.wait_for(start_copying(place, copy)?)?;
         }
         self.thaw(frozen, since)?;
@@ -188,12 +190,12 @@ impl Upload<'_> {
     fn store_in_place(&mut self, flushed: Duration) -> Result<String> {
         let frozen = Frozen::new(self.writers)?;
         let unsure = self.changed_files(flushed)?;
-        unsure.iter().for_each(|it| make_restic_read(it));
+        unsure.iter().for_each(|path| make_restic_read(path));
         let since = unix_time();
         let stored = self.pass(Some(&frozen)).and_then(Stored::whole);
         let thawed = self.thaw(frozen, since);
         // their pages may still be dirty, so further writes need not show before the next backup
-        unsure.iter().for_each(|it| make_restic_read(it));
+        unsure.iter().for_each(|path| make_restic_read(path));
         let id = thawed.and(stored)?;
         self.repository.tag_complete(&id).map(|()| id)
     }
@@ -223,12 +225,12 @@ impl Upload<'_> {
         options.push(
             self.parent
                 .as_ref()
-                .map_or("--force".to_owned(), |it| format!("--parent={it}")),
+                .map_or("--force".to_owned(), |parent| format!("--parent={parent}")),
         );
         options.extend(
             self.places
                 .iter()
-                .map(|it| it.directory.to_string_lossy().into_owned()),
+                .map(|place| place.directory.to_string_lossy().into_owned()),
         );
         let stored = self
             .repository
@@ -240,7 +242,9 @@ impl Upload<'_> {
     /// Returns a time after which all writes show in the times of inodes.
     fn flush(&self) -> Result<Duration> {
         let time = unix_time().saturating_sub(TIME_GRANULARITY);
-        self.places.iter().try_for_each(|it| sync(&it.directory))?;
+        self.places
+            .iter()
+            .try_for_each(|place| sync(&place.directory))?;
         Ok(time)
     }
 
@@ -262,7 +266,7 @@ impl Upload<'_> {
     }
 
     fn has_running_units(&self) -> bool {
-        self.writers.iter().any(|it| it.is_up)
+        self.writers.iter().any(|writer| writer.is_up)
     }
 
     fn changed_files(&self, since: Duration) -> Result<Vec<PathBuf>> {
@@ -272,7 +276,7 @@ impl Upload<'_> {
                 look_at(place, since)?
                     .changed
                     .iter()
-                    .map(|it| place.directory.join(it)),
+                    .map(|path| place.directory.join(path)),
             );
         }
         Ok(all)

@@ -79,32 +79,35 @@ impl Kind {
 impl Failure {
     /// Finds the cause in the lines of restic's standard error.
     pub(super) fn new(code: Option<i32>, lines: &[String]) -> Failure {
-        let (of_ssh, own): (Vec<_>, Vec<_>) = lines.iter().partition(|it| it.starts_with(FROM_SSH));
-        let own = Vec::from_iter(own.into_iter().map(|it| text_of(it)));
+        let (of_ssh, own): (Vec<_>, Vec<_>) =
+            lines.iter().partition(|line| line.starts_with(FROM_SSH));
+        let own = Vec::from_iter(own.into_iter().map(|line| text_of(line)));
         let fatal = own
             .iter()
-            .find(|it| it.contains("Fatal: ") || it.contains("already locked"));
+            .find(|line| line.contains("Fatal: ") || line.contains("already locked"));
         let mut parts = Vec::from_iter(own.first().into_iter().chain(fatal).map(String::as_str));
         parts.dedup();
         if let Some(refused) = parts
             .iter()
-            .find(|it| it.contains("unable to start the sftp session"))
+            .find(|line| line.contains("unable to start the sftp session"))
         {
-            let mut said = of_ssh.iter().filter_map(|it| Some(it.split_once(": ")?.1));
+            let mut said = of_ssh
+                .iter()
+                .filter_map(|line| Some(line.split_once(": ")?.1));
             parts = if refused.contains(super::DIRECTORY) {
                 // between machines, fleetd takes the place of ssh
                 vec![said.next_back().unwrap_or(refused)]
             } else {
-                let cause = said.rfind(|line| SSH_ERRORS.iter().any(|it| line.contains(it)));
+                let cause = said.rfind(|line| SSH_ERRORS.iter().any(|error| line.contains(error)));
                 [NO_LOGIN].into_iter().chain(cause).collect()
             };
         }
         let parts = parts
             .iter()
-            .map(|it| it.trim().trim_end_matches('.').replace("Fatal: ", ""));
+            .map(|part| part.trim().trim_end_matches('.').replace("Fatal: ", ""));
         let message = Vec::from_iter(parts).join("; ");
         let text = message.to_lowercase();
-        let has = |parts: &[&str]| parts.iter().any(|it| text.contains(it));
+        let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
         let lacks_config = has(&["config file", "stat(<config/>)"])
             && has(&["does not exist", "no such file", "not found"]);
         let kind = if code == Some(10) || (lacks_config && !has(&["access key"])) {
@@ -137,12 +140,16 @@ pub(super) fn is_permanent(line: &str) -> bool {
         "request signature",
     ];
     is_refused_removal(line)
-        || retried(line).is_some_and(|(_, cause)| causes.iter().any(|it| cause.contains(it)))
+        || retried(line)
+            .is_some_and(|(_, cause)| causes.iter().any(|permanent| cause.contains(permanent)))
 }
 
 fn is_refused_removal(line: &str) -> bool {
     let refusals = ["forbidden", "denied", "not permitted"];
-    line.starts_with("Remove(<") && refusals.iter().any(|it| line.to_lowercase().contains(it))
+    line.starts_with("Remove(<")
+        && refusals
+            .iter()
+            .any(|refusal| line.to_lowercase().contains(refusal))
 }
 
 /// The first line of a message, which may be in JSON.

@@ -56,7 +56,7 @@ pub(super) fn run<T: Send + 'static>(
             Err(RecvTimeoutError::Disconnected) => break,
         }
         let now = work_of(restic.child.id());
-        if (0..2).any(|it| now[it] >= work[it] + MIN_WORK[it]) {
+        if (0..2).any(|index| now[index] >= work[index] + MIN_WORK[index]) {
             (work, worked) = (now, Instant::now());
         }
         watch(worked.elapsed()).map_err(|error| messages.explain(error))?;

@@ -54,8 +54,11 @@ pub(crate) struct Listing {
 
 impl Listing {
     pub(crate) fn backups(&self) -> Vec<Backup> {
-        let complete = self.snapshots.iter().filter(|it| it.is_complete);
-        complete.map(|it| it.backup.clone()).collect()
+        let complete = self
+            .snapshots
+            .iter()
+            .filter(|snapshot| snapshot.is_complete);
+        complete.map(|snapshot| snapshot.backup.clone()).collect()
     }
 }
 
@@ -72,11 +75,11 @@ struct Listed {
 impl From<Listed> for Snapshot {
     fn from(listed: Listed) -> Snapshot {
         let tags = listed.tags.unwrap_or_default();
-        let values = |name: &'static str| tags.iter().filter_map(move |it| it.strip_prefix(name));
+        let values = |name: &'static str| tags.iter().filter_map(move |tag| tag.strip_prefix(name));
         let content = |text| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(text).ok()?).ok();
         let time: jiff::Timestamp = listed.time.parse().unwrap_or_default();
         Snapshot {
-            is_complete: tags.iter().any(|it| it == COMPLETE),
+            is_complete: tags.iter().any(|tag| tag == COMPLETE),
             original: listed.original.unwrap_or_else(|| listed.id.clone()),
             paths: listed.paths,
             contents: values("volume=").filter_map(content).collect(),
@@ -86,7 +89,7 @@ impl From<Listed> for Snapshot {
                 position: Position {
                     series: values("series=").take(1).collect(),
                     number: values("number=")
-                        .find_map(|it| it.parse().ok())
+                        .find_map(|number| number.parse().ok())
                         .unwrap_or(0),
                 },
             },
@@ -120,7 +123,12 @@ impl Repository {
         }
         let listed = listed?;
         // restic exits with 0 in both cases
-        let said = |start| listed.messages.iter().find(|it| it.starts_with(start));
+        let said = |start| {
+            listed
+                .messages
+                .iter()
+                .find(|message| message.starts_with(start))
+        };
         if let Some(problem) = said("could not load snapshots") {
             bail!("restic: {problem}");
         }
@@ -130,7 +138,7 @@ impl Repository {
         let all: Option<Vec<Listed>> =
             serde_json::from_str(&listed.output).context("restic has printed a malformed list")?;
         let mut snapshots = Vec::from_iter(all.into_iter().flatten().map(Snapshot::from));
-        snapshots.sort_by_key(|it| it.backup.order());
+        snapshots.sort_by_key(|snapshot| snapshot.backup.order());
         Ok(Some(Listing { snapshots, damage }))
     }
 
@@ -184,7 +192,7 @@ impl Repository {
             listing
                 .snapshots
                 .iter()
-                .any(|it| it.is_complete && it.original.starts_with(snapshot)),
+                .any(|listed| listed.is_complete && listed.original.starts_with(snapshot)),
             "restic has not saved the backup; check the free space at {}",
             self.location
         );
@@ -201,7 +209,7 @@ impl Repository {
         let messages = self.run(&arguments)?.messages;
         match messages
             .iter()
-            .find(|it| it.starts_with("unable to remove"))
+            .find(|message| message.starts_with("unable to remove"))
         {
             Some(problem) => bail!("restic: {problem}"),
             None => Ok(()),

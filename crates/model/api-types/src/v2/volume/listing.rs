@@ -110,7 +110,7 @@ fn present(mut volume: Volume, directory: Directory<'_>, users: &[&Unit], now: D
     }
     if let Some(record) = directory.record() {
         let replica = |machine: &MachineId| {
-            let valid = directory.replicas().find(|it| it.0 == machine);
+            let valid = directory.replicas().find(|(id, _)| *id == machine);
             VolumeReplica {
                 machine_id: machine.to_string(),
                 age_seconds: valid.map(|(_, it)| it.age(now).as_secs()),

@@ -153,7 +153,8 @@ pub(crate) async fn renew(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
 ) -> Result<NoContent, ApiError> {
-    let request = |it: &mut Option<Orders>| it.as_mut().map(|it| it.requested = true);
+    let request =
+        |stored: &mut Option<Orders>| stored.as_mut().map(|orders| orders.requested = true);
     let found = api
         .vault()?
         .update(&Key::Orders(&host(&name)?).name(), request)

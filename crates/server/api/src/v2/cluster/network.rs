@@ -185,8 +185,8 @@ pub(crate) fn problems_of_unit(
     };
     let states = cluster.unit_states.get(unit).into_iter();
     let ids = Vec::from_iter(states.flat_map(|it| it.keys()).map(MachineId::as_str));
-    list.map_or_else(Vec::new, |it| {
-        describe(it, cluster).problems(Some(&ids), name)
+    list.map_or_else(Vec::new, |list| {
+        describe(list, cluster).problems(Some(&ids), name)
     })
 }
 

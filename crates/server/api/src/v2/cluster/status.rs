@@ -143,7 +143,7 @@ async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStat
     for member in &mut status.members {
         let of_member = copies
             .iter()
-            .filter(|it| it.0.as_str() == member.machine_id);
+            .filter(|(id, ..)| id.as_str() == member.machine_id);
         member.copies = of_member.map(|(_, address)| address.clone()).collect();
     }
 }

@@ -139,20 +139,20 @@ pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidat
             .map(|generation| (lineage.tip().origin, generation));
         find_states(cluster, name)
             .into_iter()
-            .map(move |it| VolumeCandidate {
-                preferred: preferred.as_ref() == Some(&it.machine),
-                previous: matches!(it.location, Location::Old(_))
-                    && it
+            .map(move |found| VolumeCandidate {
+                preferred: preferred.as_ref() == Some(&found.machine),
+                previous: matches!(found.location, Location::Old(_))
+                    && found
                         .state
                         .is_some_and(|state| Some((state.origin, state.generation)) == replaced),
                 volume: name.to_string(),
-                machine_id: it.machine.to_string(),
-                path: match it.location {
+                machine_id: found.machine.to_string(),
+                path: match found.location {
                     Location::Directory => Some(name.to_string()),
                     Location::Replica => None,
                     Location::Old(old) => Some(old.path),
                 },
-                time: it.written,
+                time: found.written,
             })
     });
     Ok(VolumeCandidates {

@@ -108,7 +108,8 @@ impl Membership {
                 && let Some(stored) = stored
                 && self.is_equivalent(stored, assignment)
             {
-                // another release has written it, with other fields
+                // try again with the stored value, which another release has written with other
+                // fields
                 expected = Some(stored.value().to_vec());
                 continue;
             }

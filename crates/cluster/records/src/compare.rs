@@ -28,7 +28,7 @@ pub(crate) fn unchanged(record: &KeyValue) -> Compare {
     Compare::mod_revision(record.key(), CompareOp::Equal, record.mod_revision())
 }
 
-/// No record in the range was written after `revision`.
+/// The condition that no record in the range was written after `revision`.
 pub(crate) fn unchanged_since(range: Range, revision: i64) -> Compare {
     Compare::mod_revision(range.start, CompareOp::Less, revision + 1).with_range(range.end)
 }

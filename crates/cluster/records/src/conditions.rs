@@ -104,7 +104,7 @@ impl Membership {
                     tracing::debug!(%error, "cannot publish conditions");
                     self.registry.back_off(&mut backoff).await;
                 }
-                // restored records have earlier conditions
+                // publish again after a restore, which brings earlier conditions back
                 () = self.registry.required_epoch_after(self.registry.epoch()) => {}
             }
         }
@@ -173,7 +173,7 @@ impl Leadership {
         &self,
         lists: &BTreeMap<Checker, Option<Checks>>,
     ) -> Result<i64, Error> {
-        /// A list may have some ten kilobytes.
+        /// How many lists one transaction writes. Each may have tens of kilobytes.
         const LISTS_PER_TXN: usize = 16;
         let (keyspace, mut revision) = (&self.registry.keyspace, 0);
         let writes = Vec::from_iter(lists.iter().map(|(checker, list)| match list {

@@ -66,7 +66,8 @@ impl Registry {
             return Ok(Some(number));
         }
         let mut deployment = plan.deployment.clone();
-        // first the content: the unit files and values that it names are not deleted as unused
+        // write the content first, so that the unit files and values that it names are not deleted
+        // as unused
         deployment.parts = self.put_content(plan, cluster).await?;
         self.credential_records().put_values(values).await?;
         if self.add_deployment(plan, &deployment).await? {
@@ -122,7 +123,8 @@ impl Registry {
             .when([compare::written_at(key, record.revision)])
             .and_then(deletions);
         let is_deleted = self.etcd.txn("deleting a set", txn).await?.succeeded();
-        // the answer to an earlier attempt may have been lost
+        // a set that is already gone counts as deleted: the answer to an earlier attempt may have
+        // been lost
         Ok(is_deleted || self.read_set(set).await?.deployments.is_empty())
     }
 
@@ -183,7 +185,8 @@ impl Registry {
         let first_part = keyspace.key::<Content>(&(deployment.id.to_string(), 0));
         loop {
             let mut record = self.read_set(set).await?;
-            // the answer to an earlier attempt may have been lost
+            // succeed if the deployment is already recorded: the answer to an earlier attempt may
+            // have been lost
             if record
                 .deployments
                 .iter()

@@ -155,7 +155,7 @@ impl Registry {
                 .and_then([self.keyspace.delete::<Claim>(unit)]);
             writes.push(TxnOp::txn(delete));
         }
-        // the operations of nested transactions count, too
+        // fill each transaction only half, because the operations of nested transactions also count
         for writes in writes.chunks(MAX_TXN_OPS / 2) {
             let txn = Txn::new()
                 .when([self.is_unregistered(machine)])

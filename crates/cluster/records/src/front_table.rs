@@ -12,8 +12,9 @@ use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
 use crate::records::{self, Leader};
 use crate::{MAX_TXN_OPS, Registry};
 
-/// An election in the store renews every lease, so a seal may last twice this long. A route that an outdated
-/// table has confirmed must expire while its port is still reserved.
+/// The length of the seal's lease. An election in the store renews every lease, so a seal may last
+/// twice this long. A route that an outdated table has confirmed must expire while its port is
+/// still reserved.
 const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
 /// A part of the table, as of the last [`changed`](TableWatch::changed).
@@ -120,7 +121,7 @@ impl TableWriter {
         let Registry { etcd, keyspace, .. } = self.stored.registry.clone();
         self.stored.catch_up();
         let (stored, seal) = (&self.stored.entries, table.get(SEAL));
-        // new instances come before the former ones go
+        // write the new instances before deleting the former ones
         let changed = table
             .iter()
             .filter(|(name, entry)| *name != SEAL && stored.get(*name) != Some(entry));
@@ -143,7 +144,7 @@ impl TableWriter {
         self.lease = Some((lease, seconds));
         let is_sealed =
             self.stored.entries.get(SEAL) == Some(seal) && self.stored.seal_lease == Some(lease);
-        // an etcd with slow elections grants no lease that is short enough
+        // write no seal if the lease is too long, as it is in an etcd with slow elections
         if !is_sealed && seconds <= SEAL_SECONDS {
             self.commit(&[keyspace.put_on_lease(&SEAL.to_owned(), seal, lease)])
                 .await?;

@@ -87,7 +87,8 @@ impl Registry {
         let mut absent_for = Duration::ZERO;
         loop {
             let read_at = Instant::now();
-            // first, because it notices within the usual timeout that etcd does not answer
+            // read the registration first, because this request notices within the usual timeout
+            // that etcd does not answer
             let owner = self.registration_owner(&machine.id).await?;
             check_releases(machine, &self.first_machines(COMPARED_RELEASES).await?)?;
             let cluster = self.snapshot(&[RecordKind::Claims]).await?;
@@ -97,7 +98,7 @@ impl Registry {
                 .filter(|claim| claim.is_of_twin(machine));
             let twin_stops_after = of_twin.map(|claim| claim.stopped_after).max();
             let no_new_claim = self.no_claim_since(cluster.revision);
-            // the answer has shown whether etcd was rolled back
+            // take the epoch only now, after the answers have shown whether etcd was rolled back
             let machine = &Machine {
                 min_epoch: self.epoch(),
                 ..machine.clone()
@@ -112,7 +113,8 @@ impl Registry {
                         );
                     }
                     sleep(TWIN_INTERVAL).await;
-                    // in a longer gap, the twin may have registered and lost its lease again
+                    // count only short gaps between reads: in a longer gap, the twin may have
+                    // registered and lost its lease again
                     if read_at.elapsed() < ttl.max(TWIN_INTERVAL * 2) {
                         absent_for = was_absent_for + TWIN_INTERVAL;
                     }

@@ -261,7 +261,8 @@ impl Registry {
             .and_then([self.keyspace.put(id, value)])
             .or_else([self.keyspace.get::<R>(id)]);
         let response = self.etcd.txn(operation, txn).await?;
-        // an earlier attempt whose answer was lost may have written it
+        // an equal record counts as success: an earlier attempt whose answer was lost may have
+        // written it
         let is_written = |stored: &KeyValue| stored.value() == records::encode(value);
         Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
     }

@@ -53,7 +53,8 @@ impl Registry {
         {
             return Ok(true);
         }
-        // the leader may have advanced what an attempt without an answer has written
+        // check that the operation exists, without comparing it: the leader may already have
+        // advanced what an unanswered attempt has written
         Ok(self.change_operation(new, |_| {}).await?.is_some())
     }
 
@@ -105,7 +106,8 @@ impl Registry {
         }
     }
 
-    /// Restored records may give the key of an operation to another one.
+    /// Decodes a record if it still belongs to the `known` operation. Restored records may give its
+    /// key to another operation.
     fn later_state(&self, known: &Operation, record: Option<&KeyValue>) -> Option<Operation> {
         let operation = self
             .keyspace
@@ -145,7 +147,8 @@ impl Leadership {
             Write::Edit(edit) => self.edit(edit, cluster).await,
             Write::Deployment(step) => self.advance_deployment(step).await,
             Write::Rollout(step, withdrawal) => {
-                // first, because a later leader only repeats the step if it is not written
+                // withdraw the credentials first, because a later leader only repeats the step if
+                // it is not written
                 if let Some(withdrawal) = withdrawal {
                     self.withdraw_credentials(withdrawal).await?;
                 }
@@ -212,7 +215,7 @@ impl Leadership {
         }
         let events = EventBatch::new(registry, &self.machine, edit.events.clone());
         writes.extend(events.map(|batch| batch.put(registry)));
-        // released metrics have these labels
+        // keep these labels, which the metrics of earlier releases have
         let label = match edit {
             Edit {
                 operation: Some(_), ..

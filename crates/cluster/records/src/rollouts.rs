@@ -100,7 +100,8 @@ impl Registry {
             .and_then(writes)
             .or_else([self.keyspace.get::<Rollout>(service)]);
         let response = self.etcd.txn("writing a rollout", txn).await?;
-        // an earlier attempt whose answer was lost may have written it: ids are unique
+        // an equal record counts as success: ids are unique, so an earlier attempt whose answer was
+        // lost has written it
         let is_written = |stored: &KeyValue| stored.value() == records::encode(rollout);
         Ok(response.succeeded() || txn_records(&response).iter().any(is_written))
     }

@@ -14,7 +14,7 @@ use crate::records::{self, Record};
 use crate::{MAX_TXN_OPS, Registry};
 
 /// A kind of record that a snapshot can contain. `records/mod.rs` describes all kinds.
-// in this order they are read: files come before the units that need them
+// the kinds are read in this order, so that files come before the units that need them
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum RecordKind {
     /// Machines whose lease has expired.
@@ -118,7 +118,7 @@ impl Registry {
     pub async fn unit_snapshot(&self, units: &[UnitName]) -> Result<UnitSnapshot, Error> {
         loop {
             match self.try_unit_snapshot(units).await {
-                // the revision of the first read was compacted before the second one
+                // try again: the revision of the first read was compacted before the second one
                 Err(error) if error.is_compacted() => {}
                 result => return result,
             }
@@ -149,7 +149,7 @@ impl Registry {
     pub async fn placements(&self, units: &[UnitName]) -> Result<Cluster, Error> {
         loop {
             match self.try_placements(units).await {
-                // the revision of the first read was compacted before the second one
+                // try again: the revision of the first read was compacted before the second one
                 Err(error) if error.is_compacted() => {}
                 result => return result,
             }
@@ -371,7 +371,8 @@ impl Registry {
     ) -> Result<(i64, Vec<KeyValue>), Error> {
         loop {
             match self.try_read_ranges(operation, revision, ranges).await {
-                // the revision of the first transaction was compacted before the last one
+                // try again: the revision of the first transaction was compacted before the last
+                // one
                 Err(error) if revision == 0 && error.is_compacted() => {}
                 result => return result,
             }

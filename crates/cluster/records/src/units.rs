@@ -70,7 +70,7 @@ impl Membership {
     #[boxed::future]
     pub async fn restore_files(&self, files: &[UnitFile]) -> Result<(), MemberError> {
         let registry = &self.registry;
-        // the instances of a template share their file
+        // remove duplicates: the instances of a template share their file
         let files = BTreeMap::from_iter(files.iter().map(|file| (file.hash(), file)));
         let existing = registry
             .files(&Vec::from_iter(files.keys().copied()))

@@ -74,7 +74,8 @@ impl Addresses {
     /// Returns why the machine does not have an address that it has claimed.
     pub(crate) fn problem(&self, ip: IpAddr) -> Option<String> {
         let problem = self.with_grant(ip, |granted| granted.problem.clone())??;
-        // systemd starts the unit as soon as the service has solved its problem, before the next check
+        // ask the service again: systemd starts the unit as soon as the service has solved its
+        // problem, before the next check
         let is_solved = problem.is_from_service && self.files.report(ip).problem.is_empty();
         (!is_solved).then_some(problem.text)
     }
@@ -100,7 +101,8 @@ impl Addresses {
         };
         self.write_need(&need);
         let tenure = self.claims.tenure()?;
-        // otherwise only the unit or the options of the address have changed
+        // write the claim unless it is current, in which case only the unit or the options of the
+        // address have changed
         if self.with_grant(ip, |granted| self.claims.is_current(&granted.tenure)) != Some(true) {
             let written = self.claims.write(&tenure, claim, assignment, false).await;
             let wait = written.as_ref().err().and_then(Failure::wait);

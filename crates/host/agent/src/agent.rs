@@ -87,9 +87,11 @@ impl Agent {
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
         let claims = Arc::new(Claims::new(registry.clone()));
         let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
-        // the new drop-ins release the units from the timers of an earlier release
+        // start the guard first, because the new drop-ins release the units from the timers of an
+        // earlier release
         fence.check_guard().await;
-        // before fleetd is ready: needrestart runs as soon as the package manager has restarted it
+        // update the service before fleetd is ready: needrestart runs as soon as the package
+        // manager has restarted it
         let has_new_service = files.update_address_service()?;
         if files.write_drop_ins()? || has_new_service {
             systemd.reload().await?;

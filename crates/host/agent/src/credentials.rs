@@ -27,7 +27,8 @@ impl Agent {
         };
         loop {
             let epoch = self.registry.epoch();
-            // at other times, a missing credential was deleted on purpose
+            // restore credentials only after a rollback; at other times, a missing credential was
+            // deleted on purpose
             if self.registry.last_rollback().is_some() {
                 let files = Arc::clone(&self.files);
                 let values = run_blocking(move || files.credential_values()).await;
@@ -100,7 +101,8 @@ async fn read_all(
     Ok(credentials)
 }
 
-/// systemd would start the unit without the credential.
+/// The failure for a missing credential. Without it, systemd would start the unit without the
+/// credential.
 fn missing(credential: &UsedCredential) -> Failure {
     let UsedCredential { name, version } = credential;
     let version = version

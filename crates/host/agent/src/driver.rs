@@ -140,7 +140,7 @@ impl Driver {
                 TaskResult::Observed(all) => all
                     .into_iter()
                     .for_each(|observation| self.observe(observation)),
-                // the task that asks may be gone
+                // ignore a failure: the task that asks may be gone
                 TaskResult::Probe(reply) => drop(reply.send(())),
             }
             next = self.tasks.arrived_result();

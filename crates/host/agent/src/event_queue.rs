@@ -56,7 +56,7 @@ impl EventQueue {
             event => self.events.extend(event),
         }
         if self.events.len() > MAX_UNSUMMARIZED {
-            // etcd has been unreachable for a while
+            // summarize the backlog, which grows while etcd is unreachable
             self.events = summarize(std::mem::take(&mut self.events));
         }
     }

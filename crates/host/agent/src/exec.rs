@@ -33,7 +33,7 @@ use crate::unit_files::exec::{PREFIX, remove_service, service_path};
 use service::Service;
 use streams::{CommandEnds, Streams};
 
-/// systemd ends a process with one of these if it cannot set it up; see systemd.exec(5).
+/// The exit codes with which systemd ends a process that it cannot set up; see systemd.exec(5).
 const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
 
 /// How often to ask systemd after the connection to it was lost.
@@ -78,7 +78,7 @@ impl Executor for Agent {
             let opened = Streams::open(start.terminal.as_ref());
             let (streams, ends) = opened.map_err(|error| ExecError::of(&error))?;
             let id = format!("{PREFIX}{:08x}", RandomState::new().hash_one(()) >> 32);
-            // it keeps the instance and the end of the prefix, for `%i` and `%j`
+            // prepend the ID, so that `%i` and `%j` expand as they do in the unit
             let name =
                 UnitName::parse(&format!("{id}-{unit}")).map_err(|error| ExecError::of(&error))?;
             let service = Service {
@@ -136,7 +136,7 @@ impl Agent {
         let container = quadlet.for_command(service.id, &service.run_arguments());
         let generated = self.containers.service(service.unit, &container).await;
         let generated = generated.map_err(|failure| ExecError(failure.problem))?;
-        // the unit may start meanwhile, and must keep its own secrets
+        // give the secrets other names: the unit may start meanwhile, and must keep its own secrets
         let generated = generated.replace(SECRET_PREFIX, &format!("{}-", service.id));
         let generated =
             UnitFile::parse(generated.as_bytes()).map_err(|error| ExecError::of(&error))?;
@@ -149,7 +149,8 @@ impl Agent {
         let mut access = self.volumes.access.subscribe();
         let granted = access.wait_for(|all| volume_wait(all, &unit.spec).is_none());
         let _ = timeout(VOLUME_TIMEOUT, granted).await;
-        // a keeper withdraws the access before it ends the commands, so none can slip through
+        // register the command before checking the access: a keeper withdraws the access before it
+        // ends the commands, so none can slip through
         let admission = self.fence.commands.add(unit);
         let wait = volume_wait(&access.borrow(), &unit.spec);
         wait.map_or(Ok(admission), |wait| {
@@ -173,7 +174,7 @@ impl Agent {
             }
         };
         let started_at = SystemTime::now();
-        // not cancelled: the stop must reach systemd after the start
+        // never cancel this call: the stop must reach systemd after the start
         let result = match self.systemd.start(service).await {
             Ok(job) => tokio::select! {
                 result = self.follow(service, job) => self.result_of(service, result, started_at).await,
@@ -182,7 +183,7 @@ impl Agent {
             },
             Err(error) => Err(with_causes(&error)),
         };
-        // a command that outlived this would take its input for complete
+        // retry until the command has stopped, or it would take the closed input for complete
         while !self.try_stop(service).await {
             sleep(POLL_PAUSE).await;
         }

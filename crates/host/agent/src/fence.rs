@@ -44,9 +44,10 @@ pub struct Fence {
 
 #[derive(Debug, Default)]
 struct FenceState {
-    /// What may be granted or revoked. Without any resource, the guard needs no lease.
+    /// The resources that are granted or being revoked. Without any, the guard needs no lease.
     resources: BTreeSet<Resource>,
-    /// What has left `resources`, until the planner is told. It may be granted again before that.
+    /// The resources whose grants have ended, until the planner is told. A resource may be granted
+    /// again before that.
     ended: BTreeSet<Resource>,
     /// The machine has given its lease up.
     has_left: bool,
@@ -54,7 +55,8 @@ struct FenceState {
     files_loaded: bool,
     /// The unit file of the guard has changed, and the guard has not been restarted.
     is_guard_outdated: bool,
-    /// They outlast the agent's run, because a machine that leaves still needs its lease.
+    /// The tasks that publish the lease and keep the guard running. They outlast the agent's run,
+    /// because a machine that is leaving still needs its lease.
     tasks: JoinSet<()>,
 }
 
@@ -101,7 +103,7 @@ impl Fence {
         !self.state.lock().files_loaded
     }
 
-    /// systemd has reloaded its files.
+    /// Notes that systemd has reloaded its files.
     pub(crate) fn reloaded(&self) {
         self.state.lock().files_loaded = true;
     }

@@ -26,7 +26,8 @@ impl Agent {
         trees.check_place(unit).map_err(file_failure)?;
         let requested = Instant::now();
         let mut verified_at = reservation.lock_owned().await;
-        // the instances of a template wait here together
+        // skip the work if it was done since the request, as for another instance of the same
+        // template
         if verified_at.is_some_and(|began| began > requested) {
             return Ok(());
         }
@@ -76,7 +77,8 @@ async fn blocking<T: Send + 'static>(
     result.map_err(|error| failure(format!("cannot install its files: {error}")))
 }
 
-/// A disk that is too small for these files may have space for those of other units.
+/// Reports a file error as a failure of this fetch only. A disk that is too small for these files
+/// may have space for those of other units.
 fn file_failure(error: FileError) -> Failure {
     failure(Failure::from(error).problem)
 }

@@ -70,7 +70,8 @@ impl FileBatch {
         let claimed = self.claim(agent, &mut results).await;
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
         let mut changed = results.changed();
-        // an earlier batch may have ended between the change of a port and the reload
+        // count these units as changed: an earlier batch may have ended between the change of a
+        // port and the reload
         changed.extend(
             with_ports
                 .iter()
@@ -81,7 +82,8 @@ impl FileBatch {
         {
             Ok(true) => agent.fence.reloaded(),
             Ok(false) => {}
-            // without the reload, systemd would not stop the claimed units with the lease
+            // fail the claimed units too: without the reload, systemd would not stop them with the
+            // lease
             Err(error) => {
                 for name in changed.iter().chain(claimed).chain(&self.restarts) {
                     results.revoke(name, systemd_failure("reload", &error));
@@ -120,7 +122,7 @@ impl FileBatch {
     fn mark_outdated(&self, files: &UnitFiles) {
         for unit in self.writes.iter().map(|version| &version.spec.names.record) {
             let is_outdated = self.restarts.contains(unit) || self.running.get(unit) == Some(&true);
-            // without its mark, the unit is updated all the same
+            // only warn: without its mark, the unit is updated all the same
             if let Err(error) = files.mark_outdated(unit, is_outdated) {
                 tracing::warn!(%unit, error = %with_causes(&error), "cannot write restart mark");
             }

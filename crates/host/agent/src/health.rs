@@ -146,7 +146,8 @@ struct CheckJob {
 
 impl CheckTask {
     pub(crate) async fn run(mut self) {
-        // both would use the same service for their commands
+        // wait for the previous check to end, because both would use the same service for their
+        // commands
         if let Some(previous) = self.previous.take() {
             let _ = previous.await;
         }
@@ -188,7 +189,8 @@ impl CheckJob {
                 is_redirected = !is_redirected;
                 self.report_redirect(connector.redirect.as_deref().unwrap_or_default());
             }
-            // a unit that keeps passing keeps its port
+            // confirm who listens only when the check begins to pass: a unit that keeps passing
+            // keeps its port
             if let Some(peer) = connector.peer().filter(|_| result.is_ok() && !has_passed) {
                 result = listener::confirm(&self.version, &self.rivals, peer).await;
             }
@@ -221,7 +223,7 @@ impl CheckJob {
 
     fn report(&self, event: UnitEvent) {
         let checked = (self.version.spec.names.record.clone(), event);
-        // the driver may have ended
+        // ignore a failure: the driver may have ended
         let _ = self.results.send(TaskResult::of_units([checked]));
     }
 

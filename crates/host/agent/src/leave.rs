@@ -88,7 +88,7 @@ impl Agent {
                 .map(Release::Addresses)
                 .chain(down.map(Release::All))
             {
-                // the receiver lives longer
+                // cannot fail: the receiver lives longer
                 let _ = releases.send(release);
             }
             had_addresses = has_addresses;
@@ -121,7 +121,7 @@ impl Agent {
             if let Release::All(name) = &release {
                 if let Some(id) = machine {
                     let flushed = timeout(RECORD_TIMEOUT, self.run_writer.flush(id)).await;
-                    // an outage delays only the first unit
+                    // stop flushing after a failure, so that an outage delays only the first unit
                     machine = matches!(flushed, Ok(Ok(()))).then_some(id);
                 }
                 on_stopped(name);

@@ -13,7 +13,7 @@ pub(crate) struct Liveness {
 }
 
 impl Liveness {
-    /// A new reconciler runs.
+    /// Directs the probes to a new reconciler.
     pub(crate) fn set_reconciler(&self, results: mpsc::UnboundedSender<TaskResult>) {
         *self.reconciler.lock() = Some(results);
     }

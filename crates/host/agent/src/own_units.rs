@@ -149,7 +149,8 @@ impl OwnUnitGuard {
         })
     }
 
-    /// An alias has a file, too: a link. Directories with drop-ins do not count, nor does the path `ignored`.
+    /// Finds the machine's own file for a unit. An alias has a file, too: a link. Directories with
+    /// drop-ins do not count, nor does the path `ignored`.
     fn find_own_file(&self, name: &UnitName, ignored: Option<&Path>) -> Option<String> {
         if self.files.is_managed(name) {
             return None;

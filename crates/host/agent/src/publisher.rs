@@ -203,10 +203,10 @@ impl Publisher {
         let mut next_check = Instant::now() + check_intervals.next_delay();
         loop {
             if membership.is_awaiting_epoch() {
-                // the leader is about to decide by the published states
+                // check sooner: the leader is about to decide by the published states
                 next_check = next_check.min(Instant::now() + EPOCH_CHECK_INTERVAL);
             }
-            // a machine with constant changes must check, too
+            // test the time after each event, so that a machine with constant changes checks too
             if next_check <= Instant::now() {
                 self.content.lock().files = Arc::new(read_files());
                 self.compare_with_records(membership).await;
@@ -271,7 +271,7 @@ impl Publisher {
     async fn compare_with_records(&self, membership: &Membership) {
         match membership.published_units().await {
             Ok(recorded) => self.content.lock().compare_with(&recorded),
-            // a lost membership shows at the next write
+            // only log the error: a lost membership shows at the next write
             Err(error) => {
                 let error = with_causes(&error);
                 tracing::debug!(error, "cannot check published unit states");

@@ -152,7 +152,8 @@ impl Reconciler {
             () = self.schedule.changed() => self.read_schedule(),
             news = self.driver.wait() => {
                 self.driver.observe_news(news).await;
-                // before the next plan, or the events would omit a state that lasts only until then
+                // publish before the next plan, or the events would omit a state that lasts only
+                // until then
                 self.publish();
             }
             Ok(()) = self.memberships.changed() => self.recover_claims(),
@@ -209,8 +210,8 @@ impl Reconciler {
         });
     }
 
-    /// After a rollback of the store, other machines may have claims on units that run here, and the
-    /// published states are old.
+    /// Recovers the claims and publishes all states again if the store was rolled back. Other
+    /// machines may then have claims on units that run here, and the published states are old.
     fn handle_rollback(&mut self) {
         let last_rollback = self.agent.registry.last_rollback();
         if self.handled_rollback != last_rollback {

@@ -36,12 +36,13 @@ impl StartStop {
     pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
         let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
         for unit in versions.iter().map(|version| &version.spec.names.record) {
-            // if this process ends first, the next agent must know that the unit was stopped
+            // mark the unit before the stop: if this process ends first, the next agent must know
+            // that the unit was stopped
             if let Err(error) = self.agent.files.mark_stopping(unit) {
                 tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
             }
         }
-        // a stop lets systemd forget a job that has just ended
+        // record the runs first, because a stop lets systemd forget a job that has just ended
         self.agent
             .runs
             .observe(self.agent.systemd(), &versions)
@@ -75,7 +76,7 @@ impl StartStop {
             None => self.queue_stop(&stop).await,
         };
         let mut stopped = self.wait_until_down(&stop, queued).await;
-        // such as "umount: /srv: target is busy."
+        // add the cause from the journal, such as "umount: /srv: target is busy."
         if let Err(failure) = &mut stopped
             && let Some(line) = self
                 .agent
@@ -194,7 +195,7 @@ impl StartStop {
     }
 
     fn report(&self, name: &UnitName, event: UnitEvent) {
-        // the driver may have ended
+        // ignore a failure: the driver may have ended
         let _ = self
             .results
             .send(TaskResult::of_units([(name.clone(), event)]));
@@ -213,7 +214,8 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
                 Err(line.unwrap_or_else(|| format!("the result of systemd's job is \"{result}\"")))
             }
         },
-        // otherwise a drop-in of the machine may have the command
+        // blame the unit file only after systemd has refused, because a drop-in of the machine may
+        // have the command
         Err(error) if !error.is_transient() && !can_reload(&version.file) => {
             Err("the unit has no ExecReload=".to_owned())
         }

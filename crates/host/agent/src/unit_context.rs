@@ -71,7 +71,8 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
         let value = with_names_of(unit, &option.value, name == "Environment");
         match name {
             _ if LIFE_CYCLE.iter().any(|prefix| name.starts_with(prefix)) => {}
-            // systemd would remove them at the end of this service
+            // do not pass `RuntimeDirectory=` on, or systemd would remove the directories at the
+            // end of this service
             "RuntimeDirectory" if !keeps_directories && value.is_empty() => directories.clear(),
             "RuntimeDirectory" if !keeps_directories => {
                 let names = value
@@ -89,7 +90,8 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
             &format!("RUNTIME_DIRECTORY={}", directories.join(":")),
         );
     }
-    // with `DynamicUser=`, systemd would derive another user from the name of this service
+    // name the user and the group: with `DynamicUser=`, systemd would derive another user from the
+    // name of this service
     for (option, name) in [("User", &execution.user), ("Group", &execution.group)] {
         if !name.is_empty() {
             add(option, &name.replace('%', "%%"));
@@ -106,7 +108,8 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
     text
 }
 
-/// A drop-in that cannot be read is an error: it may be the one that takes rights away.
+/// Reads the drop-ins of a unit. A drop-in that cannot be read is an error: it may be the one that
+/// takes rights away.
 pub(crate) fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> {
     let read = |path: &PathBuf| {
         let text = fs::read(path).map_err(|error| error.to_string());

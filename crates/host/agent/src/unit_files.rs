@@ -311,7 +311,7 @@ impl UnitFiles {
 
 fn parse_receipt_name(receipt: &Path) -> Option<UnitName> {
     let name = receipt.file_name()?.to_str()?;
-    // fleetd's other files in this directory
+    // skip fleetd's other files in this directory
     if name.starts_with(".fleet-") {
         return None;
     }

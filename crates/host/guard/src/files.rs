@@ -110,7 +110,7 @@ impl GuardFiles {
 
     /// Whether the machine may use a resource.
     pub fn is_granted(&self, resource: &Resource) -> bool {
-        // in this order, because the guard removes the revocation last
+        // check the revocation first, because the guard removes it after the grant
         !self.is_revoked(resource) && self.grant(resource).symlink_metadata().is_ok()
     }
 
@@ -144,7 +144,8 @@ impl GuardFiles {
         }
     }
 
-    /// Whether other machines still wait for a revoked resource to stop, even if it has.
+    /// Whether other machines are still waiting out the stop time of a revoked resource. They do so
+    /// even if it has stopped early.
     pub fn is_reserved(&self, resource: &Resource, now: Duration) -> bool {
         read_time(&self.reservation(resource)).is_some_and(|end| now < end)
     }
@@ -159,7 +160,7 @@ impl GuardFiles {
         self.revocation(resource).is_symlink()
     }
 
-    /// Lists the revoked resources, each with the time of that.
+    /// Lists the revoked resources, each with the time of its revocation.
     pub(crate) fn revoked(&self) -> BTreeMap<Resource, Duration> {
         let read = |name: String| {
             let resource = Resource::parse(&name)?;

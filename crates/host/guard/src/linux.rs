@@ -45,11 +45,12 @@ struct Linux {
 }
 
 impl Linux {
-    /// systemctl also works after a shutdown has stopped D-Bus.
+    /// Prepares a call of systemctl, which works even after a shutdown has stopped D-Bus.
     fn systemctl(&self) -> Command {
         let mut systemctl = command!("systemctl", "--no-ask-password");
         systemctl.args(matches!(self.bus, Bus::User).then_some("--user"));
-        // it would report its own exit status as that of the guard
+        // hide the notification socket, or systemctl would report its own exit status as the
+        // guard's
         systemctl.env_remove("NOTIFY_SOCKET");
         systemctl
     }
@@ -67,8 +68,9 @@ impl Linux {
         })
     }
 
-    /// systemd may have read the token already, and not yet have created the process. It does both before
-    /// it answers the next request, so a search after that answer finds the process.
+    /// Removes a unit's token, and waits until systemd has answered a request. systemd may have
+    /// read the token without having created the process yet. It does both before it answers, so a
+    /// later search finds the process.
     async fn lock_out_unit(&self, unit: &Resource) -> io::Result<()> {
         self.files.remove_grant(unit)?;
         let mut request = self.systemctl();
@@ -118,7 +120,8 @@ impl Host for Linux {
 
     async fn stop(&self, resource: &Resource) {
         let Resource::Unit(unit) = resource else {
-            // Only its units get time to stop. The search for other writers must end in that time.
+            // Kill all writers at once, except the revoked units, which get time to stop. The
+            // search starts now because it must end within that time.
             self.kill_writers(
                 resource,
                 self.files
@@ -161,8 +164,8 @@ impl Host for Linux {
                     "making {} read-only: the machine's lease has ended",
                     directory.display()
                 ));
-                // Unlike an option of the mount, this also holds in the namespaces of containers. Files
-                // that are open stay writable.
+                // Make the subvolume read-only. Unlike an option of the mount, this also holds in
+                // the namespaces of containers. Files that are open stay writable.
                 let mut seal = command!("btrfs", "property", "set", "-ts", directory, "ro", "true");
                 seal.run(NO_LIMIT).await.map(drop)
             }
@@ -176,7 +179,7 @@ impl Host for Linux {
     async fn kill(&self, resource: &Resource) {
         let Resource::Unit(unit) = resource else {
             if let Some(task) = self.kill_writers(resource, Vec::new()) {
-                // the next round repeats a failure
+                // ignore a failure: the next round tries again
                 let _ = task.await;
             }
             return;
@@ -193,7 +196,8 @@ impl Host for Linux {
     }
 }
 
-/// Writes to the journal, which may hang together with the disk.
+/// Writes a line to the journal from another thread, because the journal may hang together with the
+/// disk.
 fn log(line: String) {
     spawn_blocking(move || writeln!(io::stderr(), "{line}"));
 }

@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 use crate::{GuardFiles, Resource};
 
-/// The longest pause. fleetd may end the lease early, and a pause does not count a suspension.
+/// The longest pause between two rounds. The guard cannot sleep until the lease ends: fleetd may
+/// end it early, and a sleep does not count the time of a suspension.
 const IDLE_PAUSE: Duration = Duration::from_millis(500);
 
 /// The pause between two looks at a revoked resource.
@@ -27,7 +28,7 @@ pub trait Host: Send + Sync {
     /// The uptime at which systemd has started; none if it does not answer soon.
     async fn systemd_start(&self) -> Option<Duration>;
 
-    /// Stops the processes of a resource in order. Returns when that has succeeded or failed.
+    /// Stops the processes of a resource cleanly. Returns when that has succeeded or failed.
     async fn stop(&self, resource: &Resource);
 
     /// Whether a resource has processes.
@@ -57,7 +58,7 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
         let mut revoked = files.revoked();
         if lease_end <= now {
             for resource in files.resources() {
-                // the resource must end even if this cannot be noted
+                // ignore a failed write: the resource must end in any case
                 let _ = files.revoke(&resource, lease_end);
                 revoked.entry(resource).or_insert(lease_end);
             }
@@ -75,7 +76,7 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
             () = sleep(lease_end.saturating_sub(now).clamp(SHORT_PAUSE, IDLE_PAUSE)) => {}
             Some(ended) = tasks.join_next() => {
                 let resource = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-                // the next round repeats a failure
+                // ignore a failure: the next round tries again
                 let _ = files.finish(&resource);
                 in_progress.remove(&resource);
             }
@@ -83,7 +84,8 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
     }
 }
 
-/// Returns a revoked resource when it has no processes, and can get none.
+/// Stops and closes a revoked resource. Returns it once it has no processes and no new process can
+/// use it.
 async fn end(
     resource: Resource,
     since: Duration,
@@ -94,7 +96,8 @@ async fn end(
     let (mut is_stopping, mut is_closed) = (true, false);
     loop {
         let elapsed = host.uptime().saturating_sub(since);
-        // a search can take long, so none comes between the deadline and the kill
+        // do not search for processes between the deadline and the kill, because a search can take
+        // long
         let is_worth_a_search = is_closed || (!is_stopping && elapsed < stop_time);
         let has_processes = !is_worth_a_search || host.has_processes(&resource).await;
         let step = decide(Revoked {

@@ -23,7 +23,8 @@ pub fn writers(directory: &Path) -> impl Iterator<Item = Pid> + use<> {
         .ok()
         .and_then(|path| own_mounts.locate(&path));
     let mut processes = Vec::from_iter(os::file::entries("/proc"));
-    // The size is the number of open files. A server with many connections must not delay the others.
+    // Visit processes with few open files first, so that a server with many connections does not
+    // delay the others. The size of `fd` is the number of open files.
     processes
         .sort_by_cached_key(|entry| fs::metadata(entry.path().join("fd")).map_or(0, |fd| fd.len()));
     processes.into_iter().filter_map(move |entry| {
@@ -35,7 +36,8 @@ pub fn writers(directory: &Path) -> impl Iterator<Item = Pid> + use<> {
             .ok()
             .filter(|pid| *pid > 1)?;
         let mounts = LazyCell::new(|| Mounts::read(&process));
-        // after chroot(2), a process does not list the mount that contains its root
+        // fall back to our own mounts: after chroot(2), a process does not list the mount that
+        // contains its root
         let locate = |file: PathBuf| mounts.locate(&file).or_else(|| own_mounts.locate(&file));
         let mut places = written_files(&process).into_iter().filter_map(locate);
         places
@@ -53,7 +55,7 @@ pub fn send(signal: Signal, pid: Pid) -> Option<String> {
 
 fn written_files(process: &Path) -> BTreeSet<PathBuf> {
     let open = os::file::entries(process.join("fd")).filter_map(|link| {
-        // most are sockets and pipes, which have no path
+        // skip sockets and pipes, which have no path
         let file = fs::read_link(link.path())
             .ok()
             .filter(|file| file.is_absolute())?;
@@ -100,7 +102,7 @@ impl Mounts {
     }
 }
 
-/// Returns nothing for a process that has ended.
+/// Reads a file in `/proc`. The text is empty if the process has ended.
 fn read(file: &Path) -> String {
     String::from_utf8_lossy(&fs::read(file).unwrap_or_default()).into_owned()
 }

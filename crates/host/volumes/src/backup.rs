@@ -39,7 +39,7 @@ use crate::{DUMP_PATH, Volumes};
 
 const DAY: u64 = 24 * 3600;
 
-/// A request that waits longer for another one says so.
+/// How long a request waits for another request before it tells the client.
 const QUIET_WAIT: Duration = Duration::from_secs(5);
 
 /// A time in seconds since the Unix epoch, for people.

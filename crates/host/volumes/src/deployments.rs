@@ -21,7 +21,8 @@ use crate::requests::Wish;
 const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Volumes {
-    /// Only a machine that holds a volume watches the deployments.
+    /// Carries out the data steps that are due for this machine's volumes. Only a machine that
+    /// holds a volume watches the deployments.
     pub(crate) async fn serve_deployments(&self) -> Infallible {
         let is_own = |record: &VolumeRecord| record.machine == self.machine && !record.ended;
         let holds_any = |records: &VolumeRecords| records.all.values().any(is_own);
@@ -75,7 +76,8 @@ impl Volumes {
         }
     }
 
-    /// Returns the result for people. The task gets the ID of a new backup.
+    /// Tries a step once, and returns a description of the result. The ID of a new backup is
+    /// written to `task`.
     async fn attempt_step(&self, due: &DueStep, task: &mut DataTask) -> Result<String> {
         let progress = &Progress::default();
         match task {
@@ -93,7 +95,8 @@ impl Volumes {
                 Ok(self.find_set_aside(&subject, &backup.set_aside)?.join(", "))
             }
             DataTask::Restore(backup) => match self.restore_step(due, backup).await {
-                // another attempt would keep the set down, and bring no replica back
+                // count missing replicas as a warning: another attempt would keep the set down, and
+                // bring no replica back
                 Err(error) if error.is::<Unprotected>() => {
                     Ok(format!("{}; WARNING: {error}", backup.describe()))
                 }
@@ -105,7 +108,8 @@ impl Volumes {
 
     async fn restore_step(&self, due: &DueStep, backup: &UnitBackup) -> Result<String> {
         let (unit, progress) = (&backup.unit, &Progress::default());
-        // while this machine was cut off, another one may have finished the step
+        // check again before the data is replaced: while this machine was cut off, another machine
+        // may have finished the step
         let is_wanted = async {
             ensure!(
                 self.registry.is_due(due).await?,

@@ -81,7 +81,7 @@ pub(crate) fn has_entries(directory: &Path) -> bool {
     fs::read_dir(directory).is_ok_and(|mut entries| entries.next().is_some())
 }
 
-/// Counts a file with several names once.
+/// Adds up disk space, counting a file with several hard links once.
 #[derive(Default)]
 struct Usage {
     bytes: u64,

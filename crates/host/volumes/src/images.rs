@@ -50,7 +50,8 @@ pub(crate) fn is_mounted(volume: &VolumeName) -> bool {
 pub(crate) fn has_failed(volume: &VolumeName) -> bool {
     let mounts = fs::read("/proc/self/mountinfo").unwrap_or_default();
     let root = fs::canonicalize(root(volume)).ok();
-    // the last field has the options of the file system; the sandbox may make a mount of it read-only
+    // read the options of the file system in the last field, not those of the mount, which the
+    // sandbox may make read-only
     String::from_utf8_lossy(&mounts).lines().any(|line| {
         let mut fields = line.split(' ');
         fields.nth(4).map(Path::new) == root.as_deref()

@@ -1,4 +1,4 @@
-//! Vouches for the replicas that keep up with this machine. [`LagMeter`] decides.
+//! Records which replicas keep up with this machine. [`LagMeter`] decides.
 //!
 //! This is not the keeper's work, because a step of the keeper may take long while units write.
 
@@ -24,7 +24,8 @@ impl Volumes {
             let with_limit = |(name, record): (VolumeName, VolumeRecord)| {
                 let max_loss = match self.demand(&name).mode {
                     Some(VolumeMode::Replicate { max_loss, .. }) => max_loss,
-                    // a unit that is no longer assigned to this machine may still write
+                    // keep the recorded limit: a unit that is no longer assigned to this machine
+                    // may still write
                     _ => record.in_sync?.max_loss,
                 };
                 Some((name, record.generation, max_loss))
@@ -45,7 +46,8 @@ impl Volumes {
     async fn watch_lag(self, name: VolumeName, max_loss: Duration) {
         let (mut meter, mut looked_at) = (LagMeter::default(), Instant::now());
         loop {
-            // the replicas of a new volume are to count as soon as they are complete
+            // look more often while no replica is in sync, so that new replicas count as soon as
+            // they are complete
             let is_new = self.record(&name).is_some_and(|record| {
                 !record.replicas.is_empty()
                     && record
@@ -75,7 +77,8 @@ impl Volumes {
         meter: &mut LagMeter,
         looked_at: &mut Instant,
     ) -> Result<()> {
-        // a holder that returns without its disk must not take its word back
+        // leave the record alone while the volume is closed: a holder that returns without its disk
+        // must not declare its replicas out of sync
         anyhow::ensure!(
             self.fence.guards_volume(name),
             "it is closed, so no replica falls behind"

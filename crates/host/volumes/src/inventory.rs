@@ -1,7 +1,7 @@
 //! Finds the volumes on the machine's disks, and publishes them.
 //!
-//! A unit may come for data that is older than the cluster. So the inventory also has the directories
-//! that a unit could name. inotify reports new ones; at rest nothing is read.
+//! A new unit may use data that is older than the cluster, so the inventory also lists the
+//! directories that a unit could name. inotify reports new directories.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -26,10 +26,12 @@ use crate::{Volumes, images, unix_time};
 /// The most directories that are listed although no unit of the cluster has used them.
 const MAX_UNUSED: usize = 500;
 
-/// Collects the changes of a moment, and limits the work if a directory changes all the time.
+/// The pause before each scan. It batches changes, and limits the work if a directory changes all
+/// the time.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// For what inotify does not report: new programs, full images, and the age of old directories.
+/// How often to look for what inotify does not report: new programs, full images, and the age of
+/// old directories.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// How often a machine without btrfs in its kernel looks whether the module was installed.
@@ -37,7 +39,7 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(600);
 
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// A machine must answer a request within two seconds.
+/// The time limit for measuring directories. A machine must answer a request within two seconds.
 const MEASURING_TIME: Duration = Duration::from_millis(1500);
 
 impl Volumes {
@@ -91,7 +93,7 @@ impl Volumes {
         }
     }
 
-    /// An image that no keeper uses may still have states that were set aside.
+    /// Mounts all images. Even an image that no keeper uses may contain states that were set aside.
     async fn mount_images(&self) {
         let entries = self.ledger.entries.borrow().clone();
         for name in entries
@@ -118,7 +120,7 @@ impl Volumes {
             .iter()
             .filter_map(|old| old.expires(record.as_ref()));
         if times.any(|expiry| expiry <= now.as_secs()) {
-            // an operator may be adopting the directory
+            // lock the volume, because an operator may be adopting the directory
             let _request = self.lock([Lock::Request(name.clone())]).await;
             let expired = volume_plan::expired(&self.read_cluster().await?, name, &entry.old, now);
             for old in &expired {
@@ -135,7 +137,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Returns what reports the next change.
+    /// Scans the disks and publishes the inventory if it has changed. Returns a watch for the next
+    /// change.
     async fn publish_inventory(&self, can_replicate: bool) -> anyhow::Result<Option<FileWatch>> {
         self.note_users().await?;
         let entries = self.ledger.entries.borrow().clone();
@@ -154,7 +157,8 @@ impl Volumes {
             all.retain(|name, entry| entry.is_in_use || entry.is_managed() || is_known(name))
         };
         self.ledger.update_all(forget).await?;
-        // a copy of this machine, which is kept out, must not speak for it
+        // require a membership, so that a clone of this machine, which is refused one, publishes
+        // nothing
         let boot_id = self.membership()?.machine.boot_id;
         let disk = images::disk().filter(|_| can_replicate);
         let room = disk.map(|disk| {
@@ -239,14 +243,14 @@ fn scan(
     let inotify = FileWatch::new().ok();
     let watch = |path: &Path| {
         let flags = AddWatchFlags::IN_CREATE | AddWatchFlags::IN_DELETE | AddWatchFlags::IN_MOVE;
-        // the nearest directory that exists reports the next one
+        // watch the nearest ancestor that exists, which reports when the next level is created
         let _ = path.ancestors().find(|path| {
             inotify
                 .iter()
                 .all(|inotify| inotify.add(path, flags).is_ok())
         });
     };
-    // a replica creates its image without its keeper
+    // watch for new images, which the task of a replica creates without telling the keeper
     watch(images::DIRECTORY.as_ref());
     let mut names = BTreeSet::from_iter(possible_names(&watch).take(MAX_UNUSED));
     names.extend(entries.keys().cloned());
@@ -257,7 +261,8 @@ fn scan(
             layout: entry.layout,
         })
         .ok()?;
-        // an empty directory may be the place of an image that is not mounted
+        // whether an empty directory counts as the volume; it may be just the mount point of an
+        // unmounted image
         let is_valid = || match (entry.custody.held, entry.custody.size) {
             (Some(_), Some(_)) => place.has_subvolume(),
             (Some(_), None) => place.directory.is_dir(),
@@ -270,7 +275,7 @@ fn scan(
             watch(&place.directory);
             !has_data()
         };
-        // a replica sets a snapshot aside without its keeper
+        // watch for snapshots that the task of a replica sets aside without telling the keeper
         if entry.has_copy {
             watch(&place.work);
         }

@@ -72,7 +72,7 @@ impl Keeper {
         }
     }
 
-    /// Returns the name when the volume no longer concerns this machine.
+    /// Looks after the volume until it no longer concerns this machine, and then returns its name.
     pub(crate) async fn run(mut self) -> VolumeName {
         let mut changes = self.volumes.changes();
         loop {
@@ -125,7 +125,7 @@ impl Keeper {
         let Plan { access, step } = self.plan(record.as_ref());
         self.failure
             .take_if(|failure| Some(&failure.step) != step.as_ref());
-        // a unit may have started until now, so the step needs another look
+        // plan again after a change of access, because a unit may have started just before it
         if self.volumes.set_access(
             &self.name,
             access.map(|access| self.with_details(access)).as_ref(),
@@ -273,7 +273,8 @@ impl Keeper {
             self.pulling.forget(volumes.ledger.get(name).has_copy);
             volumes.disks_changed.notify_one();
         }
-        // the next plan would repeat the step without a pause
+        // fail if the step has had no visible effect, or the next plan would repeat it without a
+        // pause
         let is_in_vain = matches!(step, Step::Mount | Step::Relocate)
             && self.plan(record).step.as_ref() == Some(step);
         anyhow::ensure!(
@@ -283,7 +284,7 @@ impl Keeper {
         Ok(())
     }
 
-    /// Writes the record, and waits until the watch has this change or the one that came first.
+    /// Writes the record, and waits until the watch has seen this write or a competing one.
     async fn write(&self, next: &VolumeRecord, event: Option<model::Event>) -> Result<()> {
         self.volumes
             .membership()?
@@ -312,7 +313,7 @@ impl Keeper {
             tracing::warn!(volume = %self.name, problem, "a step for a volume has failed: retrying");
         }
         let [shortest, longest] = RETRY_DELAYS;
-        // the units are down until the lease returns, and no longer
+        // retry an opening without back-off, so that the units start as soon as the lease returns
         let longest = if step == Step::Open {
             shortest
         } else {
@@ -334,7 +335,8 @@ impl Keeper {
         });
     }
 
-    /// Takes the news of a pull. A move that keeps failing is given up, so that the units return.
+    /// Handles a result of a pull. A move that keeps failing is given up, so that the units can
+    /// return to the holder.
     async fn pulled(&mut self, pull: Pull, result: Result<bool>) {
         let error = match result {
             Ok(has_data) => return drop(self.failure.take_if(|_| has_data)),
@@ -379,7 +381,7 @@ impl Volumes {
     pub(crate) async fn run_keepers(&self) -> Infallible {
         let (mut changes, mut keepers, mut kept) =
             (self.changes(), JoinSet::new(), BTreeSet::new());
-        // before the agent has adopted its units, any directory may be in use
+        // wait until the agent has adopted its units; until then, any directory may be in use
         let _ = changes.users.wait_for(Option::is_some).await;
         loop {
             for name in self.managed_names() {

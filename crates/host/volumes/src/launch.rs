@@ -7,7 +7,8 @@ use tokio::process::{ChildStdin, ChildStdout};
 
 use crate::task::{Report, ResticTask, Task};
 
-/// A task must also start while the machine shuts down. restic removes its locks only after SIGINT.
+/// The properties of a task's service. A task must also start while the machine shuts down. restic
+/// removes its locks only after SIGINT.
 const PROPERTIES: [&str; 6] = [
     "DefaultDependencies=no",
     "IgnoreOnIsolate=yes",
@@ -44,7 +45,7 @@ impl Task {
             service_with_input("systemd-run", description, &options, &line).start()?;
         let mut input = process.input.take().context("no pipe")?;
         let line = serde_json::to_string(self)? + "\n";
-        // if the task has not started, its messages say why
+        // ignore a failed write: if the task has not started, its messages say why
         let _ = input.write_all(line.as_bytes()).await;
         Ok(Running {
             input: Some(input),

@@ -1,4 +1,5 @@
-//! The machine's notes about its volumes. They outrank restored records.
+//! The machine's notes about its volumes. They take precedence over records that were restored from
+//! a backup.
 
 use std::collections::BTreeMap;
 use std::fs;

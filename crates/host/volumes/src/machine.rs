@@ -80,11 +80,12 @@ pub(crate) enum Lock {
     Request(VolumeName),
     /// Fetch or delete the backups of a unit.
     Backups(unitfile::UnitName),
-    /// Verify or delete them. A restore does not wait for a verification.
+    /// Verify or delete the backups of a unit. This is a separate lock so that a restore does not
+    /// wait for a verification.
     Verification(unitfile::UnitName),
-    /// Check the files of their repository, or rewrite these files.
+    /// Check or rewrite the files in the repository of a unit's backups.
     Packs(unitfile::UnitName),
-    /// Change the record about these backups.
+    /// Change the record about a unit's backups.
     BackupRecord(unitfile::UnitName),
 }
 
@@ -220,7 +221,7 @@ impl Shared {
         self.read_cluster_with(&[]).await
     }
 
-    /// Reads the same, and the records of further kinds.
+    /// Like [`read_cluster`](Self::read_cluster), with the records of further kinds.
     pub(crate) async fn read_cluster_with(
         &self,
         further: &[RecordKind],
@@ -357,7 +358,7 @@ impl Changes {
         }
     }
 
-    /// Cancel safe.
+    /// Waits for the next change. Cancel safe.
     pub(crate) async fn next(&mut self) {
         tokio::select! {
             _ = self.users.changed() => {}

@@ -148,7 +148,7 @@ impl<'a> OwnOperation<'a> {
             format!("Waiting until {subject} may stop; see \"fleetctl operations {number}\"");
         let has_begun = |operation: &Operation| operation.begun_replacement().is_some();
         let begun = self.with_notice(has_begun, notice, progress).await?;
-        // the leader gives up on a machine that is cut off
+        // stop if the operation has ended: the leader gives up on a machine that is cut off
         if !begun.is_running() {
             bail!(explain(&begun));
         }

@@ -32,20 +32,21 @@ pub(crate) const SUBVOLUME_INODE: u64 = 256;
 
 const MAX_LINKS: usize = 8;
 
-/// A volume, with what its units mean for its files.
+/// A volume, together with the options of its units that affect its files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Volume {
     pub(crate) name: VolumeName,
     pub(crate) layout: Layout,
 }
 
-/// What the units of a volume mean for its files.
+/// The options of a volume's units that affect where its files are and who owns them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Layout {
     /// `DynamicUser=`.
     pub(crate) is_private: bool,
-    /// The owners of a container's files are numbers, whatever their names on a machine.
+    /// Whether a container uses the volume. The owners of its files then keep their numbers on
+    /// every machine.
     pub(crate) is_for_container: bool,
 }
 
@@ -164,7 +165,7 @@ impl Place {
     /// What was set aside, the oldest first.
     pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
         let entries = os::file::entries(&self.work);
-        // a link leads nowhere until its image is mounted, and after that was lost
+        // list a dangling link only while its image is unmounted; otherwise the image has been lost
         let is_unmounted = || images::may_exist(&self.name) && !images::is_mounted(&self.name);
         let entries = entries.filter(|entry| entry.path().exists() || is_unmounted());
         let mut all = Vec::from_iter(entries.filter_map(|entry| {
@@ -205,7 +206,8 @@ impl Place {
     }
 }
 
-/// A state directory that is missing may be below `/var/lib/private`, before systemd has linked it.
+/// Redirects a missing state directory to `/var/lib/private`, where it is or will be until systemd
+/// creates the link to it.
 fn with_private(path: PathBuf, layout: Layout) -> PathBuf {
     let below = path.strip_prefix(STATE_DIRECTORY).ok();
     let below = below.filter(|_| !path.starts_with(PRIVATE_DIRECTORY) && !path.exists());
@@ -215,7 +217,8 @@ fn with_private(path: PathBuf, layout: Layout) -> PathBuf {
         .unwrap_or(path)
 }
 
-/// Follows the links in a path. A user who owns a parent of a volume must not lead root to other files.
+/// Resolves the links in a path, and refuses links that root does not own. Otherwise a user who
+/// owns a parent of the volume could lead root to other files.
 fn resolve(path: &Path, depth: usize) -> Result<PathBuf> {
     let mut real = PathBuf::from("/");
     for component in path.components() {

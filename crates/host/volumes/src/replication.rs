@@ -22,8 +22,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The longest time for which a slow replica holds a shutdown up.
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// How long a machine that leaves waits until another one asks for a volume, and then until that one has
-/// taken it. Otherwise the volume fails over, which loses nothing either, but sets a copy aside.
+/// How long a leaving machine waits for another machine to ask for a volume, and then to take it.
+/// After that the volume fails over, which loses nothing either, but sets a copy aside.
 const MOVE_TIMEOUTS: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(10)];
 
 /// A volume has its new data, and no replica of it.
@@ -78,7 +78,7 @@ impl Volumes {
             timeout(LAST_WRITES_TIMEOUT, self.send_last_writes(&name))
                 .await
                 .context("the replicas are too slow")??;
-            // the snapshot still limits the loss
+            // report running units only now, because the snapshot above still limits the loss
             ensure!(!may_be_written, "its units are not known to have stopped");
             let _ = timeout(
                 taken,
@@ -104,7 +104,7 @@ impl Volumes {
         {
             let problem = format!("its machine leaves with the last writes: {error:#}");
             let event = events::of_failure(self, name, &problem);
-            // without a majority, only the log has it
+            // ignore a failure: without a majority, the warning in the log has to do
             let _ = self.registry.record_event(&self.machine, event).await;
         }
     }
@@ -143,7 +143,7 @@ impl Volumes {
             .await
     }
 
-    /// How many replicas of a volume are online; none if its holder is down.
+    /// How many replicas of a volume are online; 0 if its holder is down.
     pub(crate) async fn count_replicas(&self, name: &VolumeName) -> Result<usize> {
         let Some(record) = self
             .record(name)
@@ -153,7 +153,8 @@ impl Volumes {
         };
         let cluster = self.read_volume(name).await?;
         let is_up = cluster.machines.contains_key(&record.machine);
-        // one that has a problem or an earlier generation at this moment is about to catch up
+        // also count a replica with a problem or an earlier generation, because it is about to
+        // catch up
         let replicas = cluster.volumes.replicas.get(name).into_iter().flatten();
         Ok(replicas
             .filter(|(_, replica)| is_up && replica.state().is_some())
@@ -200,7 +201,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Fails when the replicas have been failing for a while, or out of reach for longer than `absence`.
+    /// Waits until `wanted` replicas have `state`. Fails when the replicas have been failing for a
+    /// while, or out of reach for longer than `absence`.
     async fn await_replicas(
         &self,
         name: &VolumeName,
@@ -210,7 +212,8 @@ impl Volumes {
     ) -> Result<()> {
         let mut progressed_at = Instant::now();
         loop {
-            // the keeper may be copying the data into its image, which counts as progress
+            // wait for the keeper's current step without counting that time: it may be copying the
+            // data into its image
             let waiting_since = Instant::now();
             drop(self.lock([Lock::Custody(name.clone())]).await);
             progressed_at += waiting_since.elapsed();

@@ -21,7 +21,7 @@ use crate::progress::Progress;
 use crate::task::{Report, Task, Upkeep};
 use crate::{Volumes, unix_time};
 
-/// systemd's default for the stop of a unit, and a little more.
+/// How long a removal waits for units to stop: a little more than systemd's default stop timeout.
 const STOP_TIMEOUT: Duration = Duration::from_secs(100);
 
 /// A unit whose volumes are managed.
@@ -60,7 +60,7 @@ impl Subject {
 pub(crate) enum Wish<'a> {
     /// The directories that were set aside at these paths, one for each volume.
     SetAside(&'a [String]),
-    /// None.
+    /// No data: an empty directory.
     Empty,
     /// The machine's newest state.
     Newest,
@@ -109,7 +109,7 @@ impl Volumes {
 
     /// Carries out the requests that an earlier process of fleetd has begun. Their clients have left.
     pub(crate) async fn resume(&self, interrupted: Vec<(OwnOperation<'_>, VolumeAction)>) {
-        // the request needs a membership, and the machine's units
+        // wait for the agent, because a request needs a membership and the machine's units
         let _ = self.link.users.subscribe().wait_for(Option::is_some).await;
         let progress = &Progress::default();
         for (operation, action) in interrupted {
@@ -132,7 +132,8 @@ impl Volumes {
             self.changes()
                 .until(|| self.ledger.get(&name).custody.claim.is_none())
                 .await;
-            // the branch is the time of the claim
+            // check that the claim is newer than the request; its branch number is the time of the
+            // claim
             let is_claimed = u128::from(self.ledger.get(&name).custody.branch) >= since;
             ensure!(
                 is_claimed
@@ -302,7 +303,7 @@ impl Volumes {
                 .await
                 .map(|_| String::new());
         }
-        // a unit that was destroyed a moment ago may still be stopping
+        // wait for its units to go: a unit that was destroyed a moment ago may still be stopping
         let mut users = self.link.users.subscribe();
         let _ = timeout(
             STOP_TIMEOUT,

@@ -25,13 +25,14 @@ use crate::task::Task;
 
 const CHUNK_BYTES: usize = 128 << 10;
 
-/// The other machine may have read a record before this one has made its note.
+/// How long a session waits for this machine's ledger to catch up with a record that the other
+/// machine has already read.
 const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Volumes {
     /// Carries the sessions of this machine's tasks to other machines.
     pub(crate) async fn forward_sessions(&self) -> io::Result<Infallible> {
-        // it remains from an earlier process
+        // remove the socket of an earlier process
         let _ = fs::remove_file(socket_path());
         let (listener, mut sessions) = (UnixListener::bind(socket_path())?, JoinSet::new());
         loop {

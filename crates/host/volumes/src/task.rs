@@ -92,7 +92,8 @@ pub(crate) enum Task {
 /// A step of `volume-plan` that changes the files of a volume.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub(crate) enum Change {
-    /// With the holder's time of the previous pass; zero if there was none.
+    /// Copies from the holder. The duration is the holder's time of the previous pass, or zero if
+    /// there was none.
     Pull(Pull, Duration),
     Install(Claim),
     SetAside(OldKind),
@@ -170,7 +171,8 @@ pub fn main(arguments: &[String]) -> ExitCode {
     )
 }
 
-/// Reads no byte after the first line: another program may get the rest.
+/// Reads the task from the first line of the input. It reads nothing beyond that line, because
+/// another program may need the rest.
 fn read_task() -> Result<Task> {
     let input = File::from(io::stdin().as_fd().try_clone_to_owned()?);
     read_line(&mut io::BufReader::with_capacity(1, input))
@@ -180,7 +182,8 @@ impl Task {
     fn carry_out(self) -> Result<()> {
         if !self.reads_input() {
             std::thread::spawn(|| {
-                // systemd then ends the programs that the task has started
+                // exit when fleetd closes the input; systemd then ends the programs that the task
+                // has started
                 let _ = io::stdin().read(&mut [0]);
                 std::process::exit(1);
             });

@@ -60,7 +60,7 @@ pub fn frozen_path(unit: &unitfile::UnitName) -> String {
 /// The volumes of a unit, and what the cluster does with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Volumes {
-    /// In order, and none inside another. Never empty.
+    /// The names of the volumes: sorted, at least one, and none inside another.
     pub names: Vec<VolumeName>,
     /// `VolumeMode=`.
     pub mode: VolumeMode,

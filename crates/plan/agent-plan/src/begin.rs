@@ -12,7 +12,8 @@ use crate::unit::Unit;
 use crate::unit::attempt::Operation;
 use crate::unit::launch::{Crash, Launch};
 
-/// `starts` are the units that the batch prepares for a start.
+/// Records in `state` that the actions of a plan have begun. `starts` are the units that the batch
+/// prepares for a start.
 pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>, now: Time) {
     state.notes.clear();
     for (name, unit) in &mut state.units {

@@ -106,7 +106,7 @@ impl Claim {
     /// The failure for a record of the claim, with this key, that cannot be read.
     pub fn malformed(&self, key: String) -> Failure {
         match &self.subject {
-            // no wait, which would stop a unit that runs
+            // report a failure instead of a wait, which would stop a running unit
             Subject::Unit(_) => Failure::transient(format!(
                 "malformed claim {key}; delete it once the unit runs nowhere (Fence=)"
             )),

@@ -128,12 +128,12 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
             .operation
             .take_if(|operation| *operation == Operation::ReadyToStart);
     }
-    // a fetch may take long, and must not delay a stop or another version
+    // abandon a fetch: it may take long, and must not delay a stop or another version
     let is_fetch = |operation: &mut Operation| matches!(operation, Operation::Fetch(_));
     attempt
         .operation
         .take_if(|operation| (is_obsolete || must_stop) && is_fetch(operation));
-    // another intent is another chance
+    // forget the failure, because the new intent may succeed
     has_changed | attempt.failure.take_if(|_| is_obsolete).is_some()
 }
 
@@ -144,7 +144,7 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
         return false;
     };
     let handled = unit.order.start_request;
-    // the note belongs to the unit's files, and is removed with them
+    // write no note for a unit without files: the note is one of them, and is removed with them
     if unit.file.version().is_none()
         || handled.is_some_and(|handled| start_request <= handled || unit.attempt.is_changing())
     {
@@ -190,7 +190,7 @@ fn follow_order(
 ) -> bool {
     let is_new = std::mem::replace(&mut unit.orders.latest, order) != order;
     let intent = unit.order.intent;
-    // the note belongs to the unit's files, and is removed with them
+    // write no note for a unit without files: the note is one of them, and is removed with them
     if unit.file.version().is_none() {
         return is_new;
     }
@@ -198,7 +198,7 @@ fn follow_order(
         unit.orders.adopt();
     }
     if let Some(order) = unit.orders.open() {
-        // as another intent, it is another chance
+        // forget the failure, because the new order may succeed
         unit.attempt.failure.take_if(|_| is_new);
         let is_down = !unit.may_be_up();
         match order.verb {
@@ -244,7 +244,7 @@ fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bo
         unit.attempt.failure = None;
         note(Note::NotLaunched);
     } else if basis == Basis::Confirmed && unit.order.intent.is_run() && unit.has_intended_file() {
-        // otherwise the unit would be stopped if the records lost it
+        // drop the pending stop, or the unit would be stopped if the records lost it
         unit.advance(Transition::StopObsolete);
         if !unit.phase.is_stopping() {
             note(Note::Launched);
@@ -347,7 +347,7 @@ fn is_back(
         match step {
             // as in `systemctl restart`: in their order, and also if the dependency fails soon after
             Need::Change(change) if change.start && is_due => return true,
-            // the stop, or its next attempt, would stop the dependent again
+            // do not start yet: the stop, or its next attempt, would stop the dependent again
             Need::Stop(_) | Need::Prepare(_) if unit.phase.is_stopping() || unit.wait.is_none() => {
                 return false;
             }

@@ -41,7 +41,8 @@ pub fn decide(revoked: Revoked) -> Step {
     } else if has_stopped {
         Step::Finish
     } else {
-        // even if it is harmless: a stop that systemd has yet to handle would hit the next start
+        // wait even for a stop that has nothing left to end: if systemd handles it late, it hits
+        // the next start
         Step::Wait
     }
 }

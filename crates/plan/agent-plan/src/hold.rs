@@ -51,7 +51,8 @@ pub(crate) fn hold_claims(state: &mut State, plan: &mut Plan, now: Duration) {
     state.claims.update_problems(&mut state.changed);
 }
 
-/// Of two units with the same address, the first one counts.
+/// Returns the claims that the machine's units need. Of two units with the same address, the first
+/// one counts.
 fn needs(state: &State) -> BTreeMap<UnitName, Need> {
     let mut needs = BTreeMap::new();
     for (name, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
@@ -73,7 +74,8 @@ fn needs(state: &State) -> BTreeMap<UnitName, Need> {
     needs
 }
 
-/// A claim would let an administrator's start of a unit succeed that is only loaded.
+/// Whether a fenced unit may be running and should have a claim. A unit that is only loaded gets
+/// none, because an administrator could then start it by hand.
 fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
     let is_entitled = unit.phase.is_launched()
         || unit.order.intent.is_run()

@@ -66,7 +66,7 @@ impl Question {
         match self {
             Question::OtherCopy | Question::Fetch => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
-            // the answer changes with a write that this machine has just begun
+            // ask again soon: the answer changes with a write that this machine has just begun
             Question::Listing => Pauses {
                 first: Duration::from_millis(10),
                 longest: Duration::from_millis(200),

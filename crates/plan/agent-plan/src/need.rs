@@ -97,7 +97,7 @@ fn with_its_version(unit: &Unit) -> Option<Need> {
         return Some(Need::Stop(StopReason::Restarted));
     }
     let start = unit.order.intent.is_run() && !is_launched;
-    // systemd would let a start wait for `RestartSec=`
+    // restart a unit that is waiting for `RestartSec=`, because a plain start would wait too
     let restart = unit.origin.is_outdated || (start && unit.is_restarting());
     if !start && !restart {
         return unit.needs_reload().then_some(Need::Reload);
@@ -163,7 +163,7 @@ fn removal(unit: &Unit) -> Option<Need> {
 /// Jobs end by themselves instead, and a unit with a claim must be down before it changes.
 pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
     let activated = units.values().filter_map(|trigger| {
-        // one that has failed starts again when its service has the new version
+        // count a failed trigger too: it starts again when its service has the new version
         let listens = trigger.seen.is_up() || trigger.has_failed();
         trigger
             .triggered_unit()

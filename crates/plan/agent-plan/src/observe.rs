@@ -61,7 +61,7 @@ fn adopt(found: Found, now: Time) -> Unit {
         phase: found.phase,
         orders: Orders::found(found.order),
         health: HealthState::inherit(found.health),
-        // the journal knows when the unit was started
+        // leave the time unknown: the journal knows when the unit was started
         launch: Launch::at(Time {
             unix: Duration::ZERO,
             ..now
@@ -108,7 +108,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         UnitEvent::Fetching(hash, progress) => unit.fetch_progress = Some((hash, progress)),
         UnitEvent::Fetched(hash, fetched) => {
             unit.fetch_progress = None;
-            // otherwise the intent has changed meanwhile
+            // ignore the result if the intent has changed meanwhile
             if unit.attempt.operation == Some(Operation::Fetch(hash)) {
                 unit.is_fetched = fetched.is_ok();
                 result = fetched.map(|()| unit.attempt.succeed());
@@ -157,7 +157,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             unit.attempt.succeed();
         }
         UnitEvent::CrashExplained(reason) => {
-            // otherwise the unit was started again meanwhile
+            // ignore the result if the unit was started again meanwhile
             if unit.launch.crash == Crash::Searching {
                 unit.explain_crash(reason);
             }
@@ -170,7 +170,8 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     }
     unit.notice_failure(now.monotonic);
     unit.follow_run(now);
-    // in the middle of an operation, this status would look like the outcome of the latest start
+    // do not publish a status from the middle of an operation, which would look like the outcome of
+    // the latest start
     if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
         state.changed.insert(name.clone());
     }
@@ -245,7 +246,7 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
         ending,
     } = reading;
     if status.is_up() {
-        // the next run of a job that has succeeded follows no failure
+        // reset the back-off after a job has succeeded
         if unit.launch.ending.take() == Some(Ending::Finished) {
             (unit.launch.restarts, unit.restart_backoff) = (0, RestartBackoff::default());
         }
@@ -255,7 +256,7 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
     }
     let active = status.active_state() == ActiveState::Active;
     if active {
-        // it has recovered, for example because of `Restart=`
+        // the unit has recovered, for example because of `Restart=`
         unit.launch.problem = None;
         unit.restart_backoff.recovered(now.monotonic);
     }
@@ -372,7 +373,7 @@ fn start_queued(unit: &mut Unit) {
 
 fn start_ended(unit: &mut Unit, result: StartResult) {
     match result {
-        // the unit was stopped or got another file since: the result is about its end
+        // ignore the failure: the unit was stopped or got another file since the start
         StartResult::Failed(_) if !unit.phase.is_launched() => {}
         StartResult::Failed(reason) => {
             let problem = format!("start failed: {reason}");

@@ -110,7 +110,8 @@ fn contest<'a>(
     })
 }
 
-/// A sidekick may give a domain to the server of a unit that it follows or requires, and so may two.
+/// Whether two units give their domains to the same server. A sidekick may do that for a unit that
+/// it follows or requires, and so may two sidekicks of one unit.
 fn share_server(one: &UnitSpec, other: &UnitSpec) -> bool {
     fn servers(unit: &UnitSpec) -> BTreeSet<&str> {
         let required = unit

@@ -19,7 +19,7 @@ pub(crate) struct Pauses {
 }
 
 impl Pauses {
-    /// Between two looks at something that another machine does.
+    /// The pauses between two checks of something that another machine does.
     pub(crate) const WAITING: Pauses = Pauses {
         first: Duration::from_millis(50),
         longest: Duration::from_millis(750),

@@ -88,7 +88,7 @@ struct Comparison<'a> {
     inherited: BTreeMap<&'a UnitName, &'a DeployedUnit>,
     /// The last deployment that has succeeded.
     succeeded: Option<Content>,
-    /// Whether that one was an undo, which leaves the jobs that it returns to loaded.
+    /// Whether that deployment was an undo, which loads the earlier jobs without running them.
     has_undone: bool,
     /// The units that an existing timer, socket or path unit starts.
     activated: BTreeSet<UnitName>,
@@ -143,7 +143,7 @@ impl Comparison<'_> {
             if instances(template).is_some() || is_removed {
                 return Some(self.removal(unit, Action::RemoveSurplus));
             }
-            // `fleetctl scale` has started it
+            // keep and update the instance, which `fleetctl scale` has started
             let hash = self.instance_version(&unit.name, template);
             return Some(self.change(unit, hash, unit.desired, false));
         }
@@ -195,8 +195,8 @@ impl Comparison<'_> {
 
         let mut planned = DeployedUnit::new(unit.name.clone(), hash, state);
         planned.outside = outside;
-        // A job must not run before its time, nor a service that has only now become one that another
-        // unit starts.
+        // Decide whether a unit that was started by hand may keep running. A changed job must not
+        // run before its time, nor may a changed service whose timer, socket or path unit is new.
         let may_run = has_file || (!kind.is_job() && self.activated.contains(&unit.name));
         planned.keeps_running = (state, unit.desired)
             == (DesiredState::Loaded, DesiredState::Launched)
@@ -207,13 +207,14 @@ impl Comparison<'_> {
         let inherited = self.inherited.get(&unit.name);
         if planned.action == Action::Retry {
             let now = u64::try_from(self.request.origin.time.as_millis()).unwrap_or(u64::MAX);
-            // increases even if the clock was set back
+            // the number must increase even if the clock was set back
             planned.start_request = now.max(unit.start_request.saturating_add(1));
         } else if let Some(earlier) = inherited
             && (earlier.hash, earlier.state) == (hash, state)
             && earlier.action.is_change()
         {
-            // it has the version already, but has not proved it
+            // repeat the action of the replaced deployment: the unit has the version, but has not
+            // yet proved healthy with it
             (planned.action, planned.start_request) = (earlier.action, earlier.start_request);
         }
         if planned.action.is_change() || is_down(self.cluster, unit) {
@@ -270,7 +271,8 @@ impl Comparison<'_> {
         if is_beside_canary && states(self.cluster, unit).all(has_version) {
             return Action::Change;
         }
-        // with the same file, the version of an unfinished rollout is replaced
+        // restart if the file is the same, because an unfinished rollout may have given the unit
+        // another version
         let files = self.file(unit.hash).zip(self.file(hash));
         let files = files.filter(|_| hash != unit.hash && !is_down(self.cluster, unit));
         match files.map(|(old, new)| UpdateAction::between(old, new)) {

@@ -11,7 +11,8 @@ use model::{Cluster, DesiredState, Kind, Progress, Requirements};
 use crate::request::Files;
 use crate::{PlanError, Request, UndoError};
 
-/// The backups of `VolumeBackup=deployment`: their units change, or a job of the deployment does.
+/// The backups that `VolumeBackup=deployment` asks for. A unit is backed up if it changes, or if
+/// any job of the deployment changes.
 pub(crate) fn due_backups(cluster: &Cluster, content: &Content, files: &Files) -> Vec<UnitBackup> {
     let requirements = |unit: &DeployedUnit| {
         Some(Requirements::from_unit_file(
@@ -87,7 +88,8 @@ impl Request {
             (target + 1..=latest).map(|number| set.get(number).ok_or(UndoError::NotKept(number)));
         let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
         undone.retain(|deployment| deployment.has_reached_units());
-        // the programs of the target have gone on writing after these
+        // skip deployments that were rolled back completely, because the target's programs went on
+        // writing after them
         while let [first, next, ..] = undone[..]
             && next.undoes.is_none()
             && has_left_nothing(cluster, first)
@@ -191,7 +193,7 @@ fn check_within_reach(cluster: &Cluster, data: &UnitBackup) -> Result<(), UndoEr
         Some(((machine, _), record)) if *machine != record.machine => Err(
             UndoError::SetAsideElsewhere(data.unit.clone(), machine.clone()),
         ),
-        // the holder reports data that has been deleted, before any unit stops
+        // if the data has been deleted, the holder reports that before any unit stops
         _ => Ok(()),
     }
 }
@@ -221,7 +223,8 @@ pub(crate) fn start_after_restore(
     cluster: &Cluster,
     latest: Option<(&Deployment, &Content)>,
 ) {
-    // only that attempt knows which of the instances from `fleetctl scale` it has stopped
+    // take desired states from an unfinished earlier restore: only it knows which instances from
+    // `fleetctl scale` it has stopped
     let attempt = latest.filter(|(deployment, _)| {
         deployment.restores_data() && deployment.phase != Phase::Succeeded
     });
@@ -234,7 +237,7 @@ pub(crate) fn start_after_restore(
             unit.state = unit.state.max(earlier.state);
         }
         let kind = files.get(&unit.hash).map(|file| Kind::of(&unit.name, file));
-        // the backup has the results of the job
+        // do not run the job again: the backup already contains its results
         if kind == Some(Kind::Job { remains: false }) && !present.is_global(false) {
             unit.state = unit.state.min(DesiredState::Loaded);
         }

@@ -37,8 +37,8 @@ pub fn withdrawn_job(cluster: &Cluster, unit: &Unit) -> Option<WithdrawnJob> {
     })
 }
 
-/// Whether the return to `target` must run a job: that deployment was to run it, and neither that one
-/// nor a later one with a run of the job has succeeded.
+/// Whether a return to `target` must run a job: `target` was to run it, and no deployment from
+/// `target` on has both run it and succeeded.
 pub(crate) fn is_due(cluster: &Cluster, set: &SetRecord, target: &Deployment, job: &Unit) -> bool {
     let runs_job = |deployment: &Deployment| {
         unit_of(cluster, deployment, job).is_some_and(|planned| is_run(&planned))

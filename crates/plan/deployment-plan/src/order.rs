@@ -91,7 +91,8 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
         is_changed[component_of[service]] |= unit.action.is_change();
     }
 
-    // a component without changes only becomes a group if it passes an order on
+    // a component without changes becomes a group only if it follows another group, so that later
+    // groups still wait for that
     let mut group_of: Vec<Option<usize>> = Vec::new();
     let mut groups: Vec<Group> = Vec::new();
     for (index, component) in components.iter().enumerate() {
@@ -219,7 +220,8 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         for credential in file.into_iter().flat_map(|file| used_credentials(file)) {
             if let Some(first) = first_users.get_mut(credential.name.as_str()) {
                 graph.join(group, *first.get_or_insert(group));
-                // its server may have the same password in another credential
+                // also tie the unit to its servers, which may have the same password in another
+                // credential
                 let servers = file
                     .into_iter()
                     .flat_map(|file| UpdatePolicy::servers(&unit.name, file));

@@ -128,8 +128,9 @@ fn add_files<'a>(request: &'a Request, files: &mut Files) -> BTreeMap<&'a UnitNa
     hashes
 }
 
-/// A set may consist of several directories, and pruned units stay after a failure or return with an
-/// undo. So a set forgets names only when there are too many, in a request that describes all of it.
+/// Returns the names of variables that the set remembers after a request. It forgets earlier names
+/// only if there are too many and the request prunes, because a set may consist of several
+/// directories, and pruned units stay after a failure or return with an undo.
 fn remembered_variables(
     request: &Request,
     set: Option<&SetRecord>,
@@ -228,7 +229,8 @@ fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
         let _ = writeln!(text, "restore {}", backup.id);
     }
     for (unit, (name, hash)) in request.units.values().zip(hashes) {
-        // the states of jobs depend on files that an undo with data replaces early
+        // leave the states out for an undo with data: those of jobs depend on files that such an
+        // undo replaces early
         let state = unit.state.filter(|_| request.restores.is_empty());
         let state = state.map_or("", |state| state.as_str());
         let _ = writeln!(text, "{name} {hash} {state}");

@@ -173,7 +173,8 @@ impl Request {
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
             let file = with_kept_credentials(&stored.file, &kept);
-            // as in a withdrawal: an old migration must not run on the new schema
+            // load an earlier job without running it: an old migration must not run on the new
+            // schema
             let is_old_job = Kind::of(&unit.name, &file) == Kind::Job { remains: false }
                 && cluster.units.get(&unit.name).is_some_and(|present| {
                     present.hash != file.hash()
@@ -264,7 +265,8 @@ fn default_target(record: &SetRecord, present: &Deployment) -> Result<u64, UndoE
     if record.refused.is_some() && has_succeeded(present) {
         return Err(UndoError::Refused(present.number));
     }
-    // a repeated undo joins the first one, or tries again
+    // keep the target of an unfinished or failed undo, so that a repeated command joins or retries
+    // it
     if let Some(target) = present.undoes.filter(|_| !has_succeeded(present)) {
         return Ok(target);
     }

@@ -54,7 +54,7 @@ pub(crate) fn continued(
             merged
                 .units
                 .insert(unit.name.clone(), DesiredUnit { file, state });
-            // only a request that names a unit promotes it
+            // keep the pause at the canaries: only a request that names a unit promotes it
             merged.canary |= deployment.canary;
         }
     }
@@ -89,7 +89,8 @@ pub(crate) fn unfinished_units<'a>(
         return BTreeMap::new();
     }
     let is_open = |index: usize| match deployment.group_state(index) {
-        // the leader may not have restored its inherited units yet
+        // a skipped group is still open, because the leader may not have restored its inherited
+        // units yet
         GroupState::Skipped => true,
         state => !state.has_ended(),
     };

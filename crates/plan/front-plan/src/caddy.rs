@@ -1,4 +1,5 @@
-//! Caddy's configuration, in JSON: no value of a unit passes the parser of Caddyfiles.
+//! Builds Caddy's configuration. It is JSON, so that no value from a unit file goes through the
+//! parser of Caddyfiles.
 //!
 //! Caddy reads the [routes](crate::routes) as DNS names. So updates and failures of units need no reload,
 //! with which Caddy 2.6 closes all WebSockets.
@@ -22,7 +23,8 @@ pub const ADMIN: &str = "unix//run/fleet-front/admin.sock";
 /// further attempts of a request to the instances of all machines.
 const ATTEMPTED: &str = "{http.reverse_proxy.upstream.max_requests}";
 
-/// What a Caddy can do. It refuses a configuration with a field that it does not know.
+/// Which features the installed Caddy has. Caddy refuses a configuration with a field that it does
+/// not know.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Edition {
     /// Caddy 2.6 and 2.7, and one whose version is unknown.
@@ -41,7 +43,7 @@ pub enum Part {
 }
 
 impl Edition {
-    /// Takes the output of `caddy version`.
+    /// Determines the edition from the output of `caddy version`.
     pub fn of(version: &str) -> Edition {
         let mut numbers = version
             .trim_start_matches('v')
@@ -74,7 +76,8 @@ pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) ->
                 edition,
             );
         } else if let Some(certificate) = &sites.hosts[*host].certificate {
-            // a certificate may also name other hosts
+            // select the certificate by a tag, because the certificate of another site may name
+            // this host too
             let tags = [tag(&certificate.pem)];
             certificates.push(
                 json!({"certificate": certificate.pem, "key": certificate.pem, "tags": tags}),
@@ -103,19 +106,20 @@ pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) ->
                 "https_port": https,
                 "servers": {"http": server(http, None), "https": server(https, Some(&policies[..]))},
             },
-            // each reload would wait for the responders
+            // turn off OCSP stapling, or each reload would wait for the responders
             "tls": {"certificates": {"load_pem": certificates}, "disable_ocsp_stapling": true},
         },
     })
 }
 
-/// Caddy 2.6 keeps one tag of the chains that are equal, so it follows from the first certificate alone.
+/// Returns the tag of a chain: a digest of its first certificate. Equal chains must get equal tags,
+/// because Caddy 2.6 keeps only one of their tags.
 fn tag(pem: &str) -> String {
     let encoded = pem.split("CERTIFICATE-----").nth(1).unwrap_or_default();
     Digest::of(String::from_iter(encoded.split_whitespace()).as_bytes()).to_string()
 }
 
-/// One of the two ports.
+/// Caddy's server for either the HTTP or the HTTPS port.
 struct Server<'a> {
     sites: &'a Sites,
     directives: &'a BTreeMap<&'a str, Value>,
@@ -130,7 +134,7 @@ impl Server<'_> {
         let routes = challenge(self.sites)
             .into_iter()
             .chain(self.hosts())
-            // for the health checks of balancers, which know no domain
+            // answer the health checks of load balancers, which send no domain
             .chain([json!({"match": [{"path": ["/healthz"]}], "handle": [status(200)]})])
             .chain([json!({"handle": [status(404)]})]);
         let has_plain_grpc =
@@ -147,15 +151,16 @@ impl Server<'_> {
         if self.edition == Edition::Recent && !settings.trusted_proxies.is_empty() {
             server["trusted_proxies"] =
                 json!({"source": "static", "ranges": settings.trusted_proxies});
-            // a client can write the beginning of X-Forwarded-For itself
+            // read X-Forwarded-For from its end, because a client can forge the beginning
             server["trusted_proxies_strict"] = json!(1);
         }
         server
     }
 
-    /// Each reload sets up every proxy again. So ordinary sites only name their domain in a variable, and share
-    /// the proxies that follow. Caddy keeps instances and connections apart by the expanded name, but not
-    /// whose turn it is: a site that asks for `spread` needs a proxy of its own.
+    /// Returns the routes of all host names. Ordinary sites put their domain in a variable and
+    /// share their proxies, because each reload sets up every proxy again. A site with another kind
+    /// of balancing gets its own proxy: Caddy separates instances and connections by the expanded
+    /// name, but not the position in the round robin.
     fn hosts(&self) -> Vec<Value> {
         let (mut routes, mut shared) = (Vec::new(), BTreeMap::new());
         for (host, site) in &self.sites.hosts {
@@ -185,7 +190,8 @@ impl Server<'_> {
 
     /// The handler that answers all requests for a host name.
     fn site(&self, host: &str, site: &Site) -> Value {
-        // refused directives may be what keeps strangers out
+        // answer 503 if Caddy has refused the directives, because they may be the site's access
+        // control
         let directives = (!site.directives.is_empty())
             .then(|| self.directives.get(host).cloned().unwrap_or(status(503)));
         let handlers = |is_secure: bool, last: Value| {
@@ -196,7 +202,7 @@ impl Server<'_> {
                 handlers
             }
         };
-        // a path sorts after its prefixes
+        // reverse the sorted paths, so that a path is matched before its prefixes
         let paths = site.paths.iter().rev().map(|path| {
             let prefix = &path.prefix;
             json!({
@@ -216,16 +222,19 @@ impl Server<'_> {
         if balancers.is_empty() {
             return redirect;
         }
-        // Traefik names WebSockets, and a second balancer may add its own scheme
+        // also accept "wss", which Traefik sends for WebSockets, and a list to which a second
+        // balancer has added
         let scheme = json!({"pattern": r"(?i)^(https|wss)\s*(,|$)"});
         let was_secure = json!({"remote_ip": {"ranges": balancers}, "header_regexp": {"X-Forwarded-Proto": scheme}});
         either(&was_secure, handlers, &redirect)
     }
 
     fn proxies(&self, path: &SitePath) -> Value {
-        // The missing probes mark these connections for `connections`.
+        // Streams of events get no keep-alive probes. That is how the module `connections`
+        // recognizes them.
         let unprobed = json!({"enabled": false, "probe_interval": -1});
-        // Servers close idle connections after two seconds or more. A POST at that moment would fail.
+        // Close idle connections after one second. Servers close them after two or more, and a POST
+        // at that moment would fail.
         let kept =
             json!({"probe_interval": "1s", "idle_timeout": "1s", "max_idle_conns_per_host": 256});
         let wants_events = json!({"header": {"Accept": ["text/event-stream"]}, "method": ["GET"]});
@@ -237,8 +246,8 @@ impl Server<'_> {
         if self.edition == Edition::Recent {
             return proxies;
         }
-        // Caddy 2.6 closes the body when an instance refuses the connection. One that a placeholder has
-        // read is still there for the next instance.
+        // Read a small body into a placeholder, so that it is still there for a retry. Caddy 2.6
+        // closes the body when an instance refuses the connection.
         let is_small = json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
         let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
         json!({"handler": "subroute", "routes": [{"match": [is_small], "handle": [read_body]}, {"handle": [proxies]}]})
@@ -249,7 +258,7 @@ impl Server<'_> {
         let (label, policy) = match path.routing.balance {
             Balance::Local => (format!("{LOCAL}{ATTEMPTED}."), in_turn),
             Balance::Spread => (String::new(), in_turn),
-            // the paths of a host name share its cookies
+            // give each domain its own cookie, because the paths of a host name share its cookies
             Balance::Sticky => (
                 String::new(),
                 json!({"policy": "cookie", "name": format!("fleet-{:.8}", path.dns_name)}),
@@ -263,7 +272,8 @@ impl Server<'_> {
                 "refresh": "500ms",
                 "resolver": resolver(),
             },
-            // until the cluster has noticed a failure, another instance gets a request without a body
+            // retry for long enough that the cluster can notice a failure; a request without a body
+            // goes to another instance
             "load_balancing": {"selection_policy": policy, "try_duration": "7s"},
             "trusted_proxies": self.sites.settings.trusted_proxies,
             "transport": {
@@ -280,7 +290,8 @@ impl Server<'_> {
     }
 }
 
-/// The answer to a challenge is its token and the account's thumbprint, so every machine knows it.
+/// Returns the route that answers ACME challenges. The answer is the token and the account's
+/// thumbprint, so every machine can give it.
 fn challenge(sites: &Sites) -> Option<Value> {
     let thumbprint = sites.thumbprint.as_ref()?;
     Some(json!({

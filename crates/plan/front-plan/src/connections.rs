@@ -14,7 +14,7 @@ use crate::routes::Routes;
 /// after 15 seconds.
 const WATCH_TIME: Duration = Duration::from_secs(30);
 
-/// After this many vain retransmissions, the peer counts as unreachable.
+/// After this many unanswered retransmissions, the peer counts as unreachable.
 const RETRANSMISSIONS: u32 = 2;
 
 /// Caddy's end of a connection, and the instance's.
@@ -42,8 +42,9 @@ impl Peers {
             .collect()
     }
 
-    /// Takes the output of `ss -Htne state established`, and Caddy's user. A connection must look endless
-    /// twice in a row, because a new one has no probes for a moment.
+    /// Selects the connections to close, from the output of `ss -Htne state established`. `uid` is
+    /// Caddy's user. A connection must look endless twice in a row, because a new connection has no
+    /// probes for a moment.
     pub fn select_endless(
         &mut self,
         open: &str,

@@ -28,7 +28,7 @@ pub fn own_handler(adapted: &Value) -> Result<Value, String> {
     }
     let mut errors = server["errors"].clone();
     if let Some(Value::Array(routes)) = errors.get_mut("routes") {
-        // a request whose error has no answer, such as a wrong password, would go on to the unit
+        // answer every unhandled error, or a request with a wrong password would go on to the unit
         routes.push(json!({"handle": [status("{http.error.status_code}")]}));
     }
     Ok(json!({"handler": "subroute", "routes": server["routes"], "errors": errors}))
@@ -55,7 +55,8 @@ pub(crate) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, ed
         if is_dynamic {
             handler["dynamic_upstreams"]["resolver"] = resolver();
         }
-        // the cluster's name server refuses all other names
+        // use the cluster's name server only if all upstreams are in the cluster, because it
+        // refuses other names
         let upstreams = handler.get("upstreams").and_then(Value::as_array);
         if upstreams.map_or(is_dynamic, |all| {
             all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))

@@ -16,7 +16,8 @@ const DAY: u64 = 24 * HOUR;
 
 const PER_HOST_AND_HOUR: usize = 4;
 const PER_HOUR: usize = 90;
-/// Names that have failed leave the rest of the account's orders to the others.
+/// The hourly limit for names that have failed before. It leaves some of the account's orders to
+/// other names.
 const RETRIES_PER_HOUR: usize = 60;
 
 /// The longest `Retry-After` that is followed. The limits of Let's Encrypt last a week at most.
@@ -33,12 +34,12 @@ pub enum Task {
     Forget,
 }
 
-/// An attempt without a certificate.
+/// An order that has produced no certificate.
 #[derive(Clone)]
 pub struct Failure {
     /// The reason, for people.
     pub complaint: String,
-    /// The reason, for the time of the next attempt.
+    /// The kind of failure, which determines the time of the next attempt.
     pub cause: Cause,
 }
 
@@ -147,7 +148,8 @@ impl Orders {
         self.next_advice = now + advice.pause.unwrap_or(6 * HOUR).clamp(MINUTE, DAY);
         let Range { start, end } = advice.window;
         if start < end {
-            // clients must spread over the window, and each answer must lead to the same time
+            // pick a pseudo-random time from the certificate: clients must spread over the window,
+            // and a repeated answer must give the same time
             let offset = about.begins.wrapping_mul(0x9e37_79b9_7f4a_7c15) % (end - start);
             self.advised = Some(start + offset);
         }
@@ -167,7 +169,8 @@ impl Orders {
             && !(now + 1..=now + DAY).contains(&self.next_advice)
     }
 
-    /// Whether it has nothing that would spare an order, or delay one, if its host name returned.
+    /// Whether the record can be deleted: it has nothing that would spare or delay an order if its
+    /// host name returned.
     fn is_obsolete(&self, now: u64) -> bool {
         self.recent(now).next().is_none()
             && self.postponed_until(now) <= now
@@ -189,7 +192,8 @@ impl Orders {
         let due = match self.failures {
             _ if self.requested => now,
             0 => self.renewal(last, now),
-            // The name has worked, so a machine is probably down. Each attempt may pick another address.
+            // Retry quickly: the name has worked before, so one machine is probably down, and the
+            // next attempt may reach another address.
             1..=96 if is_renewal && self.cause == Cause::Unreachable => last + 5,
             1..=3 => last + MINUTE * 4_u64.pow(self.failures - 1),
             4..=48 => last + HOUR,
@@ -209,7 +213,7 @@ impl Orders {
         let life = certificate.life();
         match self.advised {
             Some(advised) => advised
-                // failed attempts need time
+                // renew early enough to leave time for failed attempts
                 .min(certificate.expires - life / 6)
                 .max(past(self.followed_advice, now) + (life / 3).min(2 * DAY)),
             None => certificate.renewal().max(ordered + life / 3),

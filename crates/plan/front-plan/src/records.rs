@@ -1,4 +1,5 @@
-//! The records of the front. They have private keys, so they are in the vault and cannot be printed.
+//! The records of the front. They contain private keys, so they are kept in the vault and must not
+//! be printed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -29,15 +30,15 @@ pub enum Key<'a> {
 /// All records of the front.
 #[derive(Clone, Default)]
 pub struct Records {
-    /// None until the front is first enabled, and if the records were lost.
+    /// The settings. `None` until the front is first enabled, and after the records were lost.
     pub settings: Option<FrontSettings>,
     /// The account at the authority.
     pub account: Option<Account>,
-    /// By host name.
+    /// What administrators have added, by host name.
     pub sites: BTreeMap<String, OwnSite>,
-    /// By host name.
+    /// The ordered certificates, by host name.
     pub orders: BTreeMap<String, Orders>,
-    /// By machine ID.
+    /// The reports of the machines, by machine ID.
     pub reports: BTreeMap<String, Report>,
 }
 
@@ -67,11 +68,11 @@ pub struct Certificate {
 pub struct OwnSite {
     /// Directives of a Caddyfile.
     pub directives: String,
-    /// It is served in place of an ordered one.
+    /// A certificate that is served in place of an ordered certificate.
     pub certificate: Option<Certificate>,
 }
 
-/// What a machine has made of the records.
+/// A machine's report on whether its Caddy serves the current sites.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {

@@ -71,7 +71,7 @@ struct Route {
     expires: Duration,
 }
 
-/// The routes with the first rank that a domain has get its requests.
+/// How much a route is preferred. A domain's requests go to its routes of the earliest rank.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {
     Ready,
@@ -106,7 +106,8 @@ impl Instance {
         instances.collect()
     }
 
-    /// The name is the same on all fronts, because the cookie of a sticky session is its hash.
+    /// Returns the target of the instance's SRV record. The name is the same on all fronts, because
+    /// the cookie of a sticky session is its hash.
     fn target(&self) -> Target {
         let machine = Digest::of(self.machine.as_str().as_bytes()).to_string();
         Target {
@@ -145,14 +146,16 @@ impl Routes {
                 .is_some_and(|version| *version != sites.version)
         };
         let (routes, end) = match evidence {
-            // this front may lack an access rule, so its routes run out
+            // let the routes expire: another machine has other sites, so this front may lack an
+            // access rule
             Evidence::Answers(answers) if answers.values().any(has_other_sites) => {
                 return Routes {
                     current_sites: None,
                     ..self.clone()
                 };
             }
-            // no other front could do more for a domain without instances
+            // stay open even without instances: with current records, no other front could do
+            // better
             Evidence::Records(instances) => {
                 (Vec::from_iter(instances.iter().map(confirm)), expires)
             }
@@ -176,7 +179,7 @@ impl Routes {
                     |Route {
                          instance, is_local, ..
                      }| {
-                        // each machine may have a bridge with the same address
+                        // drop a remote address that this machine has too, such as that of a bridge
                         instance
                             .addresses
                             .retain(|ip| *is_local || !own.own_addresses.contains(ip));
@@ -234,7 +237,8 @@ impl Routes {
         let best = routes.clone().map(preference).min();
         let mut zone = Zone::default();
         for route in routes {
-            // Caddy remembers a target for a moment, so the others keep their addresses
+            // publish the addresses of all routes, not only the preferred ones, because Caddy
+            // caches a target for a moment
             let target = route.instance.target();
             zone.extend(&target.host, &route.instance.addresses, &[]);
             if Some(preference(route)) == best {

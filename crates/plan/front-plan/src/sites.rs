@@ -22,15 +22,17 @@ pub struct Front {
     pub settings: FrontSettings,
     /// The registered machines that are to run Caddy.
     pub machines: BTreeSet<MachineId>,
-    /// The other registered machines. One that is in neither set has lost its lease, and keeps what it has.
+    /// The other registered machines. A machine that is in neither set has lost its lease, and
+    /// leaves its Caddy as it is.
     pub others: BTreeSet<MachineId>,
-    /// The domains of each host name. One that has only directives of its own has none.
+    /// The domains of each host name. The list is empty for a host name that only an administrator
+    /// has set up.
     pub(crate) hosts: BTreeMap<String, Vec<Domain>>,
     /// The instances of all domains.
     pub instances: Vec<Instance>,
     /// The epoch of the records. Restored records name instances of the past until the next epoch begins.
     pub epoch: u64,
-    /// By URL, for the domains that do not have the default.
+    /// The routing of each domain that does not have the default, by URL.
     pub(crate) routing: BTreeMap<String, Routing>,
 }
 
@@ -41,7 +43,7 @@ pub struct Sites {
     pub version: String,
     /// The settings of the front.
     pub settings: FrontSettings,
-    /// By host name.
+    /// The sites by host name.
     pub hosts: BTreeMap<String, Site>,
     /// The members that have had instances. They are asked while the records are out of reach.
     pub machines: BTreeSet<MachineId>,
@@ -110,7 +112,8 @@ impl Front {
             .copied()
             .max()
             .unwrap_or_default();
-        // a machine that has not registered since a restore has the states of the backup
+        // skip machines that have not registered since a restore, because their unit states are
+        // from the backup
         let instances = cluster
             .copies()
             .into_iter()
@@ -144,7 +147,7 @@ impl Front {
         let input =
             serde_json::to_vec(&(&self.settings, &self.records.account, Vec::from_iter(sites)));
         let mut input = input.unwrap_or_default();
-        // machines of release 1.4.0 must arrive at the same digest
+        // leave out an empty routing, so that machines of release 1.4.0 arrive at the same digest
         if !self.routing.is_empty() {
             input.extend(serde_json::to_vec(&self.routing).unwrap_or_default());
         }

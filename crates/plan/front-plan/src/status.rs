@@ -9,11 +9,12 @@ use model::format_time_span;
 
 use crate::{Cause, Front};
 
-/// How many seconds before its end an own certificate is a problem, at most.
+/// How many seconds before it expires an administrator's certificate is reported as a problem, at
+/// most.
 const NOTICE: u64 = 21 * 86_400;
 
 impl Front {
-    /// `now` is in seconds since the Unix epoch.
+    /// Describes the machines and domains of the front. `now` is in seconds since the Unix epoch.
     pub fn status(&self, cluster: &Cluster, now: u64) -> FrontStatus {
         let version = self.version();
         let machines = cluster

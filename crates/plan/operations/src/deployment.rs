@@ -1,4 +1,4 @@
-//! Carries out deployments: decides which services of a set change next, and which return.
+//! Carries out deployments: decides which services of a set change next, and which are rolled back.
 //!
 //! As in the rest of the scheduler, each call of [`DeploymentPlanner::plan`] compares the complete
 //! records, so that a new leader continues where the previous one was interrupted.

@@ -122,8 +122,9 @@ impl<'c> Observer<'c> {
         verdict
     }
 
-    /// Judges a unit that has got another machine or other data. `UpdateTimeoutSec=` does not apply, as
-    /// data may take hours to follow. Only a new version is suspected for exiting without an error.
+    /// Judges a unit that has got another machine or other data. `UpdateTimeoutSec=` does not
+    /// apply, as data may take hours to follow. A clean exit is no failure here, because the
+    /// version is not new.
     pub(crate) fn judge_arrival(&mut self, unit: &Unit, settle_time: Duration) -> Verdict {
         let id = TargetId {
             unit: unit.name.clone(),
@@ -187,7 +188,7 @@ impl<'c> Observer<'c> {
         let may_move = state.is_some_and(|state| state.activity().may_be_rescheduled());
         match (verdict, state.and_then(|state| state.ending.as_ref())) {
             (Verdict::Unsettled, _) => Verdict::Unsettled,
-            // the outcome is that on the next machine
+            // wait for the outcome on the next machine
             _ if may_move && self.is_rescheduling(id, machine) => Verdict::Unsettled,
             (Verdict::Pending(_), Some(ending)) => {
                 Verdict::Failed(on_machine(&ending.explanation()))
@@ -300,7 +301,7 @@ impl<'c> Observer<'c> {
         cluster.machines.keys().filter(is_assigned).collect()
     }
 
-    /// Whether each plan for the time `limit` has waited for this.
+    /// Whether the planner has been waiting for this without a break for the time `limit`.
     fn has_waited(&mut self, unit: &UnitName, wait: Wait, limit: Duration) -> bool {
         self.memory.waits.has_reached((unit.clone(), wait), limit)
     }
@@ -319,7 +320,7 @@ fn has_exited_cleanly(state: &UnitState) -> bool {
 fn is_of_earlier_attempt(unit: &Unit, state: &UnitState) -> bool {
     let is_unhandled = match state.current_state {
         DesiredState::Launched => state.start_request < unit.start_request,
-        // a problem without a crash is one of the start
+        // a problem without a crash belongs to the present start
         _ => !state.crash.is_empty() || state.problem.is_empty(),
     };
     state.hash == unit.hash && is_unhandled && !state.starting

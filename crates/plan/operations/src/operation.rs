@@ -87,7 +87,8 @@ pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(),
     }
 }
 
-/// The latest operation stays, so that no number is given twice.
+/// Returns the ended operations to delete. The latest operation is kept, so that no number is used
+/// twice.
 fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let latest = cluster
         .operations

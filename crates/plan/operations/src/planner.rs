@@ -59,7 +59,8 @@ impl Planner {
     ) -> Plan {
         let mut writes = match stage {
             Stage::Abandon => operation::abandon(cluster, context.now),
-            // in every stage, since the first step of a request may be its last
+            // create missing operations in every stage, since the first step of a request may be
+            // its last
             _ => operation::begin(cluster, context.now),
         };
         let replan_at = match stage {

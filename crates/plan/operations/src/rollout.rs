@@ -133,25 +133,25 @@ fn plan_together(
             update.fail_with(failure);
         }
     }
-    // The gate reads the records of the other services. If those lagged, it would admit only a part of
-    // a slot.
+    // Advance tied services only once the states of all their targets are recorded. The gate reads
+    // those records, and with outdated ones would admit only a part of a slot.
     let is_recorded = services.len() == 1
         || updates
             .iter()
             .all(|update| update.rollout.targets == update.previous.targets);
     let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
     for update in &mut updates {
-        // a request that came after the failure waits until the others have returned
+        // a request that came after the failure waits until the other services are rolled back
         if has_cover && ((failure.is_none() && is_recorded) || update.failure().is_some()) {
             update.advance(&mut slots, observer);
         }
     }
     let may_end = match failure {
-        // a later leader must know that all of them return
+        // end only after all rollbacks are recorded, so that a later leader continues them
         Some(_) => updates
             .iter()
             .all(|update| services.len() == 1 || update.is_withdrawal_stored() || update.is_new()),
-        // a paused rollout may wait for the end of one that is tied to it
+        // do not wait for a paused rollout, which may itself wait for the end of a tied rollout
         None => updates
             .iter()
             .all(|update| update.is_updated() || update.is_paused()),

@@ -25,7 +25,8 @@ impl Pass<'_> {
             }
         }
         let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
-        // those that are not ready lose nothing, and the others then wait for them
+        // restart the units that are not ready first: they lose nothing, and the others then wait
+        // for them
         restarts.sort_by_cached_key(|&(unit, machine, _)| {
             let (name, id) = (&units[unit].name, &machines[machine].id);
             let state = self
@@ -71,7 +72,8 @@ impl Pass<'_> {
             return present.cloned();
         }
         let mut next = self.assignment(unit, machine)?;
-        // it may need the port or the memory of a unit that it replaces
+        // hold the unit back while a unit that it replaces waits to stop: it may need that unit's
+        // port or memory
         let mut waiting = self.waits.range((machine, 0)..=(machine, UnitKey::MAX));
         if waiting.any(|(&(_, other), _)| self.snapshot.replaces(unit, other))
             && present.is_none_or(|assignment| assignment.desired != DesiredState::Launched)

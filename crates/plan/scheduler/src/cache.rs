@@ -78,7 +78,7 @@ impl Cache {
         let responsive_again = self.snapshot.update_unresponsive(&context.unresponsive);
         self.work.reopened_machines.extend(responsive_again);
         self.update_volumes(cluster);
-        // a pause after a failed attempt may have ended
+        // look at these units again: a pause after a failed attempt may have ended
         for unit in self.snapshot.units_with_failed_attempts.clone() {
             self.look_for_machines(unit);
         }
@@ -133,7 +133,8 @@ impl Cache {
 
     /// Takes in changed items. Returns the units whose records changed.
     fn update(&mut self, cluster: &Cluster, items: &[ChangedItem]) -> BTreeSet<UnitKey> {
-        // a global unit has an item for each machine, and some work for it concerns all machines
+        // collect the items in sets first: a global unit has an item for each machine, and some
+        // work for it concerns all machines
         let (mut units, mut reassigned, mut reported) =
             (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
         let mut machines = BTreeSet::new();
@@ -222,7 +223,7 @@ impl Cache {
         let network = self.snapshot.machines[machine].network_protocol();
         let (_, changed) = self.snapshot.update_machine(cluster, id);
         if self.snapshot.machines[machine].network_protocol() < network {
-            // those of an earlier release may take units again
+            // reconsider all machines: those of an earlier release may take units again
             self.work.machines.extend(self.snapshot.machines.members());
             self.work
                 .reopened_machines

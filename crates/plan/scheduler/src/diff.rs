@@ -14,7 +14,8 @@ impl Pass<'_> {
     /// The changes to the schedule, in the order in which to write them.
     pub(crate) fn diff(&mut self, cluster: &Cluster) -> Vec<Change> {
         let templates = self.template_changes(cluster);
-        // first: the next assignment may end the state that proves the run
+        // record where units have run first: the next assignment may end the state that proves the
+        // run
         let mut changes = self.ran_on_changes(cluster);
         changes.extend(templates.assignments);
         changes.extend(self.unit_changes());

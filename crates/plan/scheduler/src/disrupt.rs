@@ -80,8 +80,9 @@ impl Pass<'_> {
         true
     }
 
-    /// A request waits while another instance starts. It is dropped if the others are down: the
-    /// unit must not move at some unexpected time later.
+    /// Moves the units that operators have asked to move. A request waits while another instance
+    /// starts. It is dropped if the others are down: the unit must not move at some unexpected time
+    /// later.
     fn apply_move_requests(&mut self) {
         let requested = self.snapshot.move_requests.keys().copied();
         for unit in self.snapshot.units.sorted_by_name(requested) {
@@ -182,7 +183,7 @@ impl Pass<'_> {
                     self.evict(member, from, reason.clone());
                     self.place(member, to);
                 }
-                // the attempt keeps the drain from trying again
+                // record a failed attempt, which keeps the drain from trying again
                 if self.snapshot.machines[to].cordon().is_some() {
                     self.rescheduled.push((unit, from));
                 }

@@ -19,7 +19,8 @@ pub(crate) struct EquivalenceClass {
 }
 
 impl EquivalenceClass {
-    /// `None` for units that are alone in their class, because rules mention them by name.
+    /// Returns the class of a unit. `None` for units that are alone in their class, because rules
+    /// mention them by name.
     pub(crate) fn new(snapshot: &Snapshot, unit: UnitKey) -> Option<Self> {
         let entry = &snapshot.units[unit];
         let spec = entry.spec.as_ref()?;

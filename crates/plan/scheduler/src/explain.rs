@@ -31,7 +31,7 @@ impl Explainer {
 
     /// Takes in the records of `cluster` that changed since the previous update.
     pub fn update(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) {
-        // only the leader knows how long a stop has waited
+        // start without timers: only the leader knows how long a stop has waited
         self.cache.turns = Turns::default();
         let mut pass = self.cache.start(cluster, changes, context);
         pass.retain();
@@ -197,7 +197,7 @@ impl View<'_> {
     }
 }
 
-/// A missing peer can never come if it waits for the unit itself.
+/// Reports a missing peer as a cycle if that peer waits for the unit itself, and so can never come.
 fn name_cycle(refusal: Refusal, cycle: Option<&String>) -> Refusal {
     match (refusal, cycle) {
         (Refusal::MissingPeer(_), Some(cycle)) => Refusal::CircularPeers(cycle.clone()),

@@ -38,7 +38,7 @@ impl<'a> View<'a> {
         self.check_conditions(unit, machine)
     }
 
-    /// Rule 1.
+    /// Checks the machine's ID and metadata (rule 1).
     pub(crate) fn check_machine(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         self.check_identity(unit, machine)?;
         let mut unmet = self.check_metadata(unit, machine);
@@ -55,7 +55,7 @@ impl<'a> View<'a> {
         self.check_capacity(unit, machine)
     }
 
-    /// `MachineID=`: the whole id or its first eight characters.
+    /// Checks `MachineID=`: the whole id or its first eight characters.
     pub(crate) fn check_identity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let requirements = self.snapshot.units[unit].requirements();
         let id = &self.snapshot.machines[machine].id;
@@ -230,7 +230,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// `Conflicts=` of either unit, and `Replaces=` of the units on the machine.
+    /// Checks `Conflicts=` of either unit, and `Replaces=` of the units on the machine.
     pub(crate) fn check_conflicts(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let name = |unit: UnitKey| self.snapshot.units[unit].name.clone();
         if let Some(other) = self.conflicting_unit(unit, machine) {
@@ -284,7 +284,7 @@ impl<'a> View<'a> {
             .min_by_key(|&other| &units[other].name)
     }
 
-    /// `MaxPerMachine=` and reservations. Placed units do not lose their machine for them.
+    /// Checks `MaxPerMachine=` and reservations. Placed units do not lose their machine for them.
     pub(crate) fn check_capacity(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         self.check_max_per_machine(unit, machine, 0)?;
         let spec = &self.snapshot.units[unit].spec;
@@ -292,7 +292,7 @@ impl<'a> View<'a> {
         self.check_reservation(reservation.unwrap_or_default(), machine)
     }
 
-    /// `MaxPerMachine=`, when `companions` other instances come to the machine as well.
+    /// Checks `MaxPerMachine=`, when `companions` other instances come to the machine as well.
     pub(crate) fn check_max_per_machine(
         self,
         unit: UnitKey,
@@ -357,7 +357,7 @@ pub(crate) fn check_addresses(
     addresses.try_for_each(|address| address.interface_in(networks, disconnected).map(drop))
 }
 
-/// A Quadlet needs a podman that understands it.
+/// Checks that the machine's podman understands the unit's Quadlet.
 fn check_podman(requirements: &Requirements, member: Option<&Member>) -> Result<(), Refusal> {
     match requirements.podman.zip(member) {
         Some((_, member)) if !member.protocols.include(protocol::QUADLETS) => {

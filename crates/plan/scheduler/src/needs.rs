@@ -109,7 +109,8 @@ impl Snapshot {
             .filter(move |port| Some(port.address.ip()) == ip && uses(port.address.port()))
     }
 
-    /// A failed service stays with data that would not follow it, and beside a working service that it follows.
+    /// Whether a failed service may move. It stays with data that would not follow it, and beside a
+    /// working service that it follows.
     pub(crate) fn may_leave_after_failure(&self, unit: UnitKey, group: &[UnitKey]) -> bool {
         !group
             .iter()

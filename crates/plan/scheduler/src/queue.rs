@@ -61,7 +61,8 @@ impl PlacementQueue {
             };
             self.current.clone_from(&queued);
             let next = queued?;
-            // a unit may have become global, or ceased to be, since it was queued
+            // skip outdated entries: a unit may have become global, or ceased to be, since it was
+            // queued
             let exists = snapshot.units.contains(next.key);
             if exists && QueuedUnit::new(snapshot, next.key) == next {
                 return Some(next.key);

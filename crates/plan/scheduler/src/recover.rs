@@ -115,9 +115,11 @@ fn keeps_target(unit: &Unit, holder: Option<&MachineId>, target_has_returned: bo
 fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRecord {
     let desired = match state.current_state {
         DesiredState::Launched => DesiredState::Launched,
-        // a rollback has given it its previous file: an old migration must not run on the new schema
+        // do not launch a job that a rollback has given its previous file: an old migration must
+        // not run on the new schema
         DesiredState::Loaded if runs_once(cluster, unit) => unit.desired.min(DesiredState::Loaded),
-        // it may have been stopped, or its machine has just booted
+        // keep the desired state: the unit may have been stopped, or its machine may have just
+        // booted
         DesiredState::Loaded | DesiredState::Inactive => unit.desired,
     };
     let mut record = UnitRecord {

@@ -136,7 +136,7 @@ impl View<'_> {
     }
 }
 
-/// So many machines explain why units would stay down, in a cluster of any size.
+/// The most machines whose refusals are listed to explain why units would stay down.
 const MAX_REFUSALS: usize = 32;
 
 impl Snapshot {

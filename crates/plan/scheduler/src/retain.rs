@@ -100,8 +100,9 @@ impl Pass<'_> {
         }
     }
 
-    /// While any unit stays assigned to a lost machine, so do its global units. The machine may
-    /// return before it knows that it was lost, and would stop what is missing from its schedule.
+    /// Keeps the global units of a lost machine assigned for as long as any other unit stays there.
+    /// The machine may return before it knows that it was lost, and would stop what is missing from
+    /// its schedule.
     fn retain_global_units_on_lost_machine(&mut self, machine: MachineKey, units: &[UnitKey]) {
         if !self.view().retains_units(machine) {
             return;
@@ -157,9 +158,10 @@ impl View<'_> {
         self.check_leaving(unit, machine)
     }
 
-    /// A leaving machine keeps a unit until it has stopped it, which it shows by deleting the unit's
-    /// state. With `MoveOrder=start-first` the unit leaves at once, to start elsewhere before. A unit
-    /// that has been taken off the machine does not return.
+    /// Checks whether a unit may stay on a machine that is leaving. A leaving machine keeps a unit
+    /// until it has stopped it, which it shows by deleting the unit's state. With
+    /// `MoveOrder=start-first` the unit leaves at once, to start elsewhere before. A unit that has
+    /// been taken off the machine does not return.
     fn check_leaving(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let has_to_leave = self.snapshot.machines[machine].is_leaving()
             && !self.snapshot.units[unit].is_global()

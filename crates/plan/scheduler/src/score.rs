@@ -48,8 +48,8 @@ impl View<'_> {
             + self.avoided_units_penalty(unit, machine)
     }
 
-    /// `Prefer=` and `Avoid=`; with `Spread=`, the weight of each key for every instance on machines
-    /// with the same value.
+    /// The penalty of a machine from `Prefer=` and `Avoid=`; with `Spread=`, the weight of each key
+    /// for every instance on machines with the same value.
     pub(crate) fn traits_penalty(self, unit: UnitKey, traits: &MachineTraits) -> i64 {
         let unit = &self.snapshot.units[unit];
         let siblings = unit.spec.as_ref().and_then(|spec| spec.siblings);

@@ -115,8 +115,8 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
     ordered
 }
 
-/// 1.3.0 labels no directory. What its move has left behind was valid until that move, so there the
-/// time has to do.
+/// Whether `found` is a directory that a move of 1.3.0 has left behind after `other` was current.
+/// 1.3.0 labels no directories, so only the times can be compared.
 fn has_moved_after(found: &Found, other: &Found) -> bool {
     let Location::Old(OldDirectory {
         kind: OldKind::Moved,

@@ -140,7 +140,7 @@ impl Custody {
                 stamp,
                 source,
                 reason: Reason::Choice,
-                // only compared for equality, so the clock may be wrong
+                // the time serves as a unique number, so a wrong clock does no harm
                 branch: u64::try_from(now.as_micros()).unwrap_or(u64::MAX),
                 base,
             }),

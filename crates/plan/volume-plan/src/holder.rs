@@ -100,7 +100,7 @@ fn wait_for_next_holder() -> Plan {
     ))
 }
 
-/// Another directory has become the valid one.
+/// Sets this machine's directory aside, because another directory has become the valid one.
 fn retire(situation: &Situation<'_>, record: &VolumeRecord, held: Stamp) -> Plan {
     let Custody {
         released, branch, ..
@@ -115,7 +115,7 @@ fn retire(situation: &Situation<'_>, record: &VolumeRecord, held: Stamp) -> Plan
     situation.when_down(Access::Revoked(reason), Step::SetAside(kind))
 }
 
-/// The machine has the valid directory.
+/// Plans for a machine that has the valid directory.
 fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let Situation {
         custody, demand, ..
@@ -129,7 +129,7 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     {
         let released = VolumeRecord {
             released: true,
-            // the directory may have been packed a moment ago
+            // record the current size: the directory may have been packed a moment ago
             size: custody.size.min(situation.image),
             ..record.clone()
         };
@@ -143,7 +143,8 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         Some((_, Some(size), None)) => return situation.when_down(converting, Step::Pack(size)),
         Some((_, None, Some(_))) => return situation.when_down(converting, Step::Unpack),
         Some(_) if situation.directory == Directory::Misplaced => {
-            // the update stops the previous version in its turn
+            // wait without revoking access: the rollout stops the previous version when its turn
+            // comes
             return situation
                 .when_down(waiting("moving its mount for DynamicUser="), Step::Relocate);
         }
@@ -167,9 +168,11 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
 
 /// Keeps the record up to date, and lets the image grow. A move that is stuck may wait for both.
 fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
-    // a machine that took over with a smaller image has noted the size of the previous one
+    // limit the size to that of the image: after a takeover, the custody has the size of the
+    // previous holder's image
     let size = situation.custody.size.min(situation.image);
-    // the next machine relies on the form in which the volume was released
+    // a volume that was released as a plain directory stays one in the record, because the next
+    // machine relies on that
     let size = size.filter(|_| !record.released || record.size.is_some());
     let mut next = VolumeRecord {
         size,
@@ -185,7 +188,8 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         next.keep_replaced = situation.demand.keep_replaced;
     }
     let next_machine = record.transfer.as_ref().map(|transfer| &transfer.to);
-    // a machine keeps its turn until the replicas are chosen again: it may not have heard of a restore
+    // end a machine's turn to rebuild only once replicas have been chosen without it: it may not
+    // have heard of a restore yet
     next.rebuilding.take_if(|machine| {
         !next.replicas.is_empty()
             && !next.replicas.contains(machine)

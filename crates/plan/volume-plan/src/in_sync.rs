@@ -1,4 +1,4 @@
-//! For which replicas a holder vouches; see [`InSync`].
+//! Decides which replicas the holder records as in sync; see [`InSync`].
 //!
 //! Only a change is written, so a volume whose replicas keep up costs the store no write.
 
@@ -39,7 +39,8 @@ impl LagMeter {
             };
             self.lags.insert(machine.clone(), (replica.snapshot, lag));
         }
-        // until the next look, and once more after a restart of fleetd or a change of the holder
+        // leave a margin of two intervals: one until the next look, and one for a restart of fleetd
+        // or a change of the holder
         let limit = max_loss.checked_sub(2 * LagMeter::interval(max_loss))?;
         let recent = self.lags.iter().filter(|(_, (_, lag))| *lag <= limit);
         Some(InSync {
@@ -51,7 +52,8 @@ impl LagMeter {
     }
 }
 
-/// What holds for a generation that begins with a move or a failover, until its holder's first look.
+/// Returns the in-sync list with which a generation begins after a move or a failover. It applies
+/// until the new holder has measured the lag.
 pub(crate) fn inherit(previous: &VolumeRecord, next: &VolumeRecord) -> Option<InSync> {
     let mut in_sync = previous
         .in_sync

@@ -91,7 +91,8 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
             }
         }
         Some(record) if !claim.stamp.is_after(record) => Plan::new(waiting, give_up),
-        // the holder may have returned since the claim was noted, and written for hours
+        // confirm a failover before writing it: the holder may have returned since the claim was
+        // noted, and written for hours
         Some(record) if claim.reason == Reason::Failover && !is_successor(record) => Plan {
             access: Some(waiting),
             step: (*situation.succession != Succession::Unknown).then_some(give_up),
@@ -103,14 +104,16 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
                 next.in_sync = record.and_then(|previous| in_sync::inherit(previous, &next));
             }
             if claim.source == Source::Restored {
-                // no replica has a snapshot of it, and their machines may be gone for good
+                // start without replicas: none has a snapshot of the restored data, and their
+                // machines may be gone for good
                 next.size = None;
                 next.replicas.clear();
             }
             if claim.source == Source::InPlace {
                 Plan::new(waiting, Step::Write(next))
             } else {
-                // the present generation stays valid, and replicated, for as long as units write to it
+                // stop the units first, so that the present generation stays valid, and replicated,
+                // for as long as units write to it
                 situation.when_down(revoked, Step::Write(next))
             }
         }

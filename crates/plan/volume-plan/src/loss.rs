@@ -56,7 +56,8 @@ impl LossMeter {
         };
         let detection = LossMeter::detection_time(lease);
         let at_most = age + now.saturating_sub(heard_at + self.downtime + detection);
-        // a store that refuses writes keeps a holder from taking its word back
+        // distrust the in-sync list if the holder was seen up for longer: a store that refuses
+        // writes keeps the holder from updating it
         let at_least = self.uptime.saturating_sub(detection);
         Some(
             vouched

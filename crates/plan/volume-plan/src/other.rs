@@ -73,13 +73,14 @@ fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) 
     }
 }
 
-/// The machine's units need a volume that another machine holds.
+/// Plans how the machine gets a volume that its units need and another machine holds.
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let (to, holder) = (situation.machine.clone(), record.machine.short());
-    // the image may have disappeared since the latest pass
+    // check the image again, because it may have disappeared since the latest pass
     let has_place = record.size.is_none() || situation.image.is_some();
     let pass = match situation.copied {
-        // restored records may show a generation in use that has ended since
+        // discard a final pass if the record is not released, as when restored records show an
+        // ended generation as in use
         Copied::Generation(_, Pass::Final) if !record.released || !has_place => None,
         Copied::Generation(generation, pass) if generation == record.generation => Some(pass),
         _ => None,
@@ -116,7 +117,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let mut reason = format!("copying it from machine {holder}");
     let succession = situation.succession;
     let step = match (transfer, pass) {
-        // the machine with a later generation may be about to correct the record
+        // do nothing yet: the machine with a later generation may be about to correct the record
         _ if situation.is_after_rollback => None,
         (_, Some(Pass::Final)) => claim(Reason::Copy, Some(record.lineage().tip())),
         _ if has_place && *succession == Succession::Successor(record.generation) => {
@@ -132,7 +133,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
                 None if record.lost => format!("machine {holder} has lost it; {WAYS_OUT}"),
                 None => format!("its machine {holder} is offline; {WAYS_OUT}"),
             };
-            // even a pass that fails says what the replica has
+            // pull all the same, because even a failed pass reports what the replica has
             record
                 .size
                 .map(|_| Step::Pull(pull_through(newest, record, Pass::Live)))
@@ -157,7 +158,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     }
 }
 
-/// No unit needs the volume here.
+/// Plans for a machine on which no unit needs the volume: it keeps a replica, or discards its copy.
 fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     let machine = situation.machine;
     if record
@@ -176,7 +177,8 @@ fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     discard(situation, record)
 }
 
-/// Without the valid directory, any copy may be the last one.
+/// Discards the machine's copy, but only if the valid directory is known to exist or the volume was
+/// removed. Otherwise the copy may be the last one.
 fn discard(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     let is_spare =
         (situation.has_valid_directory || record.removed) && !situation.is_after_rollback;

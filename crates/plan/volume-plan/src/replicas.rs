@@ -69,7 +69,8 @@ impl ReplicaNeeds<'_> {
         };
         let subjects = self.subjects();
         let is_unable = |id: &MachineId| {
-            // otherwise each restart of an unable machine would attract a replica
+            // count a new candidate as unable until its checks have results; otherwise each restart
+            // of an unable machine would attract a replica
             let is_unproven = !record.replicas.contains(id)
                 && subjects
                     .iter()

@@ -17,7 +17,7 @@ pub struct Space {
 /// How full an image is. Each level gives up more of what only saves time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
-    /// All stays.
+    /// Nothing has to be freed.
     Low,
     /// What was set aside moves to the machine's disk.
     Crowded,

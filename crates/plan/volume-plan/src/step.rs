@@ -42,7 +42,7 @@ pub enum Step {
     Pull(Pull),
     /// Put the claimed directory in place, and set the present one aside.
     Install(Claim),
-    /// Take the directory away from the volume's path.
+    /// Remove the directory from the volume's path, and keep its data as an earlier state.
     SetAside(OldKind),
     /// Delete what was copied from another machine. A replica that has diverged is set aside.
     Discard,

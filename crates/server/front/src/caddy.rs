@@ -38,7 +38,7 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const ADAPT: &str = "cd /dev/shm; cat >directives; echo ':80 {\n\timport directives\n}' >Caddyfile
     HOME=/dev/shm $0 adapt --validate --config Caddyfile || exit 65";
 
-/// Runs it on the configuration in its input.
+/// Runs the Caddy `$0` on the configuration in its input, to validate it.
 const VALIDATE: &str =
     "cd /dev/shm; cat >front.json; HOME=/dev/shm $0 validate --config front.json || exit 65";
 
@@ -62,7 +62,7 @@ pub(crate) async fn validate(configuration: &Value) -> io::Result<Result<(), Str
 /// Returns the output of a script, or Caddy's complaint.
 async fn check(script: &str, text: String) -> io::Result<Result<String, String>> {
     let caddy = Program::find()?.path;
-    // with more rights than the front, it would accept files that the front cannot read
+    // run the check with the front's rights, or it would accept files that the front cannot read
     let options = [
         "--property=DynamicUser=yes",
         "--property=TemporaryFileSystem=/dev/shm:mode=1777",
@@ -85,7 +85,8 @@ async fn check(script: &str, text: String) -> io::Result<Result<String, String>>
     ended.checked().map(Ok)
 }
 
-/// systemd removes the socket when the service ends.
+/// Whether Caddy is running. Its admin socket shows that, because systemd removes the socket when
+/// the service ends.
 pub(crate) fn is_running() -> bool {
     Path::new(ADMIN.trim_start_matches("unix/")).exists()
 }
@@ -120,7 +121,8 @@ impl Program {
     }
 
     pub(crate) async fn edition(&self) -> io::Result<Edition> {
-        // fleetd's sandbox cannot run a program that has file capabilities
+        // run it as a service, because fleetd's sandbox cannot run a program that has file
+        // capabilities
         let version = check("HOME=/dev/shm $0 version", String::new()).await?;
         Ok(Edition::of(&version.unwrap_or_default()))
     }
@@ -141,7 +143,8 @@ impl Program {
             _ if !is_running() => "restart",
             Some((stamp, _)) if stamp != self.stamp => "restart",
             Some(_) => self.reload().await.map(|()| "start")?,
-            // release 1.4.0 has started some version
+            // release 1.4.0 has started Caddy without noting its version, so restart it only if the
+            // reload fails
             None => self.reload().await.map_or("restart", |()| "start"),
         };
         fs::rename(NEXT_CONFIGURATION, CONFIGURATION)?;
@@ -153,7 +156,7 @@ impl Program {
     }
 
     async fn reload(&self) -> io::Result<()> {
-        // fleetd may not write to the socket of another user
+        // reload from a service, because fleetd may not write to the socket of another user
         let line = [&self.path, "reload", "--config", NEXT_CONFIGURATION];
         let ended = service("systemd-run", "Reload the front", &[], &line)
             .start()?
@@ -217,7 +220,8 @@ pub(crate) fn saved_sites() -> Option<Sites> {
     serde_json::from_slice(&fs::read(SITES).ok()?).ok()
 }
 
-/// If that fails, it deletes the earlier sites, which may lack an access rule.
+/// Saves the sites for the next boot. If that fails, it deletes the earlier sites, which may lack
+/// an access rule.
 pub(crate) async fn save_sites(sites: &Sites) -> io::Result<()> {
     let text = serde_json::to_vec(sites)?;
     let written =

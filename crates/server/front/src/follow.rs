@@ -54,7 +54,8 @@ impl Follower {
         }
     }
 
-    /// Never returns. After an outage, everything is read again: a watch does not tell when it has caught up.
+    /// Follows the records, and never returns. After an outage it reads everything again, because a
+    /// watch does not tell when it has caught up.
     #[boxed::future]
     pub async fn run(&self) {
         self.wait_for_settings().await;
@@ -62,7 +63,8 @@ impl Follower {
             let mut leader = LeaderWatch::new(&self.registry);
             let is_own = |id: Option<MachineId>| id.as_ref() == Some(&self.machine);
             let leads = is_own(leader.changed().await);
-            // each machine reports each change, and only the leader needs the reports of others
+            // unless this machine leads, leave out the reports of other machines, which change
+            // often
             let own = [
                 Key::Settings,
                 Key::Account,
@@ -88,14 +90,16 @@ impl Follower {
         }
     }
 
-    /// A cluster that has never had a front needs only this watch.
+    /// Waits until the front has been enabled for the first time. Until then, the front costs only
+    /// this watch.
     async fn wait_for_settings(&self) {
         let Vault(records) = &self.vault;
         let mut settings = records.watch_vault(&Key::Settings.name());
         while matches!(settings.next().await, (entries, _) if entries.is_empty()) {}
     }
 
-    /// Reads the domains only while the front is enabled.
+    /// Publishes a view after each change, until the records are out of reach or the source must be
+    /// chosen again. The domains are read only while the front is enabled.
     async fn follow_until_outage(
         &self,
         leads: bool,
@@ -120,7 +124,7 @@ impl Follower {
         let (mut source, interval) = if leads {
             (Source::of_leader(&self.registry).await, LEADER_INTERVAL)
         } else {
-            // after a restart of fleetd, the routes are about to expire
+            // shorten the wait just after a restart of fleetd, when the routes are about to expire
             let grace = GRACE.min(self.started.elapsed());
             (
                 Source::of_other(&self.registry, &self.machine, grace).await,
@@ -162,7 +166,8 @@ impl Follower {
         Some(())
     }
 
-    /// A machine outside of the front has no routes. It only has to withdraw its report.
+    /// Whether this machine must confirm that its view is current. A machine outside of the front
+    /// has no routes, and needs that only to withdraw its report.
     fn needs_confirmations(&self) -> bool {
         let front = &self.view.borrow().front;
         !front.others.contains(&self.machine)
@@ -170,7 +175,8 @@ impl Follower {
     }
 }
 
-/// All machines ask at the same moments, so that one round among the store's voters answers many of them.
+/// Returns the time until the clock reaches the next multiple of `interval`. All machines ask at
+/// the same moments, so that one round among the store's voters answers many of them.
 fn until_multiple_of(interval: Duration) -> Duration {
     let past = os::time::unix_time().as_secs_f64() % interval.as_secs_f64();
     interval.saturating_sub(Duration::from_secs_f64(past))

@@ -66,7 +66,7 @@ async fn close_connections(peers: &mut Peers, former: &BTreeSet<SocketAddr>) -> 
     let endless = peers.select_endless(&open, uid.trim(), former).into_iter();
     let filters =
         Vec::from_iter(endless.map(|[local, peer]| format!("( src {local} and dst {peer} )")));
-    // the kernel limits the size of a filter
+    // close them in batches, because the kernel limits the size of a filter
     for batch in filters.chunks(100) {
         command!("ss", "-Htn", "--kill", batch.join(" or "))
             .run(TIMEOUT)
@@ -82,7 +82,8 @@ pub(crate) async fn start(names: &NameFiles) -> io::Result<()> {
     }
     let properties = [
         "Description=Guard of the front",
-        // after an upgrade of fleetd, needrestart would restart it, and Caddy with it
+        // refuse restarts: after an upgrade of fleetd, needrestart would restart the guard, and
+        // Caddy with it
         "RefuseManualStop=yes",
         "Nice=-10",
         "OOMScoreAdjust=-900",

@@ -18,7 +18,7 @@ use crate::{INTERVAL, View, next};
 /// The time between two tasks of one host name, in which the view gets the outcome of the first.
 const PAUSE: Duration = Duration::from_secs(1);
 
-/// Each task writes a record, and that change begins the next task.
+/// Starts the tasks that are due. Each task writes a record, and that change begins the next task.
 pub(crate) async fn run(vault: &Vault, mut view: watch::Receiver<View>) {
     let (mut tasks, mut busy) = (FuturesUnordered::new(), BTreeSet::<String>::new());
     loop {
@@ -82,7 +82,8 @@ async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
             "no certificate was issued"
         ),
     }
-    // the authority issues only a few for each name, so this one waits for the store
+    // retry until the store has the certificate, because the authority issues only a few for each
+    // name
     let end =
         |orders: &mut Option<Orders>| orders.get_or_insert_default().end(outcome.clone(), now());
     while vault.update(&name, end).await.is_err() {

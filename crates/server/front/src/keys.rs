@@ -15,7 +15,8 @@ use x509_parser::certificate::X509Certificate;
 /// The system has no random numbers.
 pub fn new_account() -> Result<Account> {
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)?;
-    // RFC 7638. The point is a tag and its two coordinates.
+    // Compute the thumbprint of RFC 7638. The raw key is a tag byte followed by the two
+    // coordinates.
     let (x, y) = key.public_key_raw()[1..].split_at(32);
     let [x, y] = [x, y].map(|coordinate| URL_SAFE_NO_PAD.encode(coordinate));
     let public = format!(r#"{{"crv":"P-256","kty":"EC","x":"{x}","y":"{y}"}}"#);
@@ -43,7 +44,7 @@ pub fn check_certificate(host: &str, text: &str) -> Result<Certificate> {
         .iter()
         .position(has_key)
         .context("the private key belongs to none of the certificates")?;
-    // the site's certificate comes first; what was before it is a chain from the root down
+    // move the site's certificate to the front; whatever preceded it is a chain from the root down
     chain[..=position].reverse();
     rustls::client::verify_server_name(&(&chain[0]).try_into()?, &host.try_into()?)?;
     let leaf = parse(&chain[0])?;

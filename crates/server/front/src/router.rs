@@ -34,12 +34,13 @@ pub(crate) struct Router<'a> {
     registry: &'a Registry,
     local: &'a dyn ThisMachine,
     names: Option<&'a NameFiles>,
-    /// None if this machine has no front.
+    /// The sites to serve. `None` if this machine has no front.
     sites: Option<Arc<Sites>>,
     /// The records from which the sites follow.
     source: Arc<Front>,
     routes: Routes,
-    /// After a boot, the saved sites may lack a new access rule. The records get time to answer first.
+    /// From when on other machines are asked for their instances. The records get time to answer
+    /// first, because after a boot the saved sites may lack a new access rule.
     asks_from: Duration,
 }
 
@@ -94,7 +95,8 @@ impl<'a> Router<'a> {
         }
     }
 
-    /// A machine that the records say nothing about keeps its sites: the records may be lost.
+    /// Renews the routes, and returns the server's task. A machine that the records say nothing
+    /// about keeps its sites: the records may be lost.
     async fn reconcile(&mut self, front: &Arc<Front>, seen: Confirmed) -> Task {
         let own = &self.cluster.machine;
         let is_disabled = front.records.settings.is_some() && !front.settings.enabled;
@@ -157,7 +159,8 @@ impl<'a> Router<'a> {
         join_all(answers).await.into_iter().flatten().collect()
     }
 
-    /// The certificate of the cluster's port identifies the machine.
+    /// Asks a machine for its instances. The certificate of the cluster's port identifies the
+    /// machine.
     async fn ask(&self, machine: &MachineId) -> io::Result<Answer> {
         if *machine == self.cluster.machine {
             return self.local.answer().await;
@@ -174,7 +177,7 @@ impl<'a> Router<'a> {
 #[boxed::future]
 pub async fn leave(names: &NameFiles, shuts_down: bool) {
     if let Some(mut routes) = written_routes(names) {
-        // `systemctl stop` would wait for the end of fleetd
+        // let the guard stop Caddy, because `systemctl stop` would wait until fleetd has ended
         routes.open_until = Duration::ZERO;
         if let Err(error) = names.write_routes(&routes) {
             tracing::warn!(%error, "cannot close the front before its routes expire");
@@ -183,7 +186,7 @@ pub async fn leave(names: &NameFiles, shuts_down: bool) {
     if shuts_down || caddy::saved_sites().is_none() {
         return;
     }
-    // without logind, nothing announces a shutdown
+    // ask systemd as well: without logind, nothing announces a shutdown
     let state = command!("systemctl", "show", "--property=SystemState")
         .run(PATIENCE)
         .await;

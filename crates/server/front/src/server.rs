@@ -26,7 +26,7 @@ const MAX_REST: Duration = Duration::from_secs(2);
 #[derive(Clone, Default)]
 pub(crate) struct Duty {
     pub(crate) task: Task,
-    /// None while the records are out of reach, and take no report.
+    /// The current records. `None` while they are out of reach, so that no report can be written.
     pub(crate) records: Option<Arc<Front>>,
 }
 
@@ -82,7 +82,7 @@ pub(crate) async fn run(
             }
         };
         if records.is_some_and(|front| front.records.reports.get(machine.as_str()) != report) {
-            // the next round repeats a write that has failed
+            // ignore a failure: the next round writes the report again
             let name = Key::Report(machine.as_str()).name();
             _ = timeout(
                 PATIENCE,
@@ -111,7 +111,7 @@ impl Server {
         let program = Program::find().ok();
         let was_just_tried = self.checked.is_some_and(|time| time.elapsed() < INTERVAL);
         let is_settled = if self.report.problem.is_empty() {
-            // a file that a refused directive names may return
+            // retry refused directives from time to time, because a file that they name may appear
             caddy::is_running() && (self.report.refused.is_empty() || was_just_tried)
         } else {
             was_just_tried
@@ -123,7 +123,8 @@ impl Server {
             return;
         }
         let mut outcome = self.serve(sites, names).await;
-        // a reload of systemd, as for the unit of a new domain, can break a transient service
+        // try once more: a reload of systemd, as for the unit of a new domain, can break a
+        // transient service
         if outcome.is_err() && self.report.problem.is_empty() {
             outcome = self.serve(sites, names).await;
         }
@@ -182,7 +183,8 @@ impl Server {
         Ok(parts)
     }
 
-    /// Caddy takes a configuration whole or not at all. Halving finds the parts that it refuses.
+    /// Returns the parts that Caddy accepts. Caddy takes a configuration whole or not at all, so
+    /// the refused parts are found by bisection.
     async fn accepted<'a>(
         &mut self,
         sites: &Sites,
@@ -198,7 +200,7 @@ impl Server {
             ) {
                 (Ok(()), _) => accepted = candidate,
                 (Err(error), [(host, _)]) => {
-                    // no site is to blame if Caddy refuses everything
+                    // check without the site too: it is not to blame if Caddy refuses everything
                     caddy::validate(&configuration(sites, &accepted, edition))
                         .await?
                         .map_err(io::Error::other)?;

@@ -37,7 +37,8 @@ impl Source {
         Source::Leader(registry.partial_mirror(table::depends_on).await)
     }
 
-    /// Gives the leader the time `grace` to seal its table.
+    /// Chooses the source for a machine that does not lead. Gives the leader the time `grace` to
+    /// seal its table.
     pub(crate) async fn of_other(
         registry: &Registry,
         machine: &MachineId,
@@ -98,7 +99,7 @@ impl Source {
         }
     }
 
-    /// Cancel safe.
+    /// Waits for the next change. Cancel safe.
     pub(crate) async fn changed(&mut self) {
         let (mirror, table) = match self {
             Source::Leader(mirror) => (mirror, None),

@@ -61,7 +61,8 @@ impl CheckLists {
         let wanted = diagnosis::machine_checks(cluster, &|_| true).into_iter();
         changes.extend(wanted.map(|(id, checks)| (Checker::Machine(id), Some(checks))));
         changes.retain(|checker, wanted| cluster.checks.get(checker) != wanted.as_ref());
-        // otherwise the next update finds out whether the changes were written
+        // advance the revision only without changes; otherwise the next update finds out whether
+        // the changes were written
         if changes.is_empty() {
             self.revision = cluster.revision;
         }

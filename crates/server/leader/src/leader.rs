@@ -145,7 +145,8 @@ impl Leader<'_> {
                 .check_lists
                 .individual(self.mirror.cluster(), self.clock.now());
             self.write_checks(&lists).await?;
-            // `changes` does not list the records that only operations depend on
+            // compare the revision too, because `changes` does not list the records that only
+            // operations depend on
             if self.changes.is_empty() && self.mirror.cluster().revision == revision {
                 self.wait(&plan, &mut reconcile_timer).await;
             }
@@ -199,7 +200,7 @@ impl Leader<'_> {
         Ok(())
     }
 
-    /// Units are scheduled even if the store refuses these records.
+    /// Writes the lists of checks. A failure is only logged, so that units are still scheduled.
     async fn write_checks(&mut self, lists: &check_lists::Changes) -> Result<(), EndReason> {
         match self.leadership.put_checks(lists).await {
             Ok(revision) => self.follow_until(revision).await,
@@ -291,7 +292,7 @@ impl Leader<'_> {
             let previous_revision = self.mirror.cluster().revision;
             let changes = self.mirror.changed().await;
             self.changes.merge(changes);
-            // After a rollback, the revision may never be reached.
+            // Stop waiting after a rollback, because the revision may never be reached.
             if self.mirror.cluster().revision < previous_revision {
                 return Err(EndReason::Rollback);
             }
@@ -328,7 +329,8 @@ impl Leader<'_> {
                 }
                 Ok(None) => {}
                 Err(error) if error.is_unreachable() => return Err(error.into()),
-                // such as a record that is too large: the rest of the cluster does not depend on it
+                // only log any other error, such as a record that is too large: the rest of the
+                // cluster does not depend on it
                 Err(error) => tracing::error!(?stage, %error, "cannot advance an operation"),
             }
         }

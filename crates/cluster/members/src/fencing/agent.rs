@@ -32,7 +32,8 @@ pub struct FenceAgent {
     /// Maximum time to switch a machine off.
     off_timeout: Duration,
     pub(super) cluster: Option<ClusterHandle>,
-    /// Clients cause one process at a time.
+    /// Held while the agent reads a power state, so that clients cannot start many processes at
+    /// once.
     status_turn: Mutex<()>,
 }
 
@@ -153,20 +154,21 @@ impl FenceAgent {
         names
     }
 
-    /// Dropping the future kills the agent and its children: none may switch a machine off later.
+    /// Runs the agent with `input`. Dropping the future kills the agent and its children, so that
+    /// none of them can switch a machine off later.
     async fn execute(&self, input: &str) -> io::Result<Ended> {
         let mut command = command!(&self.program);
-        // fleetd's environment may have the password of etcd
+        // clear the environment, which may contain the password of etcd
         command.env_clear().env("PATH", PATH);
         let mut agent = command
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .start()?;
         if let Some(mut stream) = agent.input.take() {
-            // an agent that ends without reading reports the reason itself
+            // ignore a failed write: an agent that ends without reading reports the reason itself
             _ = stream.write_all(input.as_bytes()).await;
         }
-        // the caller's limit includes the input
+        // set no limit here: the caller's limit covers both the input and this wait
         agent.wait(NO_LIMIT).await
     }
 }

@@ -21,8 +21,8 @@ pub(super) fn has_lost_claims(cluster: &Cluster) -> bool {
 
 /// The lost machines whose claims keep a unit from starting on another machine.
 ///
-/// A unit that is retained has no other machine, so that `Sticky=`, a grace period and mass-failure
-/// protection also protect from being switched off.
+/// A unit that stays assigned to its lost machine does not count. `Sticky=`, a grace period and
+/// mass-failure protection therefore also keep a machine from being switched off.
 pub(super) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
     let is_registered = |id: &MachineId| cluster.machines.contains_key(id);
     let has_left = |id: &MachineId| {
@@ -32,7 +32,8 @@ pub(super) fn candidates(cluster: &Cluster) -> BTreeSet<&MachineId> {
             .is_some_and(|loss| loss.announced)
     };
     let is_lost = |id: &&MachineId| !is_registered(id) && !has_left(id);
-    // a minority of the machines may have most of the voters, or the external etcd
+    // switch nothing off while most machines are lost: this side of a partition may be the
+    // minority, and still have most of the voters or the external etcd
     if cluster.lost_machines.keys().filter(is_lost).count() > cluster.machines.len() {
         return BTreeSet::new();
     }

@@ -73,7 +73,8 @@ impl Fencer {
         }
     }
 
-    /// Reads the records about all machines only if a lost one has claims. Returns none of them otherwise.
+    /// Reads the records about all machines if a lost machine has claims. Otherwise returns an
+    /// empty cluster.
     async fn read_if_needed(&self) -> Result<Cluster, Error> {
         if self.registry.has_lost_claims().await? {
             self.registry.snapshot(&RECORDS).await
@@ -100,7 +101,7 @@ impl Fencer {
         let Some(lock) = membership.lock_for_fencing(machine).await? else {
             return Ok(());
         };
-        // the previous holder of the lock may have succeeded
+        // read the records again, because the previous holder of the lock may have succeeded
         let cluster = self.registry.snapshot(&RECORDS).await?;
         if !candidates(&cluster).contains(machine) {
             return lock.release().await;
@@ -109,7 +110,7 @@ impl Fencer {
             .is_reached(machine, &cluster, REGULAR_WITNESSES..usize::MAX)
             .await
         {
-            // the lock keeps the machine from registering
+            // release the lock before the pause, because it keeps the machine from registering
             let released = lock.release().await;
             sleep(RETRY_PAUSE).await;
             return released;
@@ -157,7 +158,8 @@ impl Fencer {
         lock: FenceLock,
     ) -> Result<(), Error> {
         tracing::warn!(%machine, "switching a lost machine off");
-        // without the records, the lock ends the attempt
+        // ignore errors here: if the store stays out of reach, the loss of the lock ends the
+        // attempt
         let answers_again =
             async { while !matches!(self.may_be_alive(machine).await, Ok(true)) {} };
         let result = tokio::select! {

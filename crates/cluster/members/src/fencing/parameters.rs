@@ -17,7 +17,8 @@ impl Parameters {
     /// Reads `NAME.conf` for the first of a machine's `names` that has such a file.
     pub(super) async fn read(directory: &Path, names: &[String]) -> Result<Self, FenceError> {
         let mut path = directory.to_owned();
-        // other machines choose their names
+        // skip names that could lead out of the directory, because other machines choose their own
+        // names
         for name in names
             .iter()
             .filter(|name| !name.is_empty() && !name.contains('/'))
@@ -40,7 +41,7 @@ impl Parameters {
         Err(FenceError::Parameters { path, problem })
     }
 
-    /// The error does not quote the text.
+    /// Parses the file. An error never quotes the text, which may contain passwords.
     fn parse(text: &str) -> Result<Self, String> {
         let mut parameters = Vec::new();
         for (line, number) in text.lines().map(str::trim).zip(1..) {
@@ -52,7 +53,7 @@ impl Parameters {
                 .map(|(name, value)| (name.trim(), value.trim()))
             {
                 None | Some(("", _)) => return Err(format!("line {number}: expected name=value")),
-                // a test must never switch a machine off
+                // refuse an action in the file, which could make a mere test switch the machine off
                 Some(("action" | "option", _)) => {
                     return Err(format!(
                         "line {number}: fleetd sets the action; remove the line"
@@ -77,9 +78,9 @@ impl Parameters {
     pub(super) fn redact(&self, output: &str) -> String {
         let secret = self.0.iter().filter(|(name, _)| !PUBLIC.contains(&&**name));
         let mut values: Vec<&str> = secret.map(|(_, value)| value.trim_matches('"')).collect();
-        // switches, such as lanplus=1
+        // do not hide one-character values, such as that of lanplus=1
         values.retain(|value| value.len() > 1);
-        // one value may contain another
+        // replace the longest first, because one value may contain another
         values.sort_by_key(|value| Reverse(value.len()));
         values
             .iter()

@@ -57,7 +57,7 @@ impl EventBatch {
         if events.is_empty() {
             return None;
         }
-        // events of machines come first: they are why units move
+        // put the events of machines first, because they explain why units move
         events.sort_by_key(|event| event.unit.is_some());
         if events.len() > MAX_UNSUMMARIZED {
             events = summarize(events);

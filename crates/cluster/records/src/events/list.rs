@@ -100,7 +100,7 @@ impl EventList {
             .into_iter()
             .map(|event| Range::key(event.key))
             .collect();
-        // at the current revision: records that have been deleted in the meantime are omitted
+        // read at the current revision: records that have been deleted in the meantime are omitted
         let (_, mut found) = self.registry.read_ranges(READING, 0, &ranges).await?;
         found.sort_unstable_by_key(KeyValue::mod_revision);
         let keyspace = &self.registry.keyspace;

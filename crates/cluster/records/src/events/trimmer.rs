@@ -42,7 +42,7 @@ impl EventTrimmer {
         if surplus == 0 {
             return Ok(0);
         }
-        // by revision: keys begin with the writer's time, and clocks may be wrong
+        // sort by revision: keys begin with the writer's time, and clocks may be wrong
         let oldest = GetOptions::new()
             .with_keys_only()
             .with_sort(SortTarget::Mod, SortOrder::Ascend)

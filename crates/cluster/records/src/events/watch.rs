@@ -44,10 +44,10 @@ impl EventWatch {
     fn new_records(&mut self, update: RangeUpdate) -> Vec<EventRecord> {
         let written = update.changes.into_iter().filter(|change| !change.deleted);
         let mut written = Vec::from_iter(written.map(|change| change.record));
-        // a snapshot also contains records that have been delivered
+        // drop the records that were delivered before, which a snapshot contains again
         written.retain(|record| record.mod_revision() > self.revision);
         written.sort_by_key(KeyValue::mod_revision);
-        // not the maximum: after a rollback of etcd the revision is lower
+        // take the revision even if it is lower, as it is after a rollback of etcd
         self.revision = update.revision;
         written
             .iter()

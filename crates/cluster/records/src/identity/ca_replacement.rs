@@ -103,7 +103,8 @@ impl Registry {
             .and_then(writes)
             .or_else([TxnOp::get(records.authority_key(), None)]);
         let response = self.etcd.txn("replacing the CA", txn).await?;
-        // the client repeats a request whose answer was lost
+        // an equal record counts as success, because the client repeats a request whose answer was
+        // lost
         let existing = txn_records(&response).first().and_then(decode);
         Ok(response.succeeded() || existing.as_ref() == Some(&new.authority))
     }
@@ -133,7 +134,7 @@ impl Registry {
         };
         let mut writes = vec![put(key, &advanced)];
         if phase == Phase::Finished {
-            // one may have been requested just before the replacement began
+            // delete all tokens: one may have been requested just before the replacement began
             writes.push(records.delete_tokens());
             let event = Event::new(EventKind::CaReplaced).with_reason(outcome);
             writes.extend(EventBatch::new(self, writer, vec![event]).map(|batch| batch.put(self)));

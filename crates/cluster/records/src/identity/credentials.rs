@@ -141,7 +141,7 @@ impl IdentityRecords {
     #[boxed::future]
     pub async fn put_credentials(&self, writes: &[CredentialWrite]) -> Result<(), Error> {
         let size = |write: &CredentialWrite| write.value.len();
-        // each takes two operations
+        // each credential takes two operations of the transaction
         for batch in batches(writes, MAX_TXN_OPS / 2, MAX_TXN_BYTES, size) {
             let puts = batch.iter().flat_map(|write| {
                 let value_key = self.credential_value_key(&write.name, &write.record.version);
@@ -189,7 +189,8 @@ impl IdentityRecords {
                 .and_then([value.clone(), put(key.clone(), &latest)]);
             self.etcd.txn(RESTORING, txn).await?;
         }
-        // a value without a record counts as unused, and may be deleted at any moment
+        // write value and record together: a value without a record counts as unused, and may be
+        // deleted at any moment
         let both = Txn::new()
             .when([
                 compare::absent(value_key.clone()),

@@ -109,7 +109,8 @@ impl IdentityRecords {
             .and_then([put(key.clone(), member)])
             .or_else([TxnOp::get(key, None)]);
         let response = self.etcd.txn("adding a member", txn).await?;
-        // the client repeats a request whose answer was lost
+        // an equal record counts as success, because the client repeats a request whose answer was
+        // lost
         let existing = txn_records(&response).first().and_then(decode);
         Ok(response.succeeded() || existing.as_ref() == Some(member))
     }

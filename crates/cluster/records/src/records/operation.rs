@@ -12,7 +12,8 @@ impl Record for Operation {
     const PREFIX: &'static str = "operation/";
     type Id = String;
 
-    /// A malformed record must count, since no other operation can get its number.
+    /// Decodes an operation. A malformed record counts as a cancelled operation, because its number
+    /// is taken.
     fn decode(value: &[u8]) -> Result<Self, DecodeError> {
         Ok(serde_json::from_slice(value).unwrap_or_else(|error| {
             let mut operation = Operation::default();

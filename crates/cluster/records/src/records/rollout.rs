@@ -12,7 +12,8 @@ impl Record for RolloutProgress {
     const PREFIX: &'static str = "rollout/";
     type Id = (UnitName, BaseRevision);
 
-    /// A malformed step changes no target. It must count: no other one can be based on its revision.
+    /// Decodes a step. A malformed step counts as an empty one, because no other step can be based
+    /// on its revision.
     fn decode(value: &[u8]) -> Result<Self, DecodeError> {
         Ok(serde_json::from_slice(value).unwrap_or_else(|error| {
             tracing::warn!(%error, "ignoring a malformed step of a rollout");

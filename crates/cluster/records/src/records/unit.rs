@@ -69,7 +69,7 @@ impl From<Unit> for UnitRecord {
                     hash: unit.hash,
                     time: unit.time,
                     author: unit.author.into(),
-                    // those of the present version are among the unit's
+                    // the unknown fields of the present version are stored with those of the unit
                     unknown_fields: UnknownFields::default(),
                 },
                 earlier: unit.history,

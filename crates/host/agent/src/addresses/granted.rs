@@ -31,7 +31,8 @@ pub(super) struct Problem {
 impl GrantedAddress {
     /// Returns a grant that ends with the machine's lease.
     pub(super) fn grant(&self) -> Grant {
-        // If this process is suspended between these lines, the grant ends too early, not too late.
+        // Read the clock first. If this process is suspended between these lines, the grant ends
+        // too early, not too late.
         let now = boot_time();
         let membership = &self.tenure.membership;
         let lease_end = *membership.renewals().borrow() + membership.ttl;

@@ -58,7 +58,8 @@ impl<'a> AddressService<'a> {
     /// Kills the process of an earlier release. A stop would remove the address and stop its units; this
     /// way, the kernel keeps the address until the next process takes it over. Returns whether it did.
     async fn end_outdated(&self, name: &UnitName) -> bool {
-        // units that wait for the start of the service would fail with it
+        // leave a service alone that is not active yet: units that wait for its start would fail
+        // with it
         let is_active = |status: Status| status.active_state() == ActiveState::Active;
         if !self.status(name).await.is_some_and(is_active) {
             return false;
@@ -83,7 +84,7 @@ impl<'a> AddressService<'a> {
             .is_some_and(|status| !status.is_up())
     }
 
-    /// None if systemd does not answer.
+    /// Reads the status of a service. None if systemd does not answer.
     async fn status(&self, name: &UnitName) -> Option<Status> {
         let status = self.systemd.status(std::slice::from_ref(name)).await;
         status.ok()?.remove(name)

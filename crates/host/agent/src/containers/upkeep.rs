@@ -16,7 +16,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 
 const COLLECTION_INTERVAL: Duration = Duration::from_secs(600);
 
-/// An image is pulled before the version that names it is stored.
+/// How old an unused image must be to be removed. An image is pulled before the version that names
+/// it is stored.
 const MIN_AGE: Duration = Duration::from_secs(3600);
 
 impl Agent {

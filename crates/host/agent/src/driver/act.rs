@@ -117,8 +117,8 @@ impl Driver {
             batch,
             starts,
         } = work;
-        // if the store is restored to a state before these changes while fleetd is down, the next
-        // agent must notice it
+        // save the revision first: if the store is restored to a state before these changes while
+        // fleetd is down, the next agent must notice it
         if (!stops.is_empty() || !batch.is_empty())
             && let Err(error) = self.agent.revision_file.save(&self.agent.registry)
         {
@@ -198,7 +198,8 @@ impl Driver {
         let is_new = |(unit, wait): &(&UnitName, &Wait)| self.waits.get(*unit) != Some(wait);
         for (unit, wait) in waits.iter().filter(is_new) {
             match wait {
-                // these concern all units at once, and usually for a moment
+                // log these waits only for debugging: they concern all units at once, and usually
+                // for a moment
                 Wait::Confirmation | Wait::OthersStopping => {
                     tracing::debug!(%unit, reason = %wait, "unit waits");
                 }

@@ -85,7 +85,7 @@ async fn acquire(
     results: UnboundedSender<TaskResult>,
 ) {
     let (name, assignment) = (&claim.name, assignment.as_ref());
-    // the driver may have ended
+    // ignore a failure: the driver may have ended
     let send = |observations| drop(results.send(TaskResult::Observed(observations)));
     let Subject::Address { address, .. } = &claim.subject else {
         let result = agent.fence.acquire(&claim, assignment, true).await;

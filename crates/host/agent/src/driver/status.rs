@@ -82,7 +82,7 @@ impl Driver {
     async fn observe_status(&mut self, status: Statuses, timed: &Statuses) {
         let systemd = self.agent.systemd();
         let versions = status.keys().filter_map(|name| self.machine.version(name));
-        // before the endings are read, which lets systemd forget the runs
+        // record the runs before the endings are read, because reading lets systemd forget the runs
         self.agent
             .runs
             .observe(systemd, &Vec::from_iter(versions.cloned()))
@@ -95,7 +95,8 @@ impl Driver {
         let mut endings = optional(ended.is_empty(), systemd.endings(&ended)).await;
         for (name, status) in status {
             let ending = endings.remove(&name);
-            // systemd may have forgotten it when the next agent asks
+            // note the ending in a file, because systemd may have forgotten it when the next agent
+            // asks
             if let Some(Err(error)) = ending
                 .as_ref()
                 .map(|ending| self.agent.files.mark_ended(&name, ending))
@@ -122,7 +123,7 @@ impl Driver {
         };
         let mut names = waiting(status);
         names.retain(|name| self.agent.files.has_port_in_use(name));
-        // a unit that has restarted meanwhile has the port itself
+        // read the status again: a unit that has restarted meanwhile has the port itself
         waiting(&self.read_status(&names).await)
     }
 

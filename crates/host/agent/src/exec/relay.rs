@@ -28,7 +28,8 @@ pub(super) async fn relay<F: Future<Output = Frame>>(
     let (queue, queued) = mpsc::unbounded_channel();
     let unread = AtomicUsize::new(0);
     let command = run(killed).shared();
-    // stays open after the loss of the client: a killed command must not take its input for complete
+    // keep the input open after the loss of the client: a killed command must not take its input
+    // for complete
     let mut input = pin!(write_input(streams.input, queued, &unread, &to_client));
     let output = async {
         let errors = streams
@@ -37,7 +38,8 @@ pub(super) async fn relay<F: Future<Output = Frame>>(
         let output = send_output(streams.output, Frame::Output, &to_client);
         let (last, (), _) = tokio::join!(command.clone(), output, OptionFuture::from(errors));
         let _ = to_client.send(last).await;
-        // closing a connection with unread input would discard the output that is on its way
+        // keep the connection open: closing it with unread input would discard the output that is
+        // on its way
         std::future::pending().await
     };
     let mut output = Box::pin(output);
@@ -68,7 +70,7 @@ async fn receive(
                     return;
                 }
                 has_ended = length == 0;
-                // the receiver outlives this function
+                // cannot fail: the receiver outlives this function
                 let _ = queue.send(bytes);
             }
             (Frame::Resize(size), Some(terminal)) => resize(terminal, size),
@@ -95,7 +97,8 @@ async fn write_input(
     std::future::pending().await
 }
 
-/// A terminal ends with an error instead of an empty read.
+/// Sends what arrives on a pipe, until it ends. An error counts as the end, because that is how a
+/// terminal ends.
 async fn send_output(mut pipe: pipe::Receiver, frame: fn(Vec<u8>) -> Frame, to: &Sender<Frame>) {
     let mut buffer = vec![0; MAX_FRAME_BYTES];
     while let Ok(length @ 1..) = pipe.read(&mut buffer).await {

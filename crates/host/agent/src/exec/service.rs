@@ -34,7 +34,8 @@ pub(super) struct Service<'a> {
 impl Service<'_> {
     /// Runs the command beside the unit's processes. `files` are its file and its drop-ins.
     pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> String {
-        // the shell reports a missing program to the client, and systemd only to the journal
+        // run the command through a shell, which reports a missing program to the client; systemd
+        // would only log it
         let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "sh"]);
         let commands = format!("ExecStart=-{shell} {}\n", self.command());
         self.text(files, execution, &commands)
@@ -111,8 +112,8 @@ impl Service<'_> {
         }
     }
 
-    /// With `-` before the command and `RemainAfterExit=`, systemd keeps the exit status, and no failed
-    /// unit remains.
+    /// Returns the unit file of the command's service. With `-` before the command and
+    /// `RemainAfterExit=`, systemd keeps the exit status, and no failed unit remains.
     fn text(&self, files: &[&UnitFile], execution: &Execution, commands: &str) -> String {
         let (unit, streams) = (self.unit, self.stream_options);
         let context = context(unit, files, execution);

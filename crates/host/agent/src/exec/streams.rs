@@ -45,7 +45,7 @@ fn open_pipes() -> io::Result<(Streams, CommandEnds)> {
     let files = [OwnedFd::from(stdin), stdout.into(), stderr.into()].map(File::from);
     let mut options = String::new();
     for (stream, file) in ["Input", "Output", "Error"].into_iter().zip(&files) {
-        // only a process that has the pipe can reach it in /proc
+        // the open mode is safe: only a process that has the pipe can reach it in /proc
         file.set_permissions(Permissions::from_mode(0o666))?;
         let (process, number) = (std::process::id(), file.as_raw_fd());
         options += &format!("Standard{stream}=file:/proc/{process}/fd/{number}\n");

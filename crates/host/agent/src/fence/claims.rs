@@ -23,7 +23,8 @@ impl Fence {
         let (tenure, has_token) = (self.claims.tenure()?, self.files.has_token(name));
         let (is_in_use, resource) = (is_running && has_token, Resource::Unit(name.clone()));
         let (membership, mut new_token) = (&tenure.membership, None);
-        // a unit that runs keeps its token, and its claim outlasts its assignment
+        // write the claim, unless the unit already runs under it: a running unit keeps its token,
+        // and keeps its claim even after it has lost its assignment
         if !(is_in_use && membership.has_claim(name).await.map_err(unanswered)?) {
             let written = self
                 .claims
@@ -35,7 +36,8 @@ impl Fence {
                     Err(Some(Wait::Claim(_)))
                 )
             {
-                // restored records name another machine; the planner stops the unit too
+                // let the guard stop the unit, because restored records give the claim to another
+                // machine; the planner will order a stop as well
                 let _ = self.guard.revoke(&resource, self.systemd.uptime());
             }
             new_token = Some(written?);

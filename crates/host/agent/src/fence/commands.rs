@@ -1,4 +1,5 @@
-//! The running commands of `fleetctl exec`. They have the rights of their units, and lose them with these.
+//! The running commands of `fleetctl exec`. A command shares the claim and the volumes of its unit,
+//! so it must end when the unit loses them.
 
 use std::sync::Arc;
 
@@ -11,7 +12,8 @@ use tokio::sync::watch;
 pub(crate) struct Commands(Mutex<Vec<(Arc<Version>, watch::Sender<()>)>>);
 
 impl Commands {
-    /// Adds a command. It must end when the result changes, and drop that after its last process.
+    /// Registers a command. The caller must end the command when the returned receiver changes, and
+    /// drop the receiver once the last process has exited.
     pub(crate) fn add(&self, unit: &Arc<Version>) -> watch::Receiver<()> {
         let ((sender, receiver), mut all) = (watch::channel(()), self.0.lock());
         all.retain(|(_, command)| !command.is_closed());

@@ -48,7 +48,8 @@ impl Fence {
         write: impl FnOnce() -> Result<(), Failure>,
     ) -> Result<(), Failure> {
         self.publish(&self.state.lock())?;
-        // the records have answered for this membership, which may not be the latest one
+        // also check the lease of the membership that made the claim, which may not be the latest
+        // membership
         time_left(membership)?;
         if self.guard.is_revoked(&resource) {
             return Err(Failure::transient(
@@ -82,7 +83,8 @@ impl Fence {
         if state.has_left {
             return Err(Failure::transient("this machine has left the cluster"));
         }
-        // in this order, a delay can only shorten the lease
+        // read the clock before the remaining time, so that a delay in between can only shorten the
+        // lease
         let now = self.systemd.uptime();
         let end = now + time_left(&self.claims.membership()?)?;
         self.guard
@@ -97,7 +99,7 @@ impl Fence {
         ))
     }
 
-    /// Starts the guard if it has something to guard, and replaces that of another release.
+    /// Starts the guard if it has something to guard, and restarts a guard of another release.
     pub(crate) async fn check_guard(&self) {
         if self.needs_guard(&mut self.state.lock())
             && let Err(failure) = self.start_guard().await
@@ -171,7 +173,7 @@ async fn publish_renewals(fence: Weak<Fence>, mut memberships: watch::Receiver<M
         }
         tokio::select! {
             Ok(()) = renewals.changed() => {}
-            // a machine that leaves keeps its last membership
+            // ignore a closed channel: a machine that is leaving keeps renewing its last membership
             Ok(()) = memberships.changed() => {}
             else => return,
         }

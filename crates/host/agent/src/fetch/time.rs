@@ -10,7 +10,7 @@ use model::files::files_version;
 use records::Registry;
 use unitfile::UnitName;
 
-/// A unit starts even if the store is down.
+/// The time limit for reading the records. A unit must start even if the store is down.
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// When the service of a unit got the files of a manifest; none if the records do not tell.
@@ -27,7 +27,7 @@ pub(super) async fn submitted(
 
 async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<u64> {
     let service = Rollout::service(unit);
-    // an instance that was added later has the time of its template
+    // include the template: an instance that was added later has the time of its template
     let names = Vec::from_iter(BTreeSet::from([unit.clone(), service.clone()]));
     let units = registry.placements(&names).await.ok()?.units;
     let histories = Vec::from_iter(units.values().filter_map(|unit| unit.versions.clone()));
@@ -52,7 +52,8 @@ async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<
     if earliest.is_some() {
         return earliest;
     }
-    // the record of a global unit changes when its rollout ends
+    // look at the rollout too, because the record of a global unit changes only when its rollout
+    // ends
     let mut rollouts = registry
         .rollouts(BTreeSet::from([service.clone()]))
         .await

@@ -41,7 +41,7 @@ impl Agent {
         if let Ok(links) = self.systemd.enable(names).await {
             return links;
         }
-        // one unit can make the call fail for all
+        // enable the units one by one, because one unit can make the call fail for all
         let mut all_links = Vec::new();
         for name in names {
             match self.systemd.enable(std::slice::from_ref(name)).await {

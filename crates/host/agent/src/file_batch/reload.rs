@@ -66,7 +66,7 @@ async fn needs_reload(
     if changed.is_empty() {
         return Ok(false);
     }
-    // usually none: this call is then the only one
+    // usually no changed unit is in memory, and no further call is needed
     let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
     Ok(!systemd.need_reload(&in_memory).await?.is_empty()
         || runs_without_file(systemd, &in_memory).await?

@@ -10,7 +10,7 @@ use crate::runs::RunObserver;
 use crate::templates::remove_template;
 use crate::unit_files::UnitFiles;
 
-/// `removals` has each unit with whether others refer to it.
+/// Removes the files of units. `removals` has each unit with whether others refer to it.
 pub(super) async fn remove_files(
     systemd: &dyn Systemd,
     files: &UnitFiles,
@@ -72,7 +72,7 @@ async fn remove_links(systemd: &dyn Systemd, names: &[UnitName]) {
     if systemd.disable(names).await.is_ok() {
         return;
     }
-    // one unit can make the call fail for all
+    // disable the units one by one, because one unit can make the call fail for all
     for name in names {
         if let Err(error) = systemd.disable(std::slice::from_ref(name)).await {
             tracing::warn!(unit = %name, error = %with_causes(&error), "cannot remove links");

@@ -72,7 +72,8 @@ impl Agent {
             match written {
                 Ok(_) => results.set_change(name, FileChange::Written { install_problem }),
                 Err(failure) => {
-                    // otherwise a unit with this name is not fleetd's to stop or remove
+                    // only for a managed unit: any other unit with this name is not fleetd's to
+                    // stop or remove
                     if self.files.is_managed(name) {
                         results.set_change(name, FileChange::Uncertain);
                     }
@@ -135,7 +136,8 @@ fn write_file(
 ) -> Result<bool, Failure> {
     let name = &version.spec.names.record;
     tracing::info!(unit = %name, hash = %version.hash, "writing unit file");
-    // if this process ends before the unit is started, the next agent must not take it for started
+    // remove the mark first: if this process ends before the unit is started, the next agent must
+    // not take it for started
     if !keeps_running {
         files.remove_launch_mark(name)?;
     }

@@ -84,7 +84,7 @@ impl<'a> CommandRunner<'a> {
     pub(super) async fn close(&mut self) {
         self.connection = None;
         if let Some(socket) = self.socket.take() {
-            // the next start removes it otherwise
+            // ignore a failure: the next start removes the socket
             let _ = fs::remove_file(socket);
         }
         let Some(service) = &self.service else {
@@ -105,7 +105,8 @@ impl<'a> CommandRunner<'a> {
         let service = files.check_service_name(unit);
         let service =
             service.ok_or_else(|| format!("the name fleet-health-{unit} is too long or in use"))?;
-        // an earlier agent may have left it, and systemd reads the file of a stopped service again
+        // stop the service first: an earlier agent may have left it, and systemd reads the file of
+        // a stopped service again
         self.service = Some(service.clone());
         self.close().await;
         self.service = Some(service.clone());

@@ -40,7 +40,7 @@ fn answering_rival(unit: &UnitName, rivals: &[UnitNames], owners: &[PathBuf]) ->
 
 /// Returns the directories of the cgroups that listen at `peer`; none if that cannot be known.
 fn owners(peer: SocketAddr) -> Option<Vec<PathBuf>> {
-    // only an address of this machine can be bound
+    // test whether the peer is local: only an address of this machine can be bound
     UdpSocket::bind((peer.ip(), 0)).ok()?;
     let ids = listening_cgroups(peer).ok()?;
     let roots = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"].map(Path::new);
@@ -49,7 +49,7 @@ fn owners(peer: SocketAddr) -> Option<Vec<PathBuf>> {
         .find(|root| root.join("cgroup.procs").exists())?;
     let (mut owners, mut unvisited) = (Vec::new(), vec![root.to_path_buf()]);
     while let Some(cgroup) = unvisited.pop() {
-        // a cgroup may be removed at any time
+        // ignore errors: a cgroup may be removed at any time
         let entries = os::file::entries(&cgroup);
         let children = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
         unvisited.extend(children.map(|entry| entry.path()));

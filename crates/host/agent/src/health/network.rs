@@ -123,7 +123,8 @@ fn tls_connector() -> Result<TlsConnector, rustls::Error> {
     Ok(Arc::new(config).into())
 }
 
-/// `localhost` needs no resolver, which would take a thread and read files for each check.
+/// Resolves the address of a check. `localhost` needs no resolver, which would take a thread and
+/// read files for each check.
 async fn resolve(address: &ProbeAddress) -> io::Result<Vec<SocketAddr>> {
     let ProbeAddress { host, port, .. } = address;
     if host.eq_ignore_ascii_case("localhost") {
@@ -150,7 +151,7 @@ async fn exchange(
         judge(response).await
     };
     let connection = async {
-        // the request gets its errors
+        // ignore errors of the connection: the request reports them
         let _ = connection.await;
         std::future::pending().await
     };

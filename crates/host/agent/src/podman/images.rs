@@ -64,7 +64,7 @@ impl Podman {
         self.state_directory.join("pulled")
     }
 
-    /// No name of an image has a `+`.
+    /// The file that lists an image. Slashes become `+`, which no image name contains.
     fn entry(&self, reference: &str) -> PathBuf {
         self.list().join(reference.replace('/', "+"))
     }

@@ -30,7 +30,7 @@ pub(super) async fn run(
     arguments: &[&str],
     limit: Duration,
 ) -> io::Result<Ended> {
-    // the service may have the search path of a unit
+    // use the full path, because the service may have the search path of a unit
     let podman = find("podman")?.display().to_string();
     let line = [&[podman.as_str()], arguments].concat();
     let mut process = service("systemd-run", description, properties, &line).start()?;

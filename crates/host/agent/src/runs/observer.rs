@@ -60,7 +60,7 @@ impl RunObserver {
                     self.report(job, RunUpdate::Latest(run));
                 }
             }
-            // all units count as changed when systemd is back
+            // only log the error: all units count as changed when systemd is back
             Err(error) => tracing::debug!(error = %with_causes(&error), "cannot read runs of jobs"),
         }
     }
@@ -83,7 +83,7 @@ impl RunObserver {
         if spec.has_shared_stamp()
             && let Some(stamp) = systemd.timer_stamps().and_then(|stamps| stamps.get(timer))
         {
-            // rounded down, the stamp could precede the time at which the timer was due
+            // round up, or the stamp could precede the time at which the timer was due
             self.report(
                 timer,
                 RunUpdate::TimerStamp(unix_millis(stamp).saturating_add(1)),

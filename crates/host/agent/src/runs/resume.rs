@@ -46,7 +46,7 @@ pub(crate) async fn resume(
         if name.unit_type() == UnitType::Timer {
             let stamp = logs.filter_map(|log| log.timer_stamp).max();
             let time = stamp.and_then(|stamp| UNIX_EPOCH.checked_add(Duration::from_millis(stamp)));
-            // the timer starts all the same, and misses one run at most
+            // tolerate a failure: the timer starts all the same, and misses one run at most
             if let Some((stamps, time)) = stamps.as_ref().zip(time)
                 && let Err(error) = stamps.advance(&name, time)
             {

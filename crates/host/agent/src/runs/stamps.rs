@@ -29,7 +29,7 @@ pub(super) async fn remove_leftovers(
     Ok(())
 }
 
-/// A failure is only logged: the timer starts all the same.
+/// Removes the time of a timer's last run. A failure is only logged: the timer starts all the same.
 pub(crate) fn remove_stamp(stamps: &TimerStamps, timer: &UnitName) {
     if let Err(error) = stamps.remove(timer) {
         tracing::warn!(unit = %timer, %error, "cannot remove the time of the timer's last run");

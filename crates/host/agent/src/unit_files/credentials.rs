@@ -193,8 +193,8 @@ impl UnitFiles {
 
     fn remove_credential_values(&self, name: &UnitName) -> Result<(), FileError> {
         let directory = self.credential_directory(name);
-        // an earlier version of fleetd had its copies in /run/credstore, where a directory prevents
-        // the start of units with ImportCredential=
+        // also clean up /run/credstore, where an earlier fleetd kept its copies: a directory there
+        // prevents the start of units with ImportCredential=
         let runtime_directory = self.directories.credentials.ancestors().nth(2);
         let earlier =
             runtime_directory.map(|directory| directory.join("credstore").join(name.as_str()));

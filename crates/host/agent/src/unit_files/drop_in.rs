@@ -44,7 +44,8 @@ impl UnitFiles {
         fs::File::open(&self.directories.runtime_units)?.set_modified(SystemTime::now())
     }
 
-    /// Also removes the directory if it becomes empty. Returns whether the file existed.
+    /// Removes a drop-in, and its directory if that becomes empty. Returns whether the file
+    /// existed.
     pub(super) fn remove_drop_in(
         &self,
         unit: &UnitName,

@@ -41,7 +41,7 @@ impl UnitFiles {
             }
         }
         for name in self.units_with_fence_drop_in()? {
-            // a claimed unit stays fenced, whatever has become of its file
+            // keep the drop-in of a claimed unit, whatever has become of its unit file
             if !fenced.contains(&name) && !self.has_token(&name) {
                 self.remove_fence(&name)?;
                 must_reload = true;
@@ -118,8 +118,9 @@ impl UnitFiles {
         write_if_changed(&directory.join(SERVICE), &text)
     }
 
-    /// The stop timeout in the unit file determines how long other machines wait. The drop-in
-    /// repeats it, so that no other drop-in can extend it.
+    /// Returns the text of a fenced unit's drop-in. The stop timeout in the unit file determines
+    /// how long other machines wait. The drop-in repeats it, so that no other drop-in can extend
+    /// it.
     fn drop_in(&self, name: &UnitName, file: &UnitFile) -> String {
         let token = escape_specifiers(&self.drop_in_path(name, TOKEN));
         let timeout = stop_timeout(file).unwrap_or(DEFAULT_STOP_TIMEOUT).as_secs();
@@ -131,7 +132,8 @@ impl UnitFiles {
             None if model::quadlet::QuadletName::of(file).is_some() => "mixed",
             _ => "control-group",
         };
-        // the guard skips the stop commands, and podman then fails once to remove the container
+        // remove a leftover container before each start: a kill by the guard skips the stop
+        // commands, and podman's first attempt to remove the container then fails
         let cleanup = Quadlet::of(file).map(|container| {
             let (arguments, name) = (
                 container.values("GlobalArgs").join(" "),

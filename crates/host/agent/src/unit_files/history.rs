@@ -103,7 +103,7 @@ impl UnitHistory {
         let (history, now) = (self.0.lock(), now());
         let mut periods =
             names(name).flat_map(|name| history.units.get(&name).cloned().unwrap_or_default());
-        // the clock may have been set back
+        // cap the beginning at the present, because the clock may have been set back
         periods.any(|period| {
             period.from.min(now) <= time.as_secs()
                 && period.until.is_none_or(|until| time.as_secs() <= until)
@@ -161,7 +161,7 @@ impl History {
             .create(true)
             .open(&self.file);
         let line = format!("{sign} {} {name}\n", now());
-        // the next start of fleetd completes the file
+        // only log the error: the next start of fleetd completes the file
         if let Err(error) = file.and_then(|mut file| file.write_all(line.as_bytes())) {
             tracing::debug!(%error, "cannot save which units the machine has had");
         }

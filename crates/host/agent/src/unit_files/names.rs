@@ -27,8 +27,8 @@ use super::{Credentials, FileError, UnitFiles, escape_specifiers};
 const DROP_IN_NAME: &str = "zz-fleet-names.conf";
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 
-/// With nss-resolve, the C library ignores resolv.conf. It would ask systemd-resolved at a socket in this
-/// directory, and get the names of no namespace.
+/// Hides systemd-resolved from a service. With nss-resolve, the C library ignores resolv.conf. It
+/// would ask systemd-resolved at a socket in this directory, and get the names of no namespace.
 const WITHOUT_RESOLVED: &str = "TemporaryFileSystem=/run/systemd/resolve:ro\n";
 
 /// For how long the instances of a version share one search of the machine's configuration.
@@ -144,7 +144,7 @@ fn service_options(view: &UnitView) -> String {
     )
 }
 
-/// podman writes the resolv.conf of a container.
+/// The options that pass the DNS settings to podman, which writes the resolv.conf of a container.
 fn container_options(view: &UnitView) -> String {
     let file = escape_specifiers(&view.podman_environment);
     format!("EnvironmentFile=-{file}\n")

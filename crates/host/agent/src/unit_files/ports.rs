@@ -137,7 +137,8 @@ fn choose(unit: &UnitName, name: &str, taken: &[u16]) -> io::Result<u16> {
     })
 }
 
-/// `Port=` names no protocol, and the machine may lack IPv6.
+/// Whether a port is taken for TCP or UDP, on IPv4 or IPv6. `Port=` names no protocol, and the
+/// machine may lack IPv6.
 fn is_in_use(port: u16) -> bool {
     let is_refused = |error: io::Error| error.kind() == ErrorKind::AddrInUse;
     let any: [IpAddr; 2] = [Ipv4Addr::UNSPECIFIED.into(), Ipv6Addr::UNSPECIFIED.into()];

@@ -65,7 +65,7 @@ impl UnitFiles {
         if self.copies().exists() {
             candidates = names_in(&self.copies())?;
         }
-        // an earlier version of fleetd made no copies
+        // also look at the marks, because an earlier version of fleetd made no copies
         candidates.extend(names_in(&self.directories.marks)?);
         for name in candidates.difference(&known) {
             match self.lost_receipt(name) {

@@ -25,10 +25,10 @@ impl UnitFiles {
             let tree = escape_specifiers(&self.trees.tree(manifest).path);
             format!("TemporaryFileSystem={root}:ro\nBindReadOnlyPaths={tree}:{root}/%N\n")
         } else if shares_mounts(version) || version.spec.requirements.is_quadlet {
-            // the commands of podman must see each other's mounts
+            // add no mount options: the commands of podman must see each other's mounts
             String::new()
         } else {
-            // not the link itself: the unit must see when it is switched
+            // protect the directory, not the link itself: the unit must see when it is switched
             format!("ReadOnlyPaths=-{root}\n")
         };
         let drop_in = format!("# written by fleetd because of Files=\n[Service]\n{options}");

@@ -137,7 +137,7 @@ impl Trees {
 
     /// Removes the links of a unit, if it has any.
     pub(super) fn unlink(&self, unit: &UnitName) -> Result<(), FileError> {
-        // a timer or socket has the name of its service
+        // only services count: a timer or socket has the name of its service
         if unit.unit_type() != UnitType::Service {
             return Ok(());
         }

@@ -15,8 +15,8 @@ use crate::Volumes;
 use crate::progress::Progress;
 use crate::task::{Location, Repository, ResticTask, Snapshot};
 
-/// Restored records may not know where the latest backups are. A cluster up to this size asks all
-/// machines.
+/// Up to this number of machines, all of them are searched for backups, because restored records
+/// may not know where the latest backups are.
 const MAX_SEARCHED_MACHINES: usize = 8;
 
 /// The backups of a unit.
@@ -33,7 +33,7 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// The oldest first.
+    /// Lists the complete backups with their repositories, the oldest first.
     fn entries(&self) -> Vec<(&Snapshot, &Repository)> {
         let all = self
             .repositories
@@ -51,12 +51,14 @@ impl Catalog {
             .collect()
     }
 
-    /// An empty `id` stands for the latest backup that no undo has rejected, which must then be known.
+    /// Finds a backup by a prefix of its ID. An empty `id` selects the latest backup that no undo
+    /// has rejected, and fails if that backup cannot be determined.
     pub(super) fn select(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
         self.select_after(id, &self.deployments)
     }
 
-    /// An empty `id` stands for the very latest backup.
+    /// Like [`select`](Self::select), but an empty `id` selects the latest backup even if an undo
+    /// has rejected it.
     pub(super) fn select_to_verify(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
         self.select_after(id, &[])
     }
@@ -66,7 +68,8 @@ impl Catalog {
         if let Some(problem) = self.problems.first() {
             bail!("{problem}");
         }
-        // beside the backups of another cluster, an operator names it
+        // if backups of another cluster make the choice ambiguous, select by the recorded ID, as an
+        // operator would
         let found = self
             .select_to_verify("")
             .or_else(|_| self.select_to_verify(&self.record.history.latest));
@@ -209,7 +212,7 @@ impl Volumes {
             deployments,
             problems,
         };
-        // without any backup, the problem is the request's error
+        // warn only if backups were found; otherwise the problem becomes the error of the request
         if !catalog.entries().is_empty() {
             for problem in &catalog.problems {
                 progress.say(format!("WARNING: {problem}")).await;

@@ -78,7 +78,7 @@ struct Inputs {
     latest: (String, u64),
     target: BackupTarget,
     online_keepers: Vec<MachineId>,
-    /// The machines of which one must find a backup at the target too.
+    /// Other machines, at least one of which must also find the backup at the target.
     peers: Vec<MachineId>,
 }
 
@@ -175,7 +175,8 @@ impl Volumes {
         units
     }
 
-    /// A failure stands until a check passes.
+    /// Removes the condition of a unit's backup if it says that the check has passed. A failure
+    /// stands until a check passes.
     fn withdraw_success(&self, unit: &UnitName) {
         let (own, subject) = (
             self.registry.own_conditions(),
@@ -211,7 +212,7 @@ impl Volumes {
             self.withdraw_success(unit);
         }
         let (mut result, now) = (record.check.clone(), Instant::now());
-        // after an error, the next round starts over
+        // take the state out, so that the next round starts over after an error
         let mut last = checked.take().unwrap_or_else(|| Checked {
             inputs: inputs.clone(),
             searched: now,
@@ -227,7 +228,7 @@ impl Volumes {
             .and_then(|running| running.reports.try_recv().ok());
         last.inspection.take_if(|_| inspected.is_some());
         match inspected.map(|reports| reports.map(|mut all| all.pop())) {
-            // restic names another file each time
+            // keep the first report of damage, because restic names another file each time
             Some(Ok(Some(Report::Damage(error)))) => _ = result.damage.get_or_insert(error),
             Some(Ok(_)) => result.damage = None,
             Some(Err(_)) => last.expires = now + ROUND_INTERVAL,
@@ -246,7 +247,8 @@ impl Volumes {
                 Err(reason) => {
                     (last.inspection, last.to_inspect) = (None, None);
                     result.missing = Some(reason);
-                    // a removal deletes the backup before it changes the record
+                    // wait for a removal in progress, which deletes the backup before it changes
+                    // the record
                     drop(self.lock([Lock::Packs(unit.clone())]).await);
                 }
             }
@@ -267,7 +269,8 @@ impl Volumes {
         Ok(())
     }
 
-    /// Also returns the registrations of the machines that keep backups of the unit.
+    /// Reads the inputs of a check, and the registrations of the machines that keep backups of the
+    /// unit.
     async fn read_inputs(&self, record: &BackupRecord) -> Result<(Inputs, Cluster)> {
         let cluster = self.cluster.as_ref().filter(|_| record.keeper().is_none());
         let mut peers = cluster.map_or_else(Vec::new, |cluster| {
@@ -315,7 +318,8 @@ impl Volumes {
         let progress = Progress::default();
         let search = async {
             if !record.outside && record.machines.is_empty() {
-                // a restore has found the backup of a lost cluster, and has not noted where
+                // search everywhere: a restore has found the backup of a lost cluster without
+                // recording its place
                 return self.catalog(unit, &progress).await;
             }
             Ok(self

@@ -10,7 +10,8 @@ use volume_plan::backups::Position;
 use crate::Volumes;
 use crate::task::{Report, Repository, ResticTask};
 
-/// Runs `$0` so that a failure anywhere in a pipeline counts, as in `pg_dump | gzip`. Debian's sh cannot.
+/// Runs `$0` so that a failure anywhere in a pipeline counts, as in `pg_dump | gzip`. It prefers
+/// bash, because Debian's sh may lack `pipefail`.
 const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefail -c "$0"; (set -o pipefail) 2>/dev/null && set -o pipefail; set -e; eval "$0""#;
 
 /// Runs the script `$0` with `$1`, and prints `$2` after its success. systemd counts an end by SIGTERM or
@@ -18,7 +19,7 @@ const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefa
 const WITH_TRAILER: &str = r#"/bin/sh -c "$0" "$1" && printf %s "$2""#;
 
 impl Volumes {
-    /// Returns the ID of a snapshot with the whole output.
+    /// Runs the dump command, and returns the ID of the snapshot that has its whole output.
     pub(super) async fn store_dump(
         &self,
         unit: &UnitName,
@@ -52,7 +53,7 @@ impl Volumes {
             .clone()
             .exec(unit.clone(), start, received, sent)
             .await?;
-        // the end of its input; without the sender, the command would be killed
+        // close the command's input with an empty frame; dropping the sender would kill the command
         input.send(Frame::Input(Vec::new())).await.ok();
         let (mut last_message, mut is_empty) = (String::new(), true);
         // the last bytes, which may be the trailer
@@ -60,7 +61,8 @@ impl Volumes {
         let problem = loop {
             let frame = tokio::select! {
                 frame = output.recv() => frame.context("VolumeDump= was cut off")?,
-                // the task prints nothing before the end of its input
+                // early output means that restic has failed: the task prints nothing before the end
+                // of its input
                 _ = restic.output.fill_buf() => return restic.reports().await.and(Err(anyhow!("restic has ended"))),
             };
             match frame {

@@ -85,7 +85,7 @@ impl Volumes {
             );
             selected.push(backup);
         }
-        // the earlier passes of a backup have its data too
+        // also select the earlier passes of a backup, which contain its data too
         let is_selected = |snapshot: &&Snapshot| {
             let is_numbered_pass = !snapshot.is_complete && snapshot.backup.position.number > 0;
             selected.iter().any(|backup| {
@@ -128,7 +128,7 @@ impl Volumes {
         self.update_backup_record(unit, None, note).await
     }
 
-    /// Does the same for the last unit of a volume that is about to be deleted.
+    /// Exempts the backups of a volume's last unit from expiry, before the volume is deleted.
     pub(crate) async fn keep_backups_of(
         &self,
         name: &VolumeName,

@@ -52,7 +52,8 @@ impl Volumes {
         };
         let mut key = read(BACKUP_KEY).await?;
         if key.is_none() {
-            // only the first of several machines succeeds
+            // create a key and read it back: if several machines try at once, only the first
+            // succeeds
             let new = crate::random_text(20)?;
             source
                 .restore(&credential(BACKUP_KEY), new.as_bytes())
@@ -85,7 +86,8 @@ impl Volumes {
         repository.listing(ResticTask::Open).await.map(drop)
     }
 
-    /// Without a target, that is another machine: in another zone, and the same as before.
+    /// Chooses the repository for a new backup: the target, or else another machine. It prefers a
+    /// machine in another zone, and then the machine of the previous backup.
     pub(super) async fn repository_for_backup(
         &self,
         unit: &UnitName,
@@ -141,7 +143,8 @@ impl Volumes {
     }
 }
 
-/// Stands for a target in the records. Its location may contain a password, so the key is hashed too.
+/// Returns the hash that identifies a target in the records. The key is part of the input, so that
+/// a password in the location cannot be guessed from the hash.
 pub(super) fn hash_of(target: &BackupTarget) -> String {
     match target.repository.trim_end_matches('/') {
         "" => String::new(),
@@ -160,7 +163,7 @@ pub(super) fn outside(target: &BackupTarget) -> Option<Location> {
 
 pub(super) fn repository(location: Location, name: &str, target: &BackupTarget) -> Repository {
     Repository {
-        // a target refuses a wrong key
+        // only repositories on machines need former keys: a target is not accepted with a wrong key
         former_keys: match location {
             Location::Outside(_) => Vec::new(),
             Location::Here | Location::Machine(_) => target.former_keys.clone(),

@@ -20,13 +20,14 @@ use crate::task::{Report, ResticTask, Snapshot};
 use crate::{Volumes, unix_time};
 
 impl Volumes {
-    /// Checks that a backup is within reach, and returns it for people.
+    /// Checks that a backup is within reach, and returns its description.
     pub(crate) async fn find_backup(&self, unit: &UnitName, id: &str) -> Result<String> {
         let catalog = self.catalog(unit, &Progress::default()).await?;
         Ok(describe(catalog.select(id)?.0))
     }
 
-    /// Gives `unit` a backup of the unit `from`. `is_wanted` has the last word, after the fetch.
+    /// Gives `unit` a backup of the unit `from`. After the fetch, `is_wanted` can still call the
+    /// restore off.
     pub(crate) async fn restore(
         &self,
         unit: &UnitName,
@@ -109,7 +110,7 @@ impl Volumes {
         while let Some(Report::Progress(text)) = running.next_report().await? {
             progress.say(text).await;
         }
-        // a slow client must not delay a restore
+        // release the lock before the download, so that a slow client does not delay a restore
         drop(backups);
         loop {
             let bytes = running.output.fill_buf().await?;
@@ -173,7 +174,8 @@ impl Volumes {
     }
 }
 
-/// A unit that does not exist yet gets the volumes that its backup names, so that it never runs empty.
+/// Describes the volumes of a unit that does not exist yet, as its backup names them. They can then
+/// be restored before the unit first runs.
 fn future_subject(cluster: &Cluster, unit: &UnitName, snapshot: &Snapshot) -> Result<Subject> {
     let first = snapshot.contents.first().context(
         "the unit does not exist, and a backup of 1.3.0 does not name its volumes; submit or apply the unit first",

@@ -22,10 +22,11 @@ use crate::{Volumes, unix_time};
 /// The longest pause after a failure, and between two looks at a record.
 const RETRY_DELAY: Duration = Duration::from_secs(600);
 
-/// The clock may be set, so no sleep is longer.
+/// The longest single sleep. It is short so that a change of the clock is noticed.
 const MAX_SLEEP: Duration = Duration::from_secs(5);
 
-/// The machine runs one job at a time, but a job that hangs delays the others only for so long.
+/// How long a job waits for its turn. The machine runs one job at a time, but a job that hangs must
+/// not block the others.
 const MAX_QUEUE_TIME: Duration = Duration::from_secs(60);
 
 const ANALYZE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -100,7 +101,7 @@ impl Volumes {
         }
     }
 
-    /// Returns when to look again; none without a schedule.
+    /// Runs a job if it is due. Returns when to look again, or `None` if the job has no schedule.
     async fn run_if_due(&self, unit: &UnitName, job: Job) -> Result<Option<u64>> {
         let Some(subject) = self
             .held_subjects()
@@ -181,7 +182,8 @@ pub(super) async fn next_time(schedule: &[String]) -> Result<u64> {
     })
 }
 
-/// systemd omits the line in UTC if the machine's zone equals UTC, whatever the zone is called.
+/// Parses the next time from the output of `systemd-analyze calendar`. systemd omits the line in
+/// UTC if the machine's zone equals UTC, whatever the zone is called.
 fn next_elapse(output: &str) -> Option<u64> {
     let value = |label| {
         output

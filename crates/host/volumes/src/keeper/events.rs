@@ -34,7 +34,7 @@ pub(super) fn of_claim(
         (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
             let lease = volumes.membership().ok()?.ttl;
             let age = replica.map(|replica| {
-                // the holder has not written while it was down, or without a majority
+                // bound the loss: the holder wrote nothing while it was down or without a majority
                 let loss = replica.loss.map_or(Duration::MAX, |loss| {
                     loss + LossMeter::detection_time(lease)
                 });

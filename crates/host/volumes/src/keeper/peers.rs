@@ -14,7 +14,7 @@ use volume_plan::{ReplicaNeeds, Succession, size_to_grow_to};
 
 use crate::{Volumes, unix_time};
 
-/// How often a machine looks that may have to take over.
+/// How often a machine reads the records while it may have to take over.
 const WAITING_INTERVAL: Duration = Duration::from_millis(500);
 
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -38,7 +38,8 @@ pub(super) struct Peers {
     looked_for: Option<(i64, Option<VolumeMode>, Option<Question>)>,
     next_look: Option<Instant>,
     failing_since: BTreeMap<MachineId, Instant>,
-    /// When the latest search found no better machines for replicas that were settled otherwise.
+    /// When a search last found no better machines, although a replica is on a machine that could
+    /// not run the units.
     searched_in_vain: Option<Instant>,
 }
 
@@ -63,7 +64,8 @@ enum Question {
 }
 
 impl Findings {
-    /// A copy continues while the store does not answer. All else needs the present records.
+    /// Returns the findings that stay valid without current records. Only an online holder does, so
+    /// that a copy continues while the store does not answer.
     fn outdated(&self) -> Findings {
         match self.succession {
             Succession::HolderOnline => Findings {
@@ -76,7 +78,7 @@ impl Findings {
 }
 
 impl Peers {
-    /// What holds together with this version of the record.
+    /// Returns the findings that are valid for this revision of the record.
     pub(super) fn findings(&self, record: Option<&VolumeRecord>) -> Findings {
         if record.map(|record| record.revision) == self.looked_for.map(|(revision, ..)| revision) {
             self.findings.clone()
@@ -156,7 +158,7 @@ impl Peers {
             }
         };
         if cluster.volumes.all.get(name).map(|stored| stored.revision) != Some(record.revision) {
-            // the watch is about to bring the new record
+            // decide nothing: the watch is about to bring the new record
             return Ok(None);
         }
         self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
@@ -242,7 +244,8 @@ impl Peers {
         Ok(chosen)
     }
 
-    /// Reads only the records of the replicas' machines. False for a while after a search in vain.
+    /// Whether a replica is on a machine that could not run the units. Reads only the records of
+    /// those machines. Returns false for a while after a search has found no better machine.
     async fn has_unable_replica(
         &self,
         volumes: &Volumes,

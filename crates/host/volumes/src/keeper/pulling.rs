@@ -26,7 +26,7 @@ pub(super) struct Pulling {
     /// The generation of which a snapshot has last begun to arrive, and whether room was made for it.
     receiving: Option<(u64, bool)>,
     loss: LossMeter,
-    /// The beginning of the times of `loss`.
+    /// The instant from which the times in `loss` are measured.
     epoch: Instant,
     /// When the holder last sent or confirmed a snapshot.
     heard_at: Option<Instant>,
@@ -173,8 +173,8 @@ impl Pulling {
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
             Ok(Some(Report::Receiving)) => {
-                // after a restore, the end of the previous session says nothing about the long copy that
-                // follows; a mere repetition keeps its problem
+                // clear the problem when a new kind of attempt begins, as after a restore, because
+                // it says nothing about the long copy that follows; a mere retry keeps its problem
                 let attempt = Some((pull.generation, pull.may_drop));
                 if self.receiving < attempt {
                     self.receiving = attempt;
@@ -210,7 +210,8 @@ impl Pulling {
         (pull, Ok(has_data))
     }
 
-    /// A new task knows only when a snapshot was taken, and not for how long nothing was written after it.
+    /// Records the state of the replica. For an unchanged snapshot it keeps the later
+    /// `complete_until`, because a new task knows only when the snapshot was taken.
     fn note_replica(&mut self, mut replica: Replica, is_from_holder: bool) {
         if is_from_holder
             || self
@@ -218,7 +219,8 @@ impl Pulling {
                 .as_ref()
                 .is_none_or(|known| known.state().is_none())
         {
-            // a snapshot from the future shows that the clock was set back, and may be of any age
+            // use the absolute difference: a snapshot from the future shows that the clock was set
+            // back, and may be of any age
             let age = crate::unix_time().abs_diff(replica.complete_until);
             self.loss.note_news(age, self.epoch.elapsed());
         }
@@ -232,7 +234,8 @@ impl Pulling {
         self.replica = Some(replica);
     }
 
-    /// When the holder has been silent for too long, unless that has happened.
+    /// When the replica stops counting as current if the holder stays silent. `None` if that has
+    /// already happened.
     pub(super) fn next_check(&self) -> Option<Instant> {
         self.heard_at.map(|time| time + CONFIRMATION_TIME)
     }

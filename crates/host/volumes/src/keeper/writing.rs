@@ -9,15 +9,16 @@ use crate::machine::Shared;
 use crate::task::{Report, Task};
 
 impl Keeper {
-    /// See [`Situation::is_open`](volume_plan::Situation::is_open). The permit goes before a directory is
-    /// closed, so it shows that an earlier fleetd has left the directory open.
+    /// See [`Situation::is_open`](volume_plan::Situation::is_open). The permit is removed before a
+    /// directory is closed, so an existing permit shows that an earlier fleetd has left the
+    /// directory open.
     pub(super) fn is_open(&self) -> bool {
         self.volumes.fence.guards_volume(&self.name)
             && (self.has_opened || Shared::is_permitted(&self.name))
     }
 
-    /// Puts the directory under the guard. The watch may lack a failover that followed the previous lease,
-    /// so this asks the store.
+    /// Puts the directory under the guard. It first asks the store who the holder is, because the
+    /// watch may not have delivered a failover since the previous lease.
     pub(super) async fn put_under_guard(&mut self) -> Result<()> {
         self.has_opened = false;
         let (volumes, name) = (&self.volumes, &self.name);

@@ -38,7 +38,8 @@ pub(crate) enum ResticTask {
     Complete(String),
     /// Deletes these snapshots.
     Forget(Vec<String>),
-    /// Frees the space of deleted snapshots, but for this percentage of the repository.
+    /// Frees the space of deleted snapshots, leaving at most this percentage of the repository
+    /// unused.
     Prune(u8),
     /// Fails if the repository lacks this snapshot.
     Find(String),
@@ -82,11 +83,13 @@ pub(super) fn carry_out(repository: &Repository, task: ResticTask) -> Result<()>
 }
 
 fn check(repository: &Repository) -> Result<()> {
-    // The machine's cache would hide damage, and a lock would make backups fail.
+    // Check without the machine's cache, which would hide damage, and without a lock, which would
+    // make backups fail.
     let attempt = || repository.run(&["check", "--no-lock", "--quiet"]).err();
     let before = repository.list()?;
     let mut error = attempt();
-    // A repository that is out of reach is not damaged, and a snapshot may have expired meanwhile.
+    // List again before reporting damage: the repository may just be out of reach, or a snapshot
+    // may have expired during the check.
     if error.is_some() && Some(repository.list()?.context("the repository is gone")?) != before {
         error = attempt();
     }

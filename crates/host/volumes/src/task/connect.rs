@@ -16,7 +16,8 @@ use crate::protocol::{Reading, Session, socket_path};
 /// Names the session of `fleetd volume connect`.
 const VARIABLE: &str = "FLEET_SESSION";
 
-/// A pipe of the default size holds only one write of SFTP, which then wakes each process on its way.
+/// The size to which pipes are enlarged. A pipe of the default size holds only one write of SFTP,
+/// which then wakes each process on its way.
 const PIPE_BYTES: usize = 1 << 20;
 
 /// An open session.
@@ -62,7 +63,7 @@ pub(super) fn relay(arguments: &[String]) -> Result<()> {
     os::file::widen_pipe(io::stdin(), PIPE_BYTES);
     let mut stream = connection.get_ref().try_clone()?;
     std::thread::spawn(move || {
-        // the other direction reports the end
+        // ignore errors: the other direction reports the end of the session
         let _ = pass_on(&mut io::stdin().lock(), &mut stream);
         let _ = stream.shutdown(Shutdown::Write);
     });

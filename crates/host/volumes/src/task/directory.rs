@@ -22,7 +22,7 @@ use crate::place::Place;
 pub(super) const INCOMING: &str = "incoming";
 pub(super) const RESTORED: &str = "restored";
 
-/// Says that the image has all that the plain directory has.
+/// The name of a marker file which says that the plain directory has been copied into the image.
 const PACKED: &str = "packed";
 
 /// Where the machine's files stand in the history of a volume.
@@ -47,7 +47,8 @@ impl History {
 
 /// Creates the directory of the volume, unless it exists.
 fn create(place: &Place) -> Result<()> {
-    // podman would give a directory that it finds to root
+    // let podman create its own volume, because it would make root the owner of a directory that
+    // already exists
     if let VolumeName::Podman(name) = &place.name {
         run!("podman", "volume", "create", "--ignore", name)?;
     }
@@ -56,7 +57,8 @@ fn create(place: &Place) -> Result<()> {
 
 pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<()> {
     match claim.source {
-        // an empty directory must not take the place of one that has disappeared since the claim
+        // create nothing if the claim is on existing data: an empty directory must not replace data
+        // that has disappeared since
         Source::InPlace if place.directory.exists() || claim.base.is_some() => {}
         Source::InPlace => create(place).and_then(|()| sync(&place.directory))?,
         Source::Incoming => replace(place, INCOMING, OldKind::Replaced, history)?,
@@ -73,14 +75,15 @@ pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<
         Source::Subvolume { .. } => {
             let pool = Pool::require(&place.name)?;
             make_live(place, &pool, history.live())?;
-            // it has handed out the same inode numbers as the previous `live`, so a difference could be wrong
+            // drop the old snapshots: the new `live` reuses inode numbers of the previous one, so
+            // an incremental send could be wrong
             old::keep_diverged(place, &pool, &history.lineage)?;
             return pool.delete_snapshots().and_then(|()| mount(place, history));
         }
     }
     match Pool::open(&place.name)? {
         Some(_) if claim.reason == Reason::Copy => discard(place, history),
-        // a holder deletes its snapshots when it has newer ones
+        // keep the snapshots for now: the holder deletes them when it has newer ones
         Some(pool) => old::keep_diverged(place, &pool, &history.lineage),
         None => Ok(()),
     }
@@ -119,7 +122,8 @@ pub(super) fn release_failed_image(place: &Place) -> Result<()> {
 pub(super) fn set_aside(place: &Place, kind: OldKind, history: &History) -> Result<()> {
     release_failed_image(place)?;
     match (Pool::open(&place.name)?, kind, history.live()) {
-        // the latest snapshot, or the directory that replaces it, has the same content
+        // delete `live` after a move: the latest snapshot, or the directory that replaces it, has
+        // the same content
         (Some(pool), OldKind::Moved, Some(_)) => unmount(place).and_then(|()| pool.delete(LIVE))?,
         (Some(pool), _, state) => old::keep_live(place, &pool, state)?,
         (None, ..) => {}
@@ -138,7 +142,8 @@ pub(super) fn discard(place: &Place, history: &History) -> Result<()> {
     Ok(())
 }
 
-/// Leaves the plain directory as it is, until the custody names the image.
+/// Copies the plain directory into the image. The directory itself stays until the custody names
+/// the image.
 pub(super) fn pack(place: &Place, size: u64, history: &History) -> Result<()> {
     require_replaceable(place)?;
     let bytes = survey(&place.directory, Duration::MAX)?.bytes;
@@ -149,7 +154,7 @@ pub(super) fn pack(place: &Place, size: u64, history: &History) -> Result<()> {
     );
     let pool = Pool::create(&place.name, size)?;
     pool.prepare_from_directory(&place.directory).or_else(|_| {
-        // the image may be full of the data that a restore has replaced
+        // make room and try again: the image may be full of the data that a restore has replaced
         old::keep_diverged(place, &pool, &history.lineage)?;
         old::move_out_of_image(place)?;
         pool.free_space()?;
@@ -167,7 +172,7 @@ pub(super) fn mount(place: &Place, history: &History) -> Result<()> {
     }
     let mark = place.work.join(PACKED);
     let (kind, state) = match history.live().filter(|_| mark.exists()) {
-        // it is from before the first snapshot
+        // a packed directory has the state from before the first snapshot
         Some(live) => (OldKind::Moved, Some(live.at(0))),
         None => (OldKind::Replaced, history.plain()),
     };
@@ -322,7 +327,7 @@ fn remove_all(place: &Place) -> Result<()> {
     match &place.name {
         VolumeName::Podman(name) => run!("podman", "volume", "rm", "--force", name).map(drop),
         VolumeName::Path(path) => remove(&place.directory).and_then(|()| {
-            // the link of `DynamicUser=`
+            // also remove the link that systemd has created for `DynamicUser=`
             if place.is_private() {
                 remove(path.as_ref())
             } else {

@@ -1,4 +1,4 @@
-//! Holds the processes of units while their files are read.
+//! Freezes the processes of units while their files are read.
 //!
 //! It uses the freezer of control groups itself: `systemctl freeze` refuses a job that is running. podman
 //! pauses containers, so that it skips their checks. systemd runs `fleetd volume thaw` however the task ends.
@@ -37,7 +37,7 @@ pub(crate) struct Writer {
 pub(super) struct Frozen {
     has_units: bool,
     since: Instant,
-    /// Its end stops the thread that calls [`excuse`].
+    /// Dropping this stops the thread that calls [`excuse`].
     _excusing: mpsc::Sender<()>,
 }
 
@@ -130,7 +130,7 @@ fn excuse(marks: &[PathBuf], watched: &[i32]) {
 
 impl Drop for Frozen {
     fn drop(&mut self) {
-        // systemd tries it again
+        // ignore a failure: `ExecStopPost=` of the task tries again
         let _ = thaw();
     }
 }
@@ -179,7 +179,7 @@ pub(super) fn thaw() -> Result<()> {
     let Ok(frozen) = fs::read_to_string(&list) else {
         return Ok(());
     };
-    // either is gone if its unit was killed meanwhile
+    // ignore failures: the control group or container is gone if its unit was killed meanwhile
     for line in frozen.lines() {
         if line.starts_with('/') {
             let _ = fs::write(Path::new(line).join("cgroup.freeze"), "0");

@@ -23,7 +23,8 @@ use crate::place::{Label, Place};
 fn label_next(place: &Place, kind: OldKind, label: Label) -> Result<PathBuf> {
     let path = create_work(place)?.join(place.old_name(kind));
     if path.is_symlink() {
-        // an interrupted attempt has left it, or it would have been listed
+        // remove the dangling link of an interrupted attempt; a valid link would have led to
+        // another name
         fs::remove_file(&path)?;
     }
     let text = serde_json::to_vec(&label)?;
@@ -35,7 +36,7 @@ fn label_next(place: &Place, kind: OldKind, label: Label) -> Result<PathBuf> {
 
 fn label_of(directory: &Path, state: Option<State>) -> Label {
     let mut written = None;
-    // a directory that cannot be read must be set aside too
+    // ignore errors: a directory that cannot be read must be set aside too
     let _ = visit_all(directory, |_, metadata| {
         written = written.max(u64::try_from(metadata.mtime()).ok());
         Ok(())
@@ -158,7 +159,8 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
     command::remove(&copy)
 }
 
-/// A directory loses its name first, so that a part of it is never taken for a complete state.
+/// Deletes a directory that was set aside. It is renamed first, so that a half-deleted directory is
+/// never taken for a complete state.
 pub(super) fn remove(place: &Place, old: &OldDirectory) -> Result<()> {
     let (path, deleted) = (Path::new(&old.path), place.work.join("deleting"));
     if path.is_symlink()

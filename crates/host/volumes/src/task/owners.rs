@@ -26,7 +26,7 @@ const ACL_GROUP: u8 = 8;
 const SET_ID_BITS: u32 = 0o6000;
 const CAPABILITIES: &str = "security.capability";
 
-/// The kernel's limit.
+/// The kernel's limit for the size of an extended attribute.
 const MAX_ATTRIBUTE_BYTES: usize = 64 << 10;
 
 /// The numbers that users and groups have on one machine.
@@ -109,7 +109,8 @@ impl Owners {
         if renumbering.users.is_empty() && renumbering.groups.is_empty() {
             return Ok(());
         }
-        // two users may have each other's numbers, so a file with several names changes once
+        // change a file with several hard links only once, because two users may have swapped
+        // numbers
         let mut linked = HashSet::new();
         let mut set_id: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
         let changed = visit_all(directory, |path, metadata| {
@@ -138,7 +139,8 @@ impl Renumbering {
             self.groups.get(&metadata.gid()),
         );
         if user.or(group).is_some() {
-            // the kernel takes capabilities and set-ID bits from a file that gets another owner
+            // restore capabilities and set-ID bits afterwards, because the kernel clears them when
+            // the owner changes
             let capabilities = attribute(path, CAPABILITIES);
             lchown(path, user.copied(), group.copied())?;
             if !metadata.is_symlink() {
@@ -182,7 +184,8 @@ fn attribute(path: &Path, name: &str) -> Option<Vec<u8>> {
     Some(value)
 }
 
-/// An ACL has a version of four bytes, and entries of eight: a tag, permissions, and an ID.
+/// Returns the IDs in those entries of an ACL that have `tag`. An ACL has a version of four bytes,
+/// and entries of eight: a tag, permissions, and an ID.
 fn acl_ids(acl: &mut [u8], tag: u8) -> impl Iterator<Item = &mut [u8; 4]> {
     let entries = acl.get_mut(4..).unwrap_or_default().chunks_exact_mut(8);
     entries

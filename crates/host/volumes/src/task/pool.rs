@@ -39,10 +39,11 @@ pub(super) const PART_PREFIX: &str = "part-of-";
 /// The free bytes with which btrfs can still rename a subvolume.
 const HEADROOM: u64 = 16 << 20;
 
-/// Reading must not count as a change, and discarding would give the reserved space away.
+/// The mount options of an image. Reading must not count as a change, and discarding would give the
+/// reserved space away.
 const MOUNT_OPTIONS: &str = "noatime,nodiscard";
 
-/// A smaller file system keeps data and metadata in the same chunks, so that neither runs out first.
+/// Below this size, data and metadata share their chunks, so that neither runs out of space first.
 const MIXED_BELOW: u64 = 2 << 30;
 
 /// A mounted image.
@@ -53,7 +54,8 @@ pub(super) struct Pool {
 
 /// Fails if the machine cannot mount an image with btrfs.
 pub(super) fn probe() -> Result<()> {
-    // for the images of 1.3.0; a new image is not created if this fails
+    // restrict the directory that 1.3.0 has left open; a failure is reported when the next image is
+    // created
     let _ = close_directory();
     ensure!(Path::new("/dev/loop-control").exists(), "no loop devices");
     if !fs::read_to_string("/proc/filesystems")?.contains("btrfs") {
@@ -86,12 +88,12 @@ impl Pool {
         if !pool.image.exists() {
             return Ok(None);
         }
-        // two tasks may need it at the same time
+        // lock the image, because two tasks may try to mount it at the same time
         let mounting = File::open(&pool.image)?;
         mounting.lock()?;
         if pool.device().is_none() {
             pool.mount()?;
-            // a power cut may have left them; they only cost space
+            // delete temporary subvolumes that a power cut has left; a failure only costs space
             for prefix in [READING, DIVERGED, PART_PREFIX] {
                 pool.names(prefix)?
                     .iter()
@@ -143,7 +145,7 @@ impl Pool {
     /// Lets a full image grow a little, so that a state in it can be set aside.
     pub(super) fn ensure_headroom(&self) {
         if space(&self.root).is_ok_and(|space| space.free < HEADROOM) {
-            // the next step says if the space is still missing
+            // ignore a failure: the next step says if the space is still missing
             let _ = self.size().and_then(|size| self.grow_beyond(size));
         }
     }
@@ -158,7 +160,8 @@ impl Pool {
         let new = self.image.with_extension("new");
         close_directory()?;
         File::create(&new)?.set_permissions(Permissions::from_mode(0o600))?;
-        // only btrfs below the image knows this attribute; without it, the reservation would not last
+        // turn off copy-on-write, or the reserved space would not last on btrfs; on other file
+        // systems this fails harmlessly
         let _ = run!("chattr", "+C", &new);
         let mut mkfs = command!(
             "mkfs.btrfs",
@@ -176,12 +179,13 @@ impl Pool {
         formatted.and_then(|_| rename(&new, &self.image))
     }
 
-    /// Another mount namespace may still have the file system, and a second loop device would damage it.
+    /// Mounts the image, reusing its loop device if there is one. Another mount namespace may still
+    /// have the file system, and a second loop device would damage it.
     fn mount(&self) -> Result<()> {
         create_directory(&self.root, 0o700)?;
         let device = run!("losetup", "--find", "--show", "--nooverlap", &self.image)?;
         let device = device.trim();
-        // spares the second copy in the page cache, where the file system below allows it
+        // use direct I/O where possible, so that the page cache does not hold the data twice
         let _ = run!("losetup", "--direct-io=on", device);
         let mounted = run!(
             "mount",
@@ -192,7 +196,7 @@ impl Pool {
             device,
             &self.root
         );
-        // the device then goes away with its last user
+        // detach now, so that the device goes away with its last user
         run!("losetup", "--detach", device)?;
         mounted.map(drop).with_context(|| {
             format!(
@@ -207,7 +211,7 @@ impl Pool {
         let is_on_same_disk = fs::metadata(directory)?.dev() == fs::metadata(DIRECTORY)?.dev();
         run!("mount", "--bind", self.path(LIVE), directory)?;
         if !is_on_same_disk {
-            // no reason to keep the units down: the last phase of a shutdown unmounts what is left
+            // ignore a failure: the last phase of a shutdown unmounts whatever is left
             let _ = unmount_before_images(directory);
         }
         Ok(())

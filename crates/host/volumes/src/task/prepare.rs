@@ -35,7 +35,7 @@ pub(super) fn require_replaceable(place: &Place) -> Result<()> {
     Ok(())
 }
 
-/// Takes `live` away from the volume's path.
+/// Unmounts the subvolume `live` from the volume's path, if it is mounted there.
 pub(super) fn unmount(place: &Place) -> Result<()> {
     if place.has_subvolume() {
         run!("umount", "--lazy", &place.directory)?;

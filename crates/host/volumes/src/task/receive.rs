@@ -35,9 +35,9 @@ struct Receiver<'a> {
 pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64) -> Result<()> {
     super::directory::release_failed_image(place)?;
     let pool = Pool::create(&place.name, size)?;
-    // a holder that has lost its notes still has its directory
+    // set an existing `live` aside: this machine may be a former holder that has lost its notes
     old::keep_live(place, &pool, None)?;
-    // a claim that was given up has left it
+    // delete what an abandoned claim has prepared
     pool.delete(NEXT)?;
     let mut parents = pool.snapshots()?;
     parents.retain(|snapshot| !pool.is_damaged(&snapshot.path()));
@@ -51,20 +51,21 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     let is_full =
         |error: &anyhow::Error| error.is::<Rejected>() && format!("{error:#}").contains("No space");
     let result = match receiver.follow(&parents) {
-        // the same difference would fail again
+        // ask for a full copy, because the same incremental stream would fail again
         Err(error) if error.is::<Rejected>() && (pull.may_drop || !is_full(&error)) => {
             receiver.follow(&[])
         }
         result => result,
     };
     let pool = &receiver.pool;
-    // at rest nothing is written, so the disk learns only now how long the replica was current
+    // record now until when the replica was current; at rest, nothing is written to the disk
     if let Some((snapshot, time)) = receiver.confirmed {
-        // in a full image, the replica only seems older
+        // ignore a failure, as in a full image: the replica then only seems older than it is
         let _ = pool.accept(snapshot, &pool.note(snapshot), time);
     }
     if result.as_ref().is_err_and(is_full) {
-        // the holder's image may be full to the last byte; the next attempt says if space is still missing
+        // try to grow a little, because the holder's image may be full to the last byte; the next
+        // attempt says if space is still missing
         let _ = pool.grow_beyond(size);
         old::move_out_of_image(place)?;
         pool.free_space_beside(pool.snapshots()?.pop())?;
@@ -75,7 +76,8 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
 }
 
 impl Receiver<'_> {
-    /// `parents` are the snapshots to which the holder may send a difference.
+    /// Receives snapshots until the session ends. `parents` are the snapshots to which the holder
+    /// may send a difference.
     fn follow(&mut self, parents: &[Snapshot]) -> Result<()> {
         self.pool.delete_incomplete_snapshots()?;
         report(&Report::Found(self.pool.replica()?))?;
@@ -109,7 +111,8 @@ impl Receiver<'_> {
                     (snapshot, time, false)
                 }
                 Message::Unchanged(snapshot) => {
-                    // no write would show this; the next attempt creates or mounts the image again
+                    // check the image explicitly, because no write would reveal its failure; the
+                    // next attempt creates or mounts it again
                     let name = &self.place.name;
                     ensure!(
                         Pool::exists(name) && !images::has_failed(name),
@@ -121,7 +124,8 @@ impl Receiver<'_> {
                 Message::End(_) | Message::Failed(_) => bail!("malformed message"),
             };
             self.confirmed = Some((newest, complete_until));
-            // a failover takes the snapshot with the highest name, which may have been a diverged one
+            // prune at once: a failover takes the snapshot with the highest name, which must not be
+            // a diverged one
             self.pool.prune(newest)?;
             let replica = Replica::of(self.pool.state(newest), complete_until);
             report(&Report::Replica(Replica { current, ..replica }))?;
@@ -177,7 +181,8 @@ fn read_message(sender: &mut impl BufRead) -> Result<Message> {
     }
 }
 
-/// Returns the time before which the snapshot has all writes, on this machine's clock.
+/// Receives one snapshot. Returns the time before which the snapshot has all writes, on this
+/// machine's clock.
 fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
     let mut receive = command!("btrfs", "--quiet", "receive", pool.path(SNAPSHOTS));
     let mut process = receive.stdin(Stdio::piped()).start_blocking()?;
@@ -204,7 +209,7 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
     let age = match read_line(sender)? {
         Message::End(age) => age,
         Message::Failed(problem) => {
-            // `btrfs receive` must have ended before its subvolume is deleted
+            // wait for `btrfs receive`, which must end before its subvolume is deleted
             let _ = finish(process, 0);
             return Err(anyhow::anyhow!("it was not sent: {problem}").context(Rejected));
         }

@@ -39,7 +39,7 @@ pub(super) const CACHE: &str = "/var/cache/fleet-backups";
 /// How long a repository may take to answer a small request.
 const ANSWER_LIMIT: Duration = Duration::from_secs(15);
 
-/// While restic is idle, a second restic asks so often whether the repository answers.
+/// How often a second restic checks that the repository still answers while the first is idle.
 const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 
 /// How long restic may be idle although the repository answers, as when a dump hangs.
@@ -87,7 +87,7 @@ pub(crate) struct Target {
     /// The location in restic's syntax.
     pub(crate) base: String,
     pub(crate) environment: BTreeMap<String, String>,
-    /// In PEM; empty for the authorities of the machine.
+    /// The certificate of the server's CA in PEM; empty to trust the machine's authorities.
     pub(crate) ca: String,
 }
 
@@ -164,7 +164,7 @@ impl Repository {
             TEST_REPOSITORY
         };
         let ((sender, opened), path) = (mpsc::channel(), format!("{base}/"));
-        // a network file system may hang
+        // open it in a thread, because a network file system may hang
         std::thread::spawn(move || {
             sender.send(
                 File::open(path)
@@ -256,7 +256,7 @@ impl Repository {
 
     fn probe(&self) -> Result<()> {
         match self.ask(&["cat", "config"]) {
-            // `init` may be running
+            // a missing repository is an answer too: `init` may be running
             result if Kind::of(&result) == Some(Kind::NoRepository) => Ok(()),
             result => result.map(drop),
         }

@@ -28,17 +28,18 @@ use crate::unix_time;
 /// rsync's exit code if files have disappeared while it read them.
 pub(super) const VANISHED: i32 = 24;
 
-/// Another live pass follows one that took longer, to shorten the pause.
+/// A live pass that takes longer than this is followed by another, to shorten the pause of the
+/// units.
 const SHORT_PASS: Duration = Duration::from_secs(3);
 const MAX_LIVE_PASSES: usize = 3;
 
-/// The times of files lag behind the clock, on some file systems by a second.
+/// How far the times of files may lag behind the clock on some file systems.
 pub(super) const TIME_GRANULARITY: Duration = Duration::from_secs(1);
 
 /// The holder's first line. The paths of the changed files follow, each with a NUL.
 #[derive(Serialize, Deserialize)]
 struct Changes {
-    /// All later writes show in the times of inodes.
+    /// The time after which all writes show in the times of inodes.
     time: Duration,
     bytes: u64,
 }
@@ -136,13 +137,15 @@ pub(super) fn distrust(path: &Path) -> Result<()> {
     let metadata = fs::symlink_metadata(path)
         .ok()
         .filter(fs::Metadata::is_file);
-    // an earlier pass may have copied a link in the place of a directory
+    // skip a path that leads through a link, which an earlier pass may have copied in the place of
+    // a directory
     let Some(metadata) = metadata.filter(|_| fs::canonicalize(path).is_ok_and(|real| real == path))
     else {
         return Ok(());
     };
     let result = if metadata.nlink() > 1 {
-        // the holder may have separated its names, and rsync would write to all of them
+        // delete a file with hard links: the holder may have separated them, and rsync would write
+        // to all of them
         fs::remove_file(path)
     } else {
         let other =

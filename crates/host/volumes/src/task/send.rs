@@ -28,8 +28,8 @@ use crate::unix_time;
 
 pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 
-/// A replica gets the snapshot of another one up to this age. Without a common snapshot, two replicas
-/// would need a full copy after a failover.
+/// Up to this age, a snapshot that was taken for one replica is also sent to the others. Without a
+/// common snapshot, two replicas would need a full copy after a failover.
 const SHARED_FOR: Duration = Duration::from_secs(3);
 
 pub(super) const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
@@ -89,7 +89,8 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
         let age = unix_time().saturating_sub(pool.complete_until(newest));
         write_line(&mut output, &Message::End(age))?;
     }
-    // the other machine ends the session when the records have its new replica
+    // wait until the other machine ends the session, which it does once the records have its new
+    // replica
     Ok(io::copy(&mut input, &mut io::sink()).map(drop)?)
 }
 
@@ -142,7 +143,7 @@ pub(super) fn take_last_snapshot(volume: &Volume, held: State) -> Result<()> {
     report(&Report::Found(pool.replica()?))
 }
 
-/// Each subvolume has a device number of its own.
+/// Returns the device number of `live`, which changes when the subvolume is replaced.
 fn identify_live(pool: &Pool) -> Result<u64> {
     Ok(pool.path(LIVE).metadata()?.dev())
 }
@@ -173,7 +174,8 @@ struct Sender<'a> {
 impl Sender<'_> {
     fn round(&mut self, output: &mut impl Write) -> Result<()> {
         let lock = lock(&self.volume.name)?;
-        // this round would label the next generation's data with its own, and prune that one's snapshots
+        // stop if `live` was replaced: this round would label the new data with the old generation,
+        // and prune the new snapshots
         ensure!(
             identify_live(&self.pool)? == self.live,
             "its data has been replaced"
@@ -188,7 +190,7 @@ impl Sender<'_> {
             );
         }
         if self.pass == Pass::Live {
-            // btrfs refuses to delete a snapshot that is being sent
+            // ignore a failure: btrfs refuses to delete a snapshot that is being sent
             let _ = self.pool.prune(snapshot);
         }
         drop(lock);
@@ -262,7 +264,7 @@ impl Sender<'_> {
         }
         let snapshot = self.take_snapshot().or_else(|error| {
             ensure!(self.pool.pressure()? == Pressure::Full, error);
-            // the old snapshots may be what fills the image
+            // free space and try again: the old snapshots may be what fills the image
             self.pool.free_space()?;
             self.take_snapshot().map_err(|_| anyhow!(FULL))
         });
@@ -301,7 +303,8 @@ fn send_snapshot(
     let parent = parent.filter(|parent| !pool.note(*parent).nested.shares_inodes);
     let is_incremental = parent.is_some();
     if !is_incremental {
-        // the replica may give up its own state for this one
+        // verify the data before a full copy, because the replica may delete its own state to make
+        // room
         pool.verify(&snapshot.path()).context(DAMAGED)?;
     }
     write_line(

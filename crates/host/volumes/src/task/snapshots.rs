@@ -96,7 +96,7 @@ impl Pool {
         self.path(&format!("{}.ok", snapshot.path()))
     }
 
-    /// Lets a snapshot count that is on the disk.
+    /// Marks a snapshot as complete. All of it must be on the disk.
     pub(super) fn accept(
         &self,
         snapshot: Snapshot,
@@ -149,7 +149,8 @@ impl Pool {
             .map_or(Ok(false), |snapshot| self.has_changed_since(snapshot))
     }
 
-    /// Deletes all that only shortens copies and restores, and waits until its space is free.
+    /// Deletes the snapshots and local backups, which only speed up copies and restores, and waits
+    /// until their space is free.
     pub(super) fn free_space(&self) -> Result<()> {
         self.free_space_beside(None)
     }
@@ -212,7 +213,7 @@ impl Pool {
         let device = self.device().unwrap_or_default();
         let statistics =
             fs::read_to_string(format!("{}/stat", device.replace("/dev/", "/sys/block/")));
-        // the sectors that were written
+        // the seventh field counts the sectors that were written
         Ok(statistics
             .ok()
             .and_then(|line| line.split_whitespace().nth(6)?.parse().ok()))
@@ -301,7 +302,7 @@ impl Pool {
         if !paths.is_empty() {
             output(command!("btrfs", "subvolume", "delete").args(&paths))?;
         }
-        // a mark without its snapshot means nothing
+        // ignore failures: a mark without its snapshot means nothing
         paths
             .iter()
             .for_each(|path| drop(fs::remove_file(path.with_extension("ok"))));

@@ -104,7 +104,8 @@ impl Pool {
         if !self.list()?.iter().any(Subvolume::is_nested) {
             return Ok(Nested::default());
         }
-        // a backup and a replica may need a snapshot at the same time
+        // name the temporary subvolume by its purpose, because a backup and a replica may need a
+        // snapshot at the same time
         let part = format!("{PART_PREFIX}{}", name.split('/').next().unwrap_or(name));
         let captured = self.fill_placeholders(&target, &part);
         self.delete(&part)?;
@@ -125,7 +126,8 @@ impl Pool {
             let (source, copy) = (self.path(LIVE).join(&path), target.join(&path));
             let inode = fs::symlink_metadata(&source).map_or(0, |metadata| metadata.ino());
             if inode == PLACEHOLDER_INODE {
-                // the program's own snapshots have placeholders too
+                // leave a placeholder that `live` has too, as in a snapshot that the program has
+                // taken
                 continue;
             }
             ensure!(
@@ -183,7 +185,7 @@ impl Pool {
                 .map(|relative| path.join(relative)),
         );
         for subvolume in &all {
-            // the deletion says what is wrong
+            // ignore a failure: the deletion below reports what is wrong
             let _ = run!("btrfs", "property", "set", "-ts", subvolume, "ro", "false");
         }
         all.iter()

@@ -36,7 +36,8 @@ pub(super) fn open(place: &Place) -> Result<()> {
 pub(super) fn close(place: &Place) -> Result<()> {
     end_writers(place, Signal::SIGTERM)?;
     if place.has_subvolume() && Pool::exists(&place.name) {
-        // an image that is full or has failed must still be able to leave
+        // ignore a failure: a volume whose image is full or has failed must still be able to move
+        // away
         let _ = run!(
             "btrfs",
             "property",
@@ -62,7 +63,7 @@ pub(super) fn quiesce(place: &Place) -> Result<()> {
     Ok(())
 }
 
-/// Returns whether none is left.
+/// Sends `signal` to the writers of a volume, and waits for them. Returns whether all have ended.
 fn end_writers(place: &Place, signal: Signal) -> Result<bool> {
     let writers =
         Vec::from_iter(guard::writers(&place.directory).filter_map(|pid| guard::send(signal, pid)));

@@ -136,7 +136,8 @@ pub struct DeployedCredential {
     pub size: u64,
     /// What happens to it.
     pub action: CredentialAction,
-    /// Whether the cluster had no value. This one then becomes the latest at the beginning.
+    /// Whether the credential had no value before. The new value then becomes the latest as soon as
+    /// the deployment begins.
     #[serde(default, skip_serializing_if = "is_default")]
     pub is_first: bool,
 }
@@ -249,7 +250,8 @@ impl Content {
         parts
     }
 
-    /// Whether the indices are those of groups, in order. Records can be forged.
+    /// Whether all indices refer to existing groups, and each group waits only for earlier groups.
+    /// A malformed record must not cause a panic.
     fn is_consistent(&self) -> bool {
         let mut used = self.units.iter().filter_map(|unit| unit.group);
         let mut groups = self.groups.iter().enumerate();

@@ -13,8 +13,8 @@ impl Deployment {
             .or_else(|| may_be_displaced.then(displacing).flatten())
     }
 
-    /// Whether a unit is destroyed at the end. After a failure, only those are whose successor runs,
-    /// and those that a replaced deployment has created.
+    /// Whether a unit is destroyed at the end. After a failure, a unit is destroyed only if its
+    /// successor runs, or if a replaced deployment has created it.
     pub fn removes(&self, unit: &DeployedUnit) -> bool {
         let has_succeeded = |group| self.group_state(group) == GroupState::Succeeded;
         unit.action.is_removal()
@@ -52,7 +52,8 @@ impl Deployment {
 }
 
 impl Cluster {
-    /// How far a unit of a recorded deployment is. Within a service, its rollout tells.
+    /// How far a unit of a recorded deployment is. While its service is changing, the rollout tells
+    /// the instances apart.
     pub fn unit_progress(&self, deployment: &Deployment, unit: &DeployedUnit) -> Progress {
         let of_service = deployment.progress_of(unit);
         if of_service != Progress::InProgress {

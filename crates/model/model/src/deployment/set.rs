@@ -119,7 +119,7 @@ pub struct Deployment {
     /// The earlier deployment to which this one returns.
     #[serde(default, skip_serializing_if = "is_default")]
     pub undoes: Option<u64>,
-    /// Equal for requests that ask for the same.
+    /// A hash of the request, by which a repeated request is recognized.
     pub fingerprint: Hash,
     /// The number of records that hold the content.
     pub parts: u32,
@@ -182,7 +182,7 @@ pub enum GroupState {
     Paused,
     /// It is healthy with the new version.
     Succeeded,
-    /// It has failed, and keeps the new version: no working one came before.
+    /// It has failed, and keeps the new version because no earlier version has worked.
     Failed,
     /// It gets its previous version back.
     Withdrawing,
@@ -300,7 +300,7 @@ mod letters {
 
     use super::GroupState;
 
-    /// In the order of the variants.
+    /// The letter of each state, in the order of the variants.
     const LETTERS: [(GroupState, char); 10] = [
         (GroupState::Waiting, '.'),
         (GroupState::TakingOver, 't'),

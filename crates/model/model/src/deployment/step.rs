@@ -55,7 +55,7 @@ pub enum Write {
 pub struct CredentialWithdrawal {
     /// The values that are no longer the latest ones.
     pub values: Vec<WithdrawnValue>,
-    /// Returns the units that got these values without a rollout.
+    /// The writes that roll back the units which got these values without a rollout.
     pub writes: Vec<Write>,
 }
 

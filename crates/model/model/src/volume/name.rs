@@ -40,7 +40,7 @@ const OF_THE_MACHINE: [&str; 22] = [
     "/var/tmp",
 ];
 
-/// These directories may contain volumes, but are none.
+/// Directories that may contain volumes, but cannot be volumes themselves.
 const SHARED: [&str; 10] = [
     "/media",
     "/mnt",

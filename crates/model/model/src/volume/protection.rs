@@ -114,7 +114,7 @@ impl<'a> Directory<'a> {
             }
             _ => {}
         }
-        // backups outlast their unit, and say nothing about a directory that is not the valid one
+        // include the backups of the last unit, which outlast it, but only for the valid directory
         let former = entry
             .and_then(|entry| entry.unit.as_ref())
             .filter(|_| self.record().is_some());
@@ -173,7 +173,8 @@ impl<'a> Directory<'a> {
         let published = self.cluster.volumes.replicas.get(self.name);
         let gap = |machine: &MachineId| {
             let problem = published.and_then(|replicas| Some(&replicas.get(machine)?.problem));
-            // without the holder, all replicas fail
+            // report a replica's problem only while the holder works; without the holder, all
+            // replicas fail
             let problem = problem.filter(|problem| {
                 !problem.is_empty() && !record.lost && self.is_online(self.machine)
             });
@@ -192,7 +193,7 @@ impl<'a> Directory<'a> {
         record.replicas.iter().filter_map(gap).collect()
     }
 
-    /// Those of the machines with a recent replica that can take all units which are tied to the volume.
+    /// Returns the `machines` that could take over all units which are tied to the volume.
     fn successors(
         self,
         mut machines: Vec<&MachineId>,
@@ -247,12 +248,14 @@ impl<'a> Directory<'a> {
         if !self.cluster.has_checks() {
             return None;
         }
-        // the holder may be offline too, or may not have noticed yet
+        // check the machine with the backup here, because the holder may be offline too, or may not
+        // have noticed yet
         if let Some(keeper) = record.keeper().filter(|id| !self.is_online(id)) {
             let reason = format!("machine {} has it, and is offline", keeper.short());
             return Some(Gap::BackupMissing(unit.clone(), reason));
         }
-        // no machine would withdraw the failure of a volume that is no longer managed
+        // count recorded failures only for a managed volume; otherwise no machine would ever clear
+        // them
         if self.cluster.volumes.managed(self.name).is_some() {
             if let Some(reason) = &record.check.missing {
                 return Some(Gap::BackupMissing(unit.clone(), reason.clone()));

@@ -56,7 +56,7 @@ pub struct VolumeRecord {
     /// The one machine that may delete its snapshots to make room for a full copy.
     #[serde(default, skip_serializing_if = "is_default")]
     pub rebuilding: Option<MachineId>,
-    /// The replicas for which the holder vouches.
+    /// The replicas that the holder has found to be in sync.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_sync: Option<InSync>,
     /// The `VolumeKeepReplacedSec=` that its units had last.
@@ -125,7 +125,8 @@ impl VolumeRecord {
         }
     }
 
-    /// The most writes that the replica of a machine lacks, if the holder vouches for it.
+    /// The longest period of writes that a machine's replica may lack, if the holder lists it as in
+    /// sync.
     pub fn vouched_loss(&self, machine: &MachineId, epoch: u64) -> Option<Duration> {
         let in_sync = self.in_sync.as_ref()?;
         let is_valid = (in_sync.generation, in_sync.epoch) == (self.generation, epoch);
@@ -142,13 +143,15 @@ impl VolumeRecord {
 
 /// The replicas that keep up with their holder, like the in-sync replicas of Kafka.
 ///
-/// A holder removes one that falls behind. A holder that cannot do so has no lease either, and stops
-/// writing. So this stays true however long machines are off.
+/// The holder removes a replica that falls behind. A holder that cannot write this record has no
+/// lease either, and stops writing data. The list therefore stays true however long machines are
+/// off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct InSync {
     /// The machines of the replicas.
     pub machines: BTreeSet<MachineId>,
-    /// The most writes that each lacks, without those of the holder's last lease.
+    /// The longest period of writes that each replica may lack, not counting the holder's last
+    /// lease.
     #[serde(with = "millis")]
     pub max_loss: Duration,
     /// The generation for which this holds. An earlier release copies the field into the next one.

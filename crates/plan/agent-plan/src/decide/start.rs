@@ -46,7 +46,7 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     let mut others = started_together(units, name);
     let timer = draft.interval_timers.get(name).copied();
     others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|unit| !unit.seen.is_up())));
-    // all questions are asked at once
+    // go through all units even if one has to wait, so that all questions are asked at once
     for other in others {
         let of_other = own_gate(draft, stopping, other);
         let of_other = match (of_other, claim_wait(draft, name, other)) {
@@ -95,7 +95,7 @@ fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<W
         && unit.order.intent.is_run()
         && !unit.phase.is_launched()
         && !draft.state.claims.held.contains_key(fenced)
-        // neither would ever begin
+        // do not wait for a unit that starts this one in turn, or neither would ever begin
         && !started_together(units, fenced).contains(name);
     match &unit.attempt.failure {
         _ if !is_due => None,

@@ -65,7 +65,7 @@ fn work_wait(
     if reason == StopReason::Removed && awaits_handover(draft, name, unit) {
         return Some(Wait::Handover);
     }
-    // a restart ends a running job at once, as a stop does
+    // do not wait for a job in a restart, which ends it at once, as a stop does
     let job = jobs.get(name).filter(|_| reason != StopReason::Restarted)?;
     job_wait(draft, name, unit, *job)
 }

@@ -36,7 +36,7 @@ pub(super) fn restart_unhealthy(draft: &mut Draft<'_>) {
             due.push((unhealthy_since, name, unit.health.awaits_confirmation()));
         }
     }
-    // the unit that has failed first is the most likely cause
+    // begin with the unit that has failed first, which is the most likely cause
     due.sort();
     for (_, name, awaits_confirmation) in due {
         if let Some(other) = restarting {

@@ -56,7 +56,8 @@ impl<'a> Servers<'a> {
                 continue;
             }
             let mut needed = with_stop_dependencies(units, name);
-            // one that starts elsewhere first may need its companions there
+            // hold the companions back only without start-first: a unit that starts elsewhere first
+            // may need them there
             if unit.order.intent == Intent::Remove && !spec.requirements.start_first {
                 needed.extend(leaving_companions(units, spec));
             }

@@ -42,7 +42,8 @@ impl Unit {
             (ActiveState::Active | ActiveState::Activating, Activation::ActiveAt(time)) => {
                 self.seen.since > Some(time)
             }
-            // the previous version may fail while it stops
+            // ignore failures while the start is queued: the previous version may fail while it
+            // stops
             _ if has_start_job => false,
             (ActiveState::Failed | ActiveState::Restarting, _) => true,
             (ActiveState::Active, _) => {

@@ -106,7 +106,8 @@ impl Attempt {
     pub(crate) fn next_at(&self) -> Option<Duration> {
         match &self.failure {
             None => Some(Duration::ZERO),
-            // a removal is repeated even then: nothing else would end it
+            // give up after a permanent failure, except for a removal, which nothing else would
+            // complete
             Some(failure)
                 if failure.kind == FailureKind::Permanent && self.intent.hash().is_some() =>
             {

@@ -160,7 +160,7 @@ impl HealthState {
         self.health.redirect.clear();
         match &mut self.run {
             Some(run) if self.health.status == HealthStatus::Ready => {
-                // results that are on their way are about the past
+                // begin a new run, so that results which are still on their way are ignored
                 self.runs += 1;
                 (run.failures, run.ready_by) = (0, Duration::ZERO);
                 (self.health.unconfirmed, self.is_unnoted) = (true, true);

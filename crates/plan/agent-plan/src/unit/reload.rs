@@ -26,10 +26,12 @@ impl Unit {
     /// Returns what the unit needs to get another version.
     pub(crate) fn update_action(&self, next: &Version) -> UpdateAction {
         let stays_up = self.order.intent.is_run() || !self.phase.is_launched();
-        // an unhealthy unit would keep its verdict, and fail the version that is to repair it
+        // restart an unhealthy unit: after a reload it would keep its verdict, and fail the version
+        // that is to repair it
         let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
         match self.file.version() {
-            // the processes of an edited file may have been started from any text
+            // always restart after an edit: the processes of an edited file may have been started
+            // from any text
             Some(present) if present.hash == next.hash || present.is_edited() => {
                 UpdateAction::Restart
             }
@@ -80,7 +82,7 @@ impl Unit {
             let failure = failure.as_deref().unwrap_or_default();
             self.orders.finish(order, failure);
         }
-        // otherwise yet another version has come meanwhile
+        // ignore the result if yet another version has come meanwhile
         if version == self.file.present_hash()
             && self.reload.read_version.take().is_some()
             && let Some(failure) = failure

@@ -17,7 +17,8 @@ pub(crate) struct Seen {
 impl Seen {
     /// Takes a new status. `since` is when systemd says that its state began.
     pub(crate) fn update(&mut self, status: Status, since: Option<Duration>, unix_now: Duration) {
-        // the agent has seen the beginning a little later, which is not worth another write
+        // ignore a time that differs only because the agent saw the change a little later; it is
+        // not worth another write
         let is_news = |time: &Duration| {
             let known = self.since;
             known.is_none_or(|known| *time > known + Duration::from_secs(1))

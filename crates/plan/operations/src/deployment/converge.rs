@@ -88,7 +88,8 @@ impl<'a> Run<'a, '_> {
         let cluster = self.cluster;
         let differs = |goal: &&Goal<'_>| {
             let next = previous.and_then(|rollout| rollout.next_version(&goal.unit.name));
-            // a paused rollout of a replaced deployment would never end
+            // also replace the paused rollout of an earlier deployment, which would otherwise never
+            // end
             let is_paused = previous.is_some_and(Rollout::is_paused);
             goal.hash != goal.unit.hash || next.is_some_and(|next| next != goal.hash || is_paused)
         };
@@ -139,7 +140,7 @@ impl<'a> Run<'a, '_> {
         record
     }
 
-    /// Creates a unit. One that takes the place of another starts on the machine of that.
+    /// Creates a unit. If it replaces a pruned unit, it starts on that unit's machine.
     pub(super) fn create(&mut self, unit: &DeployedUnit, desired: DesiredState) {
         if self.writes.len() >= MAX_WRITES {
             return;

@@ -74,7 +74,7 @@ fn new_values(cluster: &Cluster, (from, to): (Hash, Hash)) -> Vec<WithdrawnValue
 }
 
 /// Gives the previous version back to a unit that would use the value later, such as the job of a
-/// timer. A running service has a rollout of its own, and stands or falls by itself.
+/// timer. A running service is left to its own rollout.
 fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write> {
     let rollout = cluster.rollouts.get(&Rollout::service(&unit.name));
     let is_job = Kind::of(&unit.name, &cluster.files.get(&previous)?.file)
@@ -83,7 +83,7 @@ fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write>
     let mut states = cluster.unit_states.get(&unit.name).into_iter().flatten();
     let is_running = states.any(|(_, state)| state.occupies_machine());
     let is_idle = !is_running && (is_job || unit.desired != DesiredState::Launched);
-    // such as a template, which goes with its instances
+    // leave a unit to the rollout that covers it, such as a template with its instances
     let has_rollout = |rollout: &Rollout| {
         let mut targets = rollout.targets.iter();
         targets.any(|(id, target)| id.unit == unit.name && target.to == unit.hash)
@@ -93,7 +93,7 @@ fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write>
     }
     let mut record = UnitRecord::from(unit);
     record.restore_version(previous);
-    // a launched job would run again
+    // only load the unit, because a launched job would run again
     record.desired = record.desired.min(DesiredState::Loaded);
     Some(Write::Unit {
         name: unit.name.clone(),

@@ -25,7 +25,7 @@ impl Run<'_, '_> {
             }
             (_, Some(backup)) => {
                 if step.is_restore() {
-                    // another client may start a unit meanwhile
+                    // keep the units stopped, because another client may start one meanwhile
                     self.stop_all();
                 }
                 self.missing_holder(backup).map(StepOutcome::Failed)
@@ -38,7 +38,8 @@ impl Run<'_, '_> {
         false
     }
 
-    /// Why no machine carries out a step, when a failover has had its time.
+    /// Returns why no machine can carry out a step, but only after a failover has had time to
+    /// finish.
     fn missing_holder(&mut self, UnitBackup { unit, volume, .. }: &UnitBackup) -> Option<String> {
         let holder = self
             .cluster
@@ -54,12 +55,12 @@ impl Run<'_, '_> {
         self.observer.has_waited_for_holder(unit).then_some(problem)
     }
 
-    /// Returns whether no unit of the deployment runs.
+    /// Stops all units of the deployment. Returns whether none of them runs any more.
     fn stop_all(&mut self) -> bool {
         let mut is_complete = true;
         for planned in &self.layout.content.units {
             if let Some(unit) = self.cluster.units.get(&planned.name) {
-                // what a socket or a timer has started stops only when it is unloaded
+                // unload a unit that a socket or a timer has started, because nothing else stops it
                 let mut states = self.observer.states(&unit.name);
                 let is_activated = unit.desired != Launched
                     && states.any(|(_, state)| {
@@ -92,7 +93,8 @@ impl Run<'_, '_> {
         is_complete
     }
 
-    /// Returns whether the machines have the files of this deployment, and no others of the set.
+    /// Loads the files of this deployment, and destroys the units that it removes. Returns whether
+    /// the machines have carried that out.
     fn load_all(&mut self) -> bool {
         let mut is_complete = true;
         for planned in &self.layout.content.units {

@@ -68,14 +68,14 @@ impl<'a> Run<'a, '_> {
                 _ => state,
             };
             self.deployment.groups[group] = next;
-            // the next plan knows the predecessors of a second attempt
+            // leave a second attempt to the next plan, which will know its predecessors
             if next == state || (state, next) == (GroupState::Checking, GroupState::TakingOver) {
                 return Ok(());
             }
         }
     }
 
-    /// `ready`: the groups that others may overtake.
+    /// Returns the next state of a waiting group. `ready` are the groups that others may overtake.
     fn wait(&self, group: usize, ready: &BTreeSet<usize>) -> GroupState {
         let mut after = self.layout.content.groups[group].after.iter();
         let mut earlier = after
@@ -117,8 +117,8 @@ impl<'a> Run<'a, '_> {
         let Some(record) = record.filter(|record| self.owns(record)) else {
             return true;
         };
-        // A stopped unit keeps its machine, and returns there. The service of a socket is loaded
-        // while it runs.
+        // Prefer a stop, with which the unit keeps its machine for a rollback. A pruned unit that
+        // was only loaded is unloaded, because its socket may have started it.
         let was_loaded = unit
             .before
             .as_ref()
@@ -149,7 +149,7 @@ impl<'a> Run<'a, '_> {
                     return Err(setback(failure(&planned.name, reason)));
                 }
                 let Some(unit) = self.cluster.units.get(&planned.name) else {
-                    // one that an operator has destroyed meanwhile does not return
+                    // create only new units, not a unit that an operator has destroyed meanwhile
                     missing.extend(planned.before.is_none().then_some(planned));
                     continue;
                 };
@@ -172,7 +172,8 @@ impl<'a> Run<'a, '_> {
                 continue;
             }
             if self.deployment.canary {
-                // no instance starts with the new version beside the canary
+                // first change only the units that keep their desired state, so that no instance
+                // starts with the new version beside the canary
                 let stays = |goal: &&Goal<'_>| goal.desired == goal.unit.desired;
                 let staying = Vec::from_iter(goals.iter().filter(stays).cloned());
                 let converged = self.converge(service, &staying, Direction::Forward);
@@ -209,7 +210,7 @@ impl<'a> Run<'a, '_> {
         planned.before.as_ref().is_some_and(|before| is_launched(before.state))
             && is_launched(planned.desired())
             && unit.is_some_and(|unit| !is_launched(unit.desired))
-            // deployments stop units, too
+            // rule out that a deployment has stopped it
             && !planned.inherited
             && !self.is_second_attempt(group)
     }
@@ -272,7 +273,8 @@ impl<'a> Run<'a, '_> {
             if rollout.is_some_and(|rollout| rollout.next_version(name).is_some()) {
                 findings.is_unsettled = true;
             } else if unit.hash != planned.hash {
-                // another rollout may have continued this deployment's
+                // look for a failure in the present rollout, which may have taken over from this
+                // deployment's
                 match rollout.and_then(|rollout| failure_with(rollout, planned)) {
                     Some(failure) => findings.add(failure, true),
                     None => findings.add(failure(name, "another client has replaced it"), false),
@@ -284,8 +286,8 @@ impl<'a> Run<'a, '_> {
                 );
                 findings.add(failure(name, reason), false);
             } else if planned.action != Action::Adopt {
-                // A rollout has judged its targets, apart from those that no machine could run. Those
-                // say nothing about the version.
+                // Skip units that the rollout has judged. A target that no machine could run is
+                // judged here, but its being pending does not count against the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
                 let is_left = |target: &TargetUpdate| {
                     target.state == Progress::Pending && !unit.is_global(false)
@@ -328,7 +330,8 @@ impl<'a> Run<'a, '_> {
         let is_neighbor = |unit: &&DeployedUnit| {
             let mut states = self.observer.states(&unit.name);
             states.any(|(machine, state)| {
-                // a replaced deployment may have stopped it for this service
+                // also count a stopped unit that is inherited: a replaced deployment may have
+                // stopped it for this service
                 machines.contains(machine) && (state.occupies_machine() || unit.inherited)
             })
         };

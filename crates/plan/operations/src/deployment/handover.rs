@@ -23,7 +23,7 @@ impl<'a> Run<'a, '_> {
     /// healthy.
     pub(super) fn hand_over_instances(&mut self, group: usize) -> Result<bool, Setback> {
         let mut pairs = self.pairs(group).unwrap_or_default();
-        // first those that have begun, then those that lose nothing
+        // take the pairs that have begun first, then the pairs whose old instance is not ready
         pairs.sort_by_cached_key(|pair| (self.is_launched(pair.old), self.is_ready(pair.old)));
         let at_a_time = pairs
             .first()
@@ -56,8 +56,8 @@ impl<'a> Run<'a, '_> {
         Ok(true)
     }
 
-    /// Gives the places back to the instances of the previous name: at once where the new instance is
-    /// not ready, and then one at a time. Returns whether all have them.
+    /// Rolls a rename back: at once where the new instance is not ready, and otherwise one instance
+    /// at a time. Returns whether all old instances are back.
     pub(super) fn hand_back_instances(&mut self, group: usize) -> bool {
         let mut pairs = self.pairs(group).unwrap_or_default();
         pairs.sort_by_cached_key(|pair| self.is_ready(pair.new));

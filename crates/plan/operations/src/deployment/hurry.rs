@@ -1,7 +1,7 @@
 //! While clients are [locked out](crate::urgency), a group begins as soon as those before it are ready.
 //!
-//! The earlier groups settle meanwhile. The credential ties all of them, so a failure returns them
-//! together.
+//! The earlier groups settle meanwhile. The credential ties all these groups, so a failure rolls
+//! them back together.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

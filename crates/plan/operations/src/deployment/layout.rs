@@ -21,7 +21,8 @@ pub(super) struct Layout {
 }
 
 impl Layout {
-    /// Returns `None` if the records have lost a part of the content.
+    /// Indexes the content of a deployment. Returns `None` if the records have lost a part of the
+    /// content.
     pub(super) fn new(cluster: &Cluster, deployment: &Deployment) -> Option<Layout> {
         let content = cluster.deployment_content(deployment)?;
         let mut groups = vec![Services::new(); content.groups.len()];

@@ -61,7 +61,8 @@ impl<'a, 'c> Run<'a, 'c> {
                 EventKind::DeploymentStarted,
                 &self.deployment.message.clone(),
             );
-            // the next command of a script may need them, and they replace nothing
+            // set new credentials at once: the next command of a script may need them, and they
+            // replace nothing
             let credentials = self.layout.content.credentials.iter();
             self.credentials = credentials
                 .filter(|credential| credential.is_first)
@@ -119,7 +120,7 @@ impl<'a, 'c> Run<'a, 'c> {
         let setbacks = self.advance_groups();
         let has_failed = !setbacks.is_empty();
         if has_failed {
-            // they may be for groups that are withdrawn now
+            // drop the planned writes, which may be for groups that are now rolled back
             self.writes.clear();
             setbacks
                 .into_iter()
@@ -145,7 +146,7 @@ impl<'a, 'c> Run<'a, 'c> {
         }
     }
 
-    /// Ordered by name.
+    /// The pruned units that must stop before a group starts, ordered by name.
     pub(super) fn predecessors(&self, group: usize) -> &[&'a DeployedUnit] {
         self.predecessors.get(&group).map_or(&[], Vec::as_slice)
     }
@@ -190,8 +191,9 @@ pub fn cancel_deployment(
     })
 }
 
-/// The leader's clock may be behind that of the machine which took the request. An undo compares the end
-/// with the times of versions, and would take a failed deployment for an earlier one.
+/// Returns the time of the end, which is never before the request. The leader's clock may be behind
+/// that of the machine which took the request. An undo compares the end with the times of versions,
+/// and would take a failed deployment for an earlier one.
 fn end_time(deployment: &Deployment, now: Duration) -> u64 {
     now.as_secs().max(deployment.time)
 }

@@ -1,4 +1,4 @@
-//! What a failure withdraws, and how it returns.
+//! Decides which groups a failure rolls back ("withdraws"), and rolls them back.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -26,7 +26,7 @@ impl<'a> Run<'a, '_> {
                 self.withdraw(self.layout.content.groups[setback.group].tie);
             }
         }
-        // the other canaries cannot be promoted any more
+        // roll back the other canaries too, because they can no longer be promoted
         for (index, group) in self.layout.content.groups.iter().enumerate() {
             let state = self.deployment.groups[index];
             if self.deployment.canary && state != GroupState::Waiting && !state.has_ended() {
@@ -55,7 +55,7 @@ impl<'a> Run<'a, '_> {
         if !has_updated || !self.deployment.failures.is_empty() {
             return true;
         }
-        // those that were down at the beginning have a `before`
+        // leave out the units that were already down at the beginning, which have a `before`
         let unchanged =
             units().filter(|unit| unit.action == Action::Unchanged && unit.before.is_none());
         let failures: Vec<Failure> = unchanged.filter_map(|unit| self.failure_of(unit)).collect();
@@ -133,7 +133,8 @@ impl<'a> Run<'a, '_> {
             && self.cluster.units.get(&unit.name).is_some_and(is_started)
     }
 
-    /// Makes the rollouts of new versions return. Returns whether no rollout changes the group.
+    /// Turns the rollouts of new versions into rollbacks. Returns whether no rollout changes the
+    /// group any more.
     fn stop_rollouts(&mut self, group: usize) -> bool {
         let mut is_complete = true;
         for (service, units) in self.layout.services(group) {
@@ -143,7 +144,7 @@ impl<'a> Run<'a, '_> {
             };
             let mut updated = units.filter(|unit| {
                 let next = rollout.next_version(&unit.name);
-                // a new unit is destroyed at once
+                // do not wait for the rollout of a new unit, which is destroyed at once
                 next.is_some() && unit.before.is_some() && self.has_touched(group, unit)
             });
             let Some(unit) = updated.next() else {
@@ -214,7 +215,8 @@ impl<'a> Run<'a, '_> {
         for &planned in units {
             let unit = self.cluster.units.get(&planned.name);
             let mut failures = self.deployment.failures.iter();
-            // a migration must not be cut off, unless it has exceeded its own deadline
+            // wait for a running job: a migration must not be cut off, unless it has exceeded its
+            // own deadline
             if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
                 && failures.all(|failure| {
                     failure.unit != planned.name

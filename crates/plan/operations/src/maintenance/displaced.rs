@@ -171,7 +171,8 @@ pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, 
     }
 }
 
-/// A sticky unit that has moved has its data on the new machine.
+/// Whether a unit may move back to its earlier machine. A sticky unit may not, because its data is
+/// now on the new machine.
 fn may_return(cluster: &Cluster, unit: &UnitName) -> bool {
     let requirements = cluster
         .units
@@ -189,7 +190,7 @@ fn next_return(
     record: &Displaced,
     now: Duration,
 ) -> Option<Edit> {
-    // whether a unit may leave a lost machine is for the scheduler to decide
+    // wait while a unit is on a lost machine: only the scheduler decides whether it may leave
     let mut targets = record
         .units
         .iter()

@@ -123,7 +123,7 @@ impl<'a> Planning<'a> {
         } else if !can_lose_machine() {
             wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
         } else {
-            // no unit moves for a reboot that would have to give up
+            // check the gate first, so that no unit moves for a reboot that would have to give up
             let stalled = self.may_stop(Cause::Drain).err().filter(Wait::is_stalled);
             stalled.map_or(Ok(()), |wait| Err(Obstacle::Gate(wait)))
         }
@@ -211,7 +211,7 @@ impl<'a> Planning<'a> {
             };
             let target = self.cluster.targets.get(name);
             let machine = if unit.is_global(target.is_some()) {
-                // it may follow a unit that has left
+                // skip a global unit that has left this machine, as when it follows another unit
                 if !self.is_assigned_here(name) {
                     continue;
                 }
@@ -233,7 +233,8 @@ impl<'a> Planning<'a> {
         starting.map_or(Ok(()), |unit| self.wait_for_start(unit))
     }
 
-    /// A timer or path unit starts on its next machine only after the present run of its job.
+    /// Says what the start of a unit waits for. A timer or path unit starts on its next machine
+    /// only after the present run of its job.
     fn wait_for_start(&self, unit: &UnitName) -> Result<(), Obstacle> {
         let running_job = || {
             let file = &self
@@ -326,7 +327,7 @@ impl<'a> Planning<'a> {
         if self.cluster.displaced.contains_key(self.machine) {
             self.step.displaced.insert(self.machine.clone(), None);
         }
-        // a job that has failed stays, for its journal
+        // keep a failed job, so that its journal can be read
         if self.job_state().map(UnitState::activity) != Some(Activity::Failed) {
             self.destroy_job();
         }
@@ -334,7 +335,8 @@ impl<'a> Planning<'a> {
         (self.reboot.turn, self.reboot.failure) = (None, Some(reason));
     }
 
-    /// The units that cannot move wait for the machine.
+    /// Cordons the machine, and with `drain` also drains it. Units that cannot move then wait for
+    /// the machine to return.
     fn cordon(&mut self, drain: Option<u32>) {
         let cordon = Cordon {
             reason: format!("reboot by {}", self.reboot.author),
@@ -346,7 +348,8 @@ impl<'a> Planning<'a> {
         self.step.cordons.insert(self.machine.clone(), Some(cordon));
     }
 
-    /// The machine may still report the failed job of an earlier reboot.
+    /// The state of this reboot's job. A state with another hash is left over from an earlier
+    /// reboot, and is ignored.
     fn job_state(&self) -> Option<&UnitState> {
         let job = reboot_job::name()?;
         let hash = self.cluster.units.get(&job)?.hash;

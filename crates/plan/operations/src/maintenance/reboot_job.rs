@@ -5,7 +5,7 @@ use model::MachineId;
 use model::maintenance::{REBOOT_JOB, Reboot};
 use unitfile::{UnitFile, UnitName, quote_argument};
 
-/// Has the ID of the latest reboot that the machine has begun.
+/// The directory in which the job notes the ID of the latest reboot that the machine has begun.
 const STAMPS: &str = "/var/lib/fleet-reboot";
 
 /// Begins the last line of a job whose machine refuses to reboot. The machine reports that line.

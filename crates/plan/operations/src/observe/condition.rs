@@ -58,7 +58,8 @@ impl Condition {
         let failed = |reason: &str| Condition::Failed(machine.clone(), reason.to_owned());
         let is_behind = state.hash != target.current
             || order.is_some_and(|order| state.order.serial < order.serial);
-        // after the stop of a restart, the state still tells how the previous run has ended
+        // wait for the start: after the stop of a restart, the state still tells how the previous
+        // run has ended
         let awaits_start = order.is_some_and(|order| order.verb == Verb::Restart)
             && state.current_state != DesiredState::Launched
             && state.problem.is_empty();
@@ -73,7 +74,8 @@ impl Condition {
         } else if is_behind || awaits_start {
             Condition::InProgress
         } else if order.is_some() && state.crash == CLEAN_EXIT {
-            // a worker that ends after each batch; only a new version is suspected for that
+            // accept a clean exit, as of a worker that ends after each batch; it is a failure only
+            // for a new version
             Condition::Done
         } else if order.is_none() && target.from == target.to && may_recover(cluster, state) {
             match state.activity() {
@@ -121,14 +123,14 @@ impl Condition {
             }
             Activity::Unhealthy => failed(state.explanation()),
             Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
-            // releases before Ending did not tell a job from a service that has exited
+            // decide by the unit file for a machine whose release reports no `Ending`
             Activity::Finished
                 if state.ending.is_none() && !may_end(cluster, &id.unit, version) =>
             {
                 failed(Ending::Exited.explanation())
             }
             Activity::Finished => Condition::Done,
-            // a unit that has never run on the machine loses nothing, and may try another one
+            // a skip is a failure only if a new condition stops a unit that has run on this machine
             Activity::Skipped
                 if id.machine.is_some()
                     || !cluster.has_run_on(&id.unit, machine)

@@ -12,7 +12,8 @@ use crate::observe::{Observer, Verdict};
 /// Time for a program to find that its port is taken. Until then, the other unit answers its checks.
 const BIND_TIME: Duration = Duration::from_secs(5);
 
-/// Judges a unit that leaves the machine `from`. A drained machine is only a stop on its way.
+/// Judges a unit that leaves the machine `from`. It has not arrived while it is on another drained
+/// machine.
 pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Verdict {
     let cluster = observer.cluster;
     let target = cluster.targets.get(&unit.name);

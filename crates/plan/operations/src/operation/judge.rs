@@ -120,7 +120,8 @@ fn missed_move(
     to: &MachineId,
     since: Duration,
 ) -> Option<(Progress, String)> {
-    // a machine that does not run a unit may have it for milliseconds, but this record lasts
+    // look at the record of failed attempts, because the assignment itself may have lasted only
+    // milliseconds
     let attempt = observer
         .cluster
         .reschedules

@@ -45,7 +45,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
         ));
     }
     if !requests.is_empty() {
-        // these rollouts are steps
+        // the rollouts of a deployment are its steps, and get no operation of their own
         for deployment in cluster.sets.values().flat_map(|set| &set.deployments) {
             requests.retain(|id, _| !id.starts_with(&*deployment.id));
         }
@@ -90,7 +90,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
 }
 
 impl<'a> Source<'a> {
-    /// None for an operation that has its steps in its own record.
+    /// Finds the records of an operation. `None` if the operation has its steps in its own record.
     pub(super) fn of(cluster: &'a Cluster, operation: &Operation) -> Option<Self> {
         let id = operation.id.as_str();
         let found = match operation.kind {
@@ -170,7 +170,8 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// A cancelled request ends as a failed one does. A deployment reads its operation itself.
+    /// Returns the writes that cancel a request, which then ends as if it had failed. A deployment
+    /// needs none, because its planner reads the operation.
     fn cancel(&self, cluster: &Cluster, operation: &Operation, reason: &str) -> Vec<Write> {
         match self {
             Source::Rollouts(all) => {

@@ -17,7 +17,8 @@ use crate::observe::Observer;
 /// How many units one write destroys. A transaction is limited.
 const MAX_REMOVALS: usize = 40;
 
-/// Each write has the whole record, so it waits until one in so many open steps has its outcome.
+/// Outcomes are written once there is one for every so many open steps, because each write contains
+/// the whole record.
 const OPEN_STEPS_PER_OUTCOME: usize = 50;
 
 /// Returns what to write for an operation.
@@ -87,7 +88,8 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
         Action::Remove => return remove_instances(cluster, operation, edit, now),
         Action::Replace if !passes_gate(observer, step) => return,
         Action::Move => {
-            // the unit may have followed another one, or may be gone
+            // request the move only if it is still needed: the unit may have followed another one,
+            // or may be gone
             let present = cluster.targets.get(&step.unit);
             if let Some(machine) = step
                 .machine
@@ -104,13 +106,15 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
     (step.progress, operation.since) = (Progress::InProgress, now);
 }
 
-/// As an update does, the step goes ahead when the other instances stay down: it may be their remedy.
+/// Whether the unit of a step may stop now. Like an update, the step goes ahead when the other
+/// instances stay down, because it may be what repairs them.
 fn passes_gate(observer: &mut Observer<'_>, Step { unit, .. }: &Step) -> bool {
     let machine = observer.cluster.targets.get(unit);
     machine.is_none_or(|machine| observer.admit(machine, unit, Cause::Restore))
 }
 
-/// The removals are the last steps of `scale`. A later request may count on the instances.
+/// Destroys the surplus instances at the end of `scale`. If a later request exists, it may need
+/// them, so the operation is cancelled instead.
 fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edit, now: Duration) {
     if cluster.latest_deployment_of(&operation.subject) != operation.deployment {
         return operation.cancel("a later deployment has replaced it".to_owned(), now);

@@ -19,8 +19,8 @@ use crate::observe::{Observer, Verdict, failure};
 pub(super) type StandIns = BTreeMap<UnitName, Hash>;
 
 impl Step<'_> {
-    /// Returns whether targets may change: no ready one is to stop, or the stand-in is healthy. A stand-in
-    /// that fails does so for the rollout.
+    /// Returns whether targets may change: no ready target has to stop, or the stand-in is healthy.
+    /// If the stand-in fails, so does the rollout.
     pub(super) fn has_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> bool {
         let Some(name) = stand_in::name(self.service) else {
             return true;
@@ -36,7 +36,8 @@ impl Step<'_> {
             .values()
             .any(|target| matches!(target.state, Progress::InProgress | Progress::RollingBack));
         let next = self.next_stop();
-        // whatever its version, it may be all that serves
+        // keep the present stand-in, whatever its version, because it may be the only instance that
+        // serves
         if let Some(present) = present
             && (is_changing || (next.is_none() && self.is_due()))
         {
@@ -67,7 +68,7 @@ impl Step<'_> {
             {
                 true
             }
-            // a rollback must end
+            // go on without a stand-in, because a rollback must come to an end
             _ if is_restoring => true,
             Verdict::Failed(failure) | Verdict::Pending(failure) => {
                 self.begin();
@@ -127,7 +128,8 @@ impl Step<'_> {
     }
 }
 
-/// The scheduler puts equal ports on one machine only if it has no other.
+/// Returns a failure if an instance on the stand-in's machine has the same port. The scheduler puts
+/// equal ports on one machine only if it has no other.
 fn taken_port(cluster: &Cluster, stand_in: &Unit, unit: &UnitName) -> Option<RolloutFailure> {
     let machine = cluster.targets.get(&stand_in.name)?;
     let ports = |name, version| {
@@ -149,7 +151,8 @@ fn taken_port(cluster: &Cluster, stand_in: &Unit, unit: &UnitName) -> Option<Rol
     ))
 }
 
-/// One of another version is destroyed first. Its state would otherwise pass for that of the next.
+/// Starts the `needed` stand-ins and destroys the others. A stand-in of another version is
+/// destroyed first, so that its state is not taken for that of its successor.
 pub(super) fn converge(observer: &Observer<'_>, needed: &StandIns) -> Vec<Edit> {
     let cluster = observer.cluster;
     let present = cluster

@@ -30,7 +30,7 @@ pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     let rollouts = cluster.rollouts.iter();
     let active = rollouts.filter(|(_, rollout)| rollout.is_active_update());
     let services = Vec::from_iter(active.clone().map(|(service, _)| service));
-    // the usual case
+    // usually there is only one rollout, and nothing to group
     if services.len() < 2 {
         return vec![services];
     }

@@ -199,8 +199,8 @@ impl Step<'_> {
         })
     }
 
-    /// The targets that have not had their turn. Those come first that lose nothing: they are not
-    /// ready, or have a version that was replaced.
+    /// The targets that have not had their turn. First come the targets whose stop costs nothing:
+    /// they are not ready, or have a version that was replaced.
     fn waiting_targets(&self, slots: &BTreeSet<Slot>) -> Vec<TargetId> {
         let mut waiting = self.targets_in(Progress::Waiting);
         waiting.sort_by_cached_key(|id| {
@@ -229,7 +229,7 @@ impl Step<'_> {
             let runs = is_launched(cluster, id) || is_activated(cluster, id);
             runs && has_machine(cluster, id) && targets[id].current != targets[id].to
         });
-        // the canary of a replaced deployment gives way, so that no third version runs
+        // prefer the canary of a replaced deployment, so that no third version runs
         if candidates
             .iter()
             .any(|id| targets[id].current != targets[id].from)
@@ -262,7 +262,8 @@ impl Step<'_> {
             if target.from == target.to && target.current == target.to {
                 self.set_state(&id, Progress::Done);
             } else if !is_launched(self.cluster, &id) && !is_activated(self.cluster, &id) {
-                // an idle service of a socket may start at any time, so it follows those that run
+                // an idle service of a socket may start at any time, so it gets the version only
+                // after the running instances have proved it
                 if !(is_on_trial && is_loaded(self.cluster, &id)) {
                     self.set_version(&id, target.to, Progress::Done);
                 }

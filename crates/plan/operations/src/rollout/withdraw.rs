@@ -46,7 +46,7 @@ impl Step<'_> {
                     restoring += 1;
                     self.set_version(&id, from, Progress::RollingBack);
                 } else if state == Progress::InProgress {
-                    // it serves, and leaves its turn to a target that does not
+                    // the gate protects this target, so free its turn for a target that is down
                     self.set_state(&id, Progress::Done);
                 }
             }

@@ -15,7 +15,7 @@ impl Pass<'_> {
         let mut changes = Vec::new();
         let mut moved_units = BTreeSet::new();
         let mut attempts = self.rescheduled.clone();
-        // the order of keys depends on earlier plans
+        // sort by name, because the order of keys depends on earlier plans
         let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
         attempts.sort_by_key(|&(unit, machine)| (&units[unit].name, &machines[machine].id));
         for (unit, machine) in attempts {

@@ -78,7 +78,7 @@ impl<'a> UnitDiff<'a> {
     fn changes(&self) -> Vec<Change> {
         match &self.unit.spec {
             None if self.unit.is_orphaned() => Vec::new(),
-            // see `templates`
+            // the module `templates` assigns templates
             None if self.unit.name.is_template() => {
                 self.clear_unassigned_target().into_iter().collect()
             }

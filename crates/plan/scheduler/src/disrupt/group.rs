@@ -146,7 +146,7 @@ impl View<'_> {
         self.check_max_per_machine(unit, machine, self.count_siblings(unit, group))?;
         self.check_needs(unit, machine)?;
         let units = &self.snapshot.units;
-        // a unit that its own machine skips loses nothing on another such machine
+        // check the conditions only for a unit that is not already skipped on its own machine
         if units[unit].skipped.is_none() {
             self.check_conditions(unit, machine)?;
         }

@@ -123,7 +123,7 @@ fn added_units<'a>(
     if Arc::ptr_eq(previous, current) {
         return Vec::new();
     }
-    // One pass over both lists: there may be a million pending units.
+    // Compare the lists in one pass, because there may be a million pending units.
     let mut previous_units = previous.iter().peekable();
     let is_new = |unit: &&UnitName| {
         while previous_units.next_if(|other| other < unit).is_some() {}

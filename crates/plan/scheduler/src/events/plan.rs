@@ -96,7 +96,7 @@ fn moves_before_mark_lost(plan: &Plan) -> Vec<(usize, usize)> {
 
 fn change_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     match change {
-        // templates follow the units that refer to them
+        // no events for templates, which only follow the units that refer to them
         Change::Assign { unit, .. } | Change::Unassign { unit, .. } if unit.is_template() => None,
         Change::Assign {
             unit,
@@ -177,7 +177,8 @@ fn data_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     (!left.is_empty()).then(|| event.on_machine(to).with_reason(left))
 }
 
-/// None if only the order has changed: its request and its effect have events of their own.
+/// Returns the event for a new or changed assignment. None if only the order has changed: its
+/// request and its effect have events of their own.
 fn assignment_event(previous: Option<&Assignment>, assignment: &Assignment) -> Option<Event> {
     let desired = assignment.desired;
     Some(match previous {

@@ -199,8 +199,8 @@ impl Departures {
         self.mass_failure = self.all.iter().any(Departure::is_mass_failure);
     }
 
-    /// Many machines were lost together, and enough of them returned before any plan saw that. The
-    /// others get time to follow.
+    /// Gives recently lost machines time to return. This applies when many were lost together, and
+    /// enough of them returned before any plan saw the mass failure.
     fn grant_return_grace(&mut self) {
         let now = self.now;
         for departure in self

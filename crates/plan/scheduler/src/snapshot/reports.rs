@@ -182,8 +182,8 @@ impl Snapshot {
             .collect();
     }
 
-    /// A launched job does not count: another machine would repeat the part that has run. The job of a
-    /// timer waits there for its next time.
+    /// Whether a service has failed on its machine. A launched job does not count: another machine
+    /// would repeat the part that has run. The job of a timer waits there for its next time.
     fn is_failed_service(&self, unit: UnitKey, states: &States<'_>) -> bool {
         let (Some((target, desired)), Some(requirements)) =
             (self.placement_of(unit), self.units[unit].requirements())

@@ -15,7 +15,8 @@ pub(crate) struct SpecSource {
 }
 
 impl SpecSource {
-    /// `None` if the unit should run on no machine.
+    /// Takes from a unit's record what its placement depends on. `None` if the unit should run on
+    /// no machine.
     pub(super) fn new(unit: &model::Unit, has_target: bool) -> Option<Self> {
         // only a template's instances can run
         let runs = unit.desired != DesiredState::Inactive && !unit.name.is_template();

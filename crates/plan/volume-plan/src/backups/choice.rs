@@ -83,18 +83,20 @@ pub fn latest<'a>(
         });
         return is_one_series.then_some(newest).ok_or(NoChoice::Ambiguous);
     }
-    // restored records of 1.3.0 lack its later backups, and nothing tells those from another cluster's
+    // take the newest backup: restored records of 1.3.0 lack the later backups, and these cannot be
+    // told from another cluster's
     if record.history.series.is_empty()
         && newest.position.series.is_empty()
         && newest.time >= record.backup.time
     {
         return Ok(newest);
     }
-    // a new cluster may have saved an empty volume beside the backups of the lost one
+    // let the operator choose: a new cluster may have saved an empty volume beside the backups of
+    // the lost one
     if record.history.settled_target != target && !all.iter().all(|backup| backup.is_own(record)) {
         return Err(NoChoice::Ambiguous);
     }
-    // restored records lack the backups that were made after them
+    // prefer a backup that is newer than the record, as after a restore of the records
     let is_unrecorded =
         |backup: &&Backup| backup.is_own(record) && backup.position.number > record.history.number;
     let unrecorded = all

@@ -7,8 +7,8 @@ use model::volume::BackupJob;
 
 /// Updates the time of a job. `next` is the next time in the unit's `schedule`, or why there is none.
 ///
-/// A time that was missed stays until the job succeeds. A time that a fast clock has computed gives
-/// way to the earlier one.
+/// A missed time stays until the job succeeds. A time in the future is always recomputed, because
+/// it may come from a clock that was ahead.
 pub fn reschedule(job: &mut BackupJob, schedule: &[String], next: &Result<u64, String>, now: u64) {
     let is_missed = (1..=now).contains(&job.due);
     match next {

@@ -96,7 +96,7 @@ pub(crate) async fn test(
     let (this_machine, _) = api.this_machine()?;
     let mut machines = api.read_records(&[RecordKind::Machines]).await?.machines;
     let is_live = machines.remove(&id).is_some();
-    // a member answers other members only for itself
+    // do not forward the request of another member, which asks each machine itself
     let cluster = api
         .cluster
         .as_ref()

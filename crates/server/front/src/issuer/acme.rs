@@ -101,7 +101,8 @@ async fn place(account: &Account, host: &str, replaced: Option<&Certificate>) ->
     if let Some(replaced) = replaced {
         let new = NewOrder::new(&names).replaces(identifier(replaced)?);
         match account.new_order(&new).await.map_err(anyhow::Error::from) {
-            // after a restore, for example, the certificate has a replacement already
+            // fall back to a plain order: the certificate may already have been replaced, for
+            // example before a restore
             Err(error) if requested_pause(&error).is_none() => {
                 tracing::info!(host, %error, "ordering without naming the replaced certificate");
             }
@@ -111,7 +112,8 @@ async fn place(account: &Account, host: &str, replaced: Option<&Certificate>) ->
     Ok(account.new_order(&NewOrder::new(&names)).await?)
 }
 
-/// The certificate counts against the authority's limit, even if it is never fetched.
+/// Downloads the certificate, with several attempts. It counts against the authority's limit even
+/// if it is never fetched.
 async fn download(order: &mut Order) -> Result<String> {
     for pause in [2, 10, 30].map(Duration::from_secs) {
         let error = match order.poll_certificate(&POLLING).await {
@@ -127,11 +129,11 @@ async fn download(order: &mut Order) -> Result<String> {
     Ok(order.poll_certificate(&POLLING).await?)
 }
 
-/// The authority creates the account, or returns the one that has this key.
+/// Logs in with the cluster's key. The authority creates the account if it does not exist.
 async fn log_in(front: &Front) -> Result<Account> {
-    /// Two first logins at once would both create the account.
+    /// Serializes logins, because two first logins at once would both create the account.
     static TURN: Mutex<()> = Mutex::const_new(());
-    // an authority that hangs must not make a queue of them
+    // wait only for a while, so that logins do not pile up behind an authority that hangs
     let _turn = tokio::time::timeout(Duration::from_secs(20), TURN.lock()).await;
     let key = account_key(front)?;
     let key = (
@@ -181,7 +183,7 @@ async fn authorize(order: &mut Order) -> Result<()> {
         Err(error) if requested_pause(&error).is_some() => return Err(error),
         status => status,
     };
-    // the reason is in the challenge
+    // the order has failed; look for the reason in its challenge
     if let Some(mut authorization) = order.authorizations().next().await.transpose()?
         && let Some(problem) = authorization
             .refresh()

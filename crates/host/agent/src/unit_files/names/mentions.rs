@@ -13,7 +13,7 @@ use crate::unit_files::{Credential, Credentials};
 /// Where scripts and configuration files are. Other directories may be on a file server that hangs.
 const SEARCHED_DIRECTORIES: [&str; 3] = ["/etc", "/usr", "/opt"];
 
-/// Larger files are programs.
+/// The size of the largest file that is searched. Larger files are taken for programs.
 const MAX_SEARCHED_BYTES: u64 = 256 << 10;
 
 /// How many entries of a tree are searched. Configuration files are near its top.

@@ -174,7 +174,7 @@ impl Tree {
 
     /// Fails if files of these sizes would fill the disk.
     fn check_space(&self, sizes: impl Iterator<Item = u64>) -> Result<(), FileError> {
-        // some file systems do not know their size
+        // skip the check on a file system that does not know its size
         let Some(disk) = statvfs(&self.path).ok().filter(|disk| disk.blocks() > 0) else {
             return Ok(());
         };

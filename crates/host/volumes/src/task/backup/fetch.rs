@@ -22,7 +22,7 @@ use crate::task::restic::snapshots::Snapshot;
 use crate::task::restic::{CACHE, Repository};
 use crate::task::{Report, connect, prepare, report};
 
-/// Smaller holes are not worth a search.
+/// The smallest hole that is worth searching for.
 const MIN_HOLE: u64 = 1 << 20;
 
 pub(super) fn restore(
@@ -44,7 +44,8 @@ pub(super) fn restore(
         let source = match Pool::open(&place.name)?
             .filter(|pool| pool.path(&kept).exists() && place.has_subvolume())
         {
-            // it shares its blocks with the data whose damage may be the reason for this restore
+            // use the local subvolume of the backup only if it is intact: it shares blocks with the
+            // live data, whose damage may be the reason for this restore
             Some(pool)
                 if pool
                     .verify(&kept)
@@ -76,7 +77,8 @@ fn prepare(
     directory::offer_restored(place)
 }
 
-/// Prints an archive of the restored files, because restic's own archives lack much.
+/// Restores a backup to a temporary directory, and prints that as a tar archive. restic's own
+/// archives lack ACLs, hard links, holes and more.
 pub(super) fn export(repository: &Repository, snapshot: &Snapshot) -> Result<()> {
     let scratch = Scratch::new(CACHE.as_ref())?;
     let paths = Vec::from_iter(snapshot.paths.iter().map(String::as_str));
@@ -110,15 +112,16 @@ fn print(mut archive: ChildStdout) -> io::Result<u64> {
     io::copy(&mut archive, &mut connect::raw_output()?)
 }
 
-/// restic compares all that it reads with its hash.
+/// Reads a whole backup and discards it. restic checks the hash of everything that it reads.
 pub(super) fn verify(repository: &Repository, snapshot: &Snapshot) -> Result<()> {
     read_archive(repository, snapshot, |mut archive| {
         io::copy(&mut archive, &mut io::sink())
     })
 }
 
-/// `restic dump` ends its archive at a directory that it cannot load, and exits with 0. So `restic stats`
-/// first loads all directories. The cache is new, because an earlier one would hide damage.
+/// Passes the archive of a backup to `read`, and checks its length. `restic dump` ends its archive
+/// at a directory that it cannot load, and exits with 0. So `restic stats` first loads all
+/// directories. The cache is new, because an earlier one would hide damage.
 fn read_archive(
     repository: &Repository,
     snapshot: &Snapshot,
@@ -173,7 +176,7 @@ fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Re
     }
 }
 
-/// True since restic 0.15.
+/// Whether restic can restore sparse files, as it can since 0.15.
 fn restores_holes() -> Result<bool> {
     Ok(run!("restic", "help", "restore")?.contains("--sparse"))
 }
@@ -243,7 +246,7 @@ fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
         .map(|relative| directory.join(relative))
     {
         let metadata = fs::symlink_metadata(&path)?;
-        // some file systems have no holes
+        // tolerate a failure, because some file systems do not support holes
         if metadata.is_file()
             && metadata.len() >= MIN_HOLE
             && run!("fallocate", "--dig-holes", &path).is_ok()

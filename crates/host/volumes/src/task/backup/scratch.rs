@@ -20,7 +20,7 @@ pub(super) struct Scratch {
 impl Scratch {
     pub(super) fn new(parent: &Path) -> Result<Scratch> {
         create_directory(parent, 0o700)?;
-        // no other task finds the new directory before it is locked
+        // lock the parent, so that no other task finds the new directory before it is locked
         let _parent = locked(parent)?;
         for entry in fs::read_dir(parent)?.flatten() {
             let is_scratch = entry.file_name().to_string_lossy().starts_with(PREFIX);
@@ -46,7 +46,7 @@ impl Scratch {
 
 impl Drop for Scratch {
     fn drop(&mut self) {
-        // systemd tries it again
+        // ignore a failure: `ExecStopPost=` of the task tries again
         let _ = remove(&self.path);
     }
 }

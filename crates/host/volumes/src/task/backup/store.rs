@@ -1,4 +1,4 @@
-//! Makes a backup, which is a state that the unit really had.
+//! Makes a consistent backup: all files are as they were at one moment.
 //!
 //! | restic reads | for | the units are frozen |
 //! |---|---|---|
@@ -39,7 +39,8 @@ const BYTES_PER_SECOND_SAVED: u64 = 512 << 20;
 /// About how long restic needs to start, to derive its key and to lock a repository nearby.
 const RESTIC_START: Duration = Duration::from_secs(1);
 
-/// A further pass of restic cannot make such a freeze much shorter.
+/// A freeze shorter than this is accepted, because another pass of restic could not shorten it
+/// much.
 const SHORT_FREEZE: Duration = Duration::from_secs(2);
 
 /// For an unchanged file, restic is assumed to need this many times as long as [`survey`].
@@ -56,7 +57,7 @@ pub(crate) struct Store {
 }
 
 impl Store {
-    /// Returns the ID that the backup had before it was tagged.
+    /// Makes the backup, and returns the ID that it had before it was tagged.
     pub(super) fn carry_out(self, repository: &Repository) -> Result<String> {
         let places = self
             .volumes
@@ -103,7 +104,8 @@ struct Upload<'a> {
 }
 
 impl Upload<'_> {
-    /// The snapshot stays, so that a restore takes seconds.
+    /// Backs up a btrfs snapshot of the volume. The snapshot is kept, so that a restore takes only
+    /// seconds.
     fn store_snapshot(&mut self, place: &Place, pool: &Pool) -> Result<String> {
         pool.delete(READING)?;
         pool.capture(READING)?;
@@ -136,7 +138,7 @@ impl Upload<'_> {
         }
         let flushed = self.flush()?;
         if self.has_running_units() && self.first_pass(flushed)? >= SHORT_FREEZE {
-            // the second pass takes about as long as the frozen one would
+            // time a second pass, which takes about as long as the frozen pass would
             let started = Instant::now();
             self.pass(None)?;
             if is_worth_a_copy(started.elapsed()) {
@@ -151,7 +153,8 @@ impl Upload<'_> {
         let started = Instant::now();
         let added = self.pass(None)?.added;
         let duration = started.elapsed();
-        // only a further pass tells how much of that time is the latency of a distant target
+        // make no estimate for a distant target: only another pass can tell how much of the time
+        // was latency
         if duration < SHORT_FREEZE || matches!(self.repository.location, Location::Outside(_)) {
             return Ok(duration);
         }
@@ -194,7 +197,8 @@ impl Upload<'_> {
         let since = unix_time();
         let stored = self.pass(Some(&frozen)).and_then(Stored::whole);
         let thawed = self.thaw(frozen, since);
-        // their pages may still be dirty, so further writes need not show before the next backup
+        // mark these files for the next backup too: their pages may still be dirty, so further
+        // writes may not change their times
         unsure.iter().for_each(|path| make_restic_read(path));
         let id = thawed.and(stored)?;
         self.repository.tag_complete(&id).map(|()| id)
@@ -210,7 +214,8 @@ impl Upload<'_> {
             if Kind::of(&tagged) != Some(Kind::Locked) {
                 return tagged.map(|()| id);
             }
-            // a pass can share the repository with another restic, and has no file left to read
+            // another restic has a lock, so set the tag with one more pass, which needs no
+            // exclusive lock and has no file left to read
             self.options.push(format!("--tag={COMPLETE}"));
             self.pass(None)?.whole()
         });
@@ -239,7 +244,8 @@ impl Upload<'_> {
         Ok(stored)
     }
 
-    /// Returns a time after which all writes show in the times of inodes.
+    /// Writes the volumes to the disk. Returns a time after which all writes show in the times of
+    /// inodes.
     fn flush(&self) -> Result<Duration> {
         let time = unix_time().saturating_sub(TIME_GRANULARITY);
         self.places
@@ -294,8 +300,8 @@ fn start_copying(place: &Place, copy: &Path) -> Result<BlockingProcess> {
     Ok(rsync.current_dir(&place.directory).start_blocking()?)
 }
 
-/// A write through `mmap` to a page that is dirty changes no time of its file. This changes the time of
-/// the inode, which restic compares.
+/// Makes restic read a file again by changing the time of its inode. This is needed because a write
+/// through `mmap` to a dirty page changes no time of the file.
 fn make_restic_read(path: &Path) {
     let touch = || {
         if !fs::symlink_metadata(path)?.is_file() {
@@ -308,6 +314,6 @@ fn make_restic_read(path: &Path) {
             .open(path)?;
         file.set_times(FileTimes::new().set_accessed(file.metadata()?.accessed()?))
     };
-    // the unit may have deleted it since
+    // ignore a failure: the unit may have deleted the file since
     let _ = touch();
 }

@@ -21,7 +21,8 @@ const RETRY_LIMIT: Duration = Duration::from_secs(10);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Timers and progress reports stay below this many bytes and clock ticks.
+/// The bytes and the clock ticks from which restic counts as working. Its timers and progress
+/// reports stay below both.
 const MIN_WORK: [u64; 2] = [32 << 10, 50];
 
 const MAX_MESSAGES: usize = 1000;
@@ -88,7 +89,7 @@ struct Messages {
 }
 
 impl Messages {
-    /// Fails if further attempts are useless.
+    /// Records a line. Fails if it shows that further attempts are useless.
     fn add(&mut self, line: &str) -> Result<()> {
         let line = line.trim().trim_start_matches("\x1b[2K").to_owned();
         let mut is_final = is_permanent(&line);

@@ -111,7 +111,8 @@ pub(in crate::task) fn tags(position: &Position, contents: &[Content]) -> Result
 }
 
 impl Repository {
-    /// Returns `None` if the repository does not exist in a place that does.
+    /// Lists the snapshots. Returns `None` if the location is there, but the repository has not
+    /// been created.
     pub(in crate::task) fn list(&self) -> Result<Option<Listing>> {
         let list = || self.ask(&["snapshots", "--json"]);
         let mut listed = list();
@@ -122,7 +123,7 @@ impl Repository {
             return self.require_target().map(|()| None);
         }
         let listed = listed?;
-        // restic exits with 0 in both cases
+        // look for unreadable snapshots in the messages, because restic still exits with 0
         let said = |start| {
             listed
                 .messages
@@ -142,7 +143,8 @@ impl Repository {
         Ok(Some(Listing { snapshots, damage }))
     }
 
-    /// A server that has lost its disk looks like one that has no backups of a unit yet.
+    /// Fails if the target has lost its test repository. Without this check, a server that has lost
+    /// its disk would look as if the unit had no backups yet.
     fn require_target(&self) -> Result<()> {
         if matches!(self.location, Location::Outside(_)) && self.name != TEST_REPOSITORY {
             let name = TEST_REPOSITORY.to_owned();
@@ -167,8 +169,8 @@ impl Repository {
         }
     }
 
-    /// Makes a backup of a snapshot. restic saves it again, and deletes the original if it may. 0.18
-    /// ignores `--no-lock`, and needs the repository for itself.
+    /// Tags a snapshot as a complete backup. restic saves it again, and deletes the original if it
+    /// may. 0.18 ignores `--no-lock`, and takes an exclusive lock.
     pub(in crate::task) fn tag_complete(&self, snapshot: &str) -> Result<()> {
         match self.run(&["tag", "--no-lock", "--add", COMPLETE, snapshot]) {
             result if Kind::of(&result) == Some(Kind::AppendOnly) => Ok(()),
@@ -176,7 +178,8 @@ impl Repository {
         }
     }
 
-    /// Returns when a new backup is on the disk. `restic tag` exits with 0 even if it saves nothing.
+    /// Checks that a new backup is listed and on the disk. `restic tag` exits with 0 even if it
+    /// saves nothing.
     pub(in crate::task) fn confirm(&self, snapshot: &str) -> Result<Listing> {
         let flush = || match &self.location {
             Location::Machine(machine) => connect::open(machine, &Session::SyncBackups).map(drop),

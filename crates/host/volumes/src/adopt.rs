@@ -10,22 +10,22 @@ use crate::backup::date;
 use crate::files::has_entries;
 use crate::machine::Lock;
 use crate::place::{Place, Volume};
-use crate::progress::Progress;
-use crate::requests::{Subject, Wish, prepared};
+use crate::progress::ProgressSender;
+use crate::requests::{Subject, WantedData, prepared};
 use crate::task::{Task, Upkeep};
 
 impl Volumes {
     pub(crate) async fn adopt(
         &self,
         subject: &Subject,
-        wish: Wish<'_>,
-        progress: &Progress,
+        wanted: WantedData<'_>,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let _requests = self.lock(subject.names().map(Lock::Request)).await;
         let cluster = self.read_cluster().await?;
         let (mut sources, mut texts) = (Vec::new(), Vec::new());
         for volume in subject.volumes() {
-            let found = self.select(&cluster, &volume, wish)?;
+            let found = self.select(&cluster, &volume, wanted)?;
             texts.push(found.as_ref().map_or("without data".to_owned(), describe));
             let base = found.as_ref().and_then(|found| found.state);
             let upkeep = found.map_or(Upkeep::PrepareEmpty, |found| {
@@ -46,14 +46,19 @@ impl Volumes {
         ))
     }
 
-    fn select(&self, cluster: &Cluster, volume: &Volume, wish: Wish<'_>) -> Result<Option<Found>> {
+    fn select(
+        &self,
+        cluster: &Cluster,
+        volume: &Volume,
+        wanted: WantedData<'_>,
+    ) -> Result<Option<Found>> {
         let mut all = find_states(cluster, &volume.name).into_iter();
         let newest = all
             .find(|found| found.machine == self.machine)
             .filter(|found| found.location != Location::Directory);
-        Ok(match wish {
-            Wish::Empty => None,
-            Wish::SetAside(paths) => {
+        Ok(match wanted {
+            WantedData::Empty => None,
+            WantedData::SetAside(paths) => {
                 let mut all = Place::find(volume)?.old_directories().into_iter();
                 let old = all
                     .find(|old| paths.contains(&old.path))
@@ -65,7 +70,7 @@ impl Volumes {
                     location: Location::Old(old),
                 })
             }
-            Wish::Directory if has_entries(&Place::find(volume)?.directory) => {
+            WantedData::Directory if has_entries(&Place::find(volume)?.directory) => {
                 Some(self.own_directory(&volume.name))
             }
             _ => newest.or_else(|| Some(self.own_directory(&volume.name))),

@@ -32,7 +32,7 @@ use volume_plan::backups::{self, Backup};
 
 pub(crate) use self::check::CheckRequests;
 use crate::machine::Lock;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::requests::Subject;
 use crate::task::{Listing, Location, Report, Repository, ResticTask, Store, Writer};
 use crate::{DUMP_PATH, Volumes};
@@ -49,7 +49,7 @@ pub(crate) fn date(seconds: u64) -> String {
 }
 
 /// A backup that was made just now.
-struct Made {
+struct NewBackup {
     backup: Backup,
     repository: Repository,
     listing: Listing,
@@ -62,7 +62,7 @@ impl Volumes {
     pub(crate) async fn back_up(
         &self,
         subject: &Subject,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<(String, String)> {
         let requests = self
             .take_turn(subject.names().map(Lock::Request).collect(), progress)
@@ -120,7 +120,11 @@ impl Volumes {
         Ok(result)
     }
 
-    async fn take_turn(&self, locks: Vec<Lock>, progress: &Progress) -> Vec<OwnedMutexGuard<()>> {
+    async fn take_turn(
+        &self,
+        locks: Vec<Lock>,
+        progress: &ProgressSender,
+    ) -> Vec<OwnedMutexGuard<()>> {
         let mut turn = std::pin::pin!(self.lock(locks));
         if let Ok(guards) = timeout(QUIET_WAIT, &mut turn).await {
             return guards;
@@ -173,7 +177,7 @@ impl Volumes {
         Ok(())
     }
 
-    async fn store(&self, subject: &Subject, progress: &Progress) -> Result<Made> {
+    async fn store(&self, subject: &Subject, progress: &ProgressSender) -> Result<NewBackup> {
         let (unit, target) = (&subject.unit, self.backup_target().await?);
         let repository = self.repository_for_backup(unit, &target).await?;
         let place = match &repository.location {
@@ -218,7 +222,7 @@ impl Volumes {
             .rfind(|backup| backup.position == position);
         let backup = backup.context("restic has stored no snapshot")?;
         let text = format!("backup {:.8} {place}{remarks}", backup.id);
-        Ok(Made {
+        Ok(NewBackup {
             backup,
             repository,
             listing,

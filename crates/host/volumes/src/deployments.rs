@@ -13,9 +13,9 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::Volumes;
 use crate::operation::persist;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::replication::Unprotected;
-use crate::requests::Wish;
+use crate::requests::WantedData;
 
 /// The pause before the next attempt to restore a backup.
 const RETRY_DELAY: Duration = Duration::from_secs(5);
@@ -79,7 +79,7 @@ impl Volumes {
     /// Tries a step once, and returns a description of the result. The ID of a new backup is
     /// written to `task`.
     async fn attempt_step(&self, due: &DueStep, task: &mut DataTask) -> Result<String> {
-        let progress = &Progress::default();
+        let progress = &ProgressSender::default();
         match task {
             DataTask::BackUp(backup) | DataTask::AttemptBackup(backup) => {
                 let subject = self.subject(backup.unit.as_str()).await?;
@@ -107,7 +107,7 @@ impl Volumes {
     }
 
     async fn restore_step(&self, due: &DueStep, backup: &UnitBackup) -> Result<String> {
-        let (unit, progress) = (&backup.unit, &Progress::default());
+        let (unit, progress) = (&backup.unit, &ProgressSender::default());
         // check again before the data is replaced: while this machine was cut off, another machine
         // may have finished the step
         let is_wanted = async {
@@ -125,7 +125,7 @@ impl Volumes {
         let subject = self.subject(unit.as_str()).await?;
         let paths = self.find_set_aside(&subject, &backup.set_aside)?;
         is_wanted.await?;
-        self.adopt(&subject, Wish::SetAside(&paths), progress)
+        self.adopt(&subject, WantedData::SetAside(&paths), progress)
             .await?;
         Ok(paths.join(", "))
     }

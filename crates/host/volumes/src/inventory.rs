@@ -75,7 +75,7 @@ impl Volumes {
     }
 
     /// Deletes the directories whose time has come, and frees space in full images.
-    pub(crate) async fn keep_up(&self) -> Infallible {
+    pub(crate) async fn keep_freeing_space(&self) -> Infallible {
         self.mount_images().await;
         loop {
             sleep(INTERVAL).await;

@@ -16,7 +16,7 @@
 //! | `place`, `images`, `files` | where a volume is, and its image; walks through its files |
 //! | `inventory` | finds the volumes on the disks, and publishes them |
 //! | `keeper` | follows the plan for one managed volume |
-//! | `in_sync` | vouches for the replicas that keep up |
+//! | `in_sync` | records which replicas keep up |
 //! | `replication` | waits for replicas, before a shutdown and after a restore |
 //! | `backup` | makes, finds, verifies, restores and deletes backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |

@@ -163,7 +163,7 @@ impl Volumes {
             never = self.run_keepers() => never,
             never = self.keep_inventory() => never,
             never = Box::pin(self.vouch_for_replicas()) => never,
-            never = self.keep_up() => never,
+            never = self.keep_freeing_space() => never,
             never = self.back_up_on_time() => never,
             never = Box::pin(self.keep_checking_backups()) => never,
             never = self.serve_deployments() => never,

@@ -10,7 +10,7 @@ use model::operation::{Action, Kind, Operation, State, Step};
 use records::{RecordKind, Registry};
 use tokio::time::{sleep, timeout};
 
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::unix_time;
 
 /// The pause before the next attempt to reach the store.
@@ -108,11 +108,11 @@ impl<'a> OwnOperation<'a> {
     pub(crate) async fn carry_out(
         &self,
         work: impl Future<Output = Result<String>>,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let result = tokio::select! {
             result = work => result,
-            ended = self.when(|it| !it.is_running() && it.begun_replacement().is_none()) => {
+            ended = self.when(|record| !record.is_running() && record.begun_replacement().is_none()) => {
                 bail!(explain(&ended?));
             }
         };
@@ -138,7 +138,7 @@ impl<'a> OwnOperation<'a> {
     }
 
     /// Reports that the new data is at hand, and waits until the leader lets the unit stop.
-    pub(crate) async fn until_unit_may_stop(&self, progress: &Progress) -> Result<()> {
+    pub(crate) async fn until_unit_may_stop(&self, progress: &ProgressSender) -> Result<()> {
         self.report(|action| action == Action::Fetch, &Ok(String::new()))
             .await;
         let Operation {
@@ -183,7 +183,7 @@ impl<'a> OwnOperation<'a> {
         &self,
         condition: fn(&Operation) -> bool,
         notice: String,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<Operation> {
         if let Ok(reached) = timeout(QUIET_WAIT, self.when(condition)).await {
             return reached;

@@ -5,9 +5,9 @@ use tokio::sync::mpsc;
 
 /// Passes replies to a client, which may have left.
 #[derive(Default)]
-pub(crate) struct Progress(pub(crate) Option<mpsc::Sender<VolumeReply>>);
+pub(crate) struct ProgressSender(pub(crate) Option<mpsc::Sender<VolumeReply>>);
 
-impl Progress {
+impl ProgressSender {
     pub(crate) async fn say(&self, text: String) {
         self.send(VolumeReply::Progress(text)).await;
     }

@@ -11,7 +11,7 @@ use volume_plan::Replication;
 use crate::Volumes;
 use crate::keeper::events;
 use crate::machine::Lock;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::task::{Report, Task};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -168,7 +168,7 @@ impl Volumes {
         name: &VolumeName,
         held: Option<State>,
         wanted: usize,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<()> {
         if wanted == 0 {
             return Ok(());

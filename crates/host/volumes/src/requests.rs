@@ -17,7 +17,7 @@ use crate::ledger::Entries;
 use crate::machine::{Lock, uses};
 use crate::operation::OwnOperation;
 use crate::place::{Layout, Volume};
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::task::{Report, Task, Upkeep};
 use crate::{Volumes, unix_time};
 
@@ -57,7 +57,7 @@ impl Subject {
 
 /// The data with which a unit continues.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wish<'a> {
+pub(crate) enum WantedData<'a> {
     /// The directories that were set aside at these paths, one for each volume.
     SetAside(&'a [String]),
     /// No data: an empty directory.
@@ -73,7 +73,7 @@ impl Volumes {
     pub fn carry_out(&self, action: VolumeAction, author: String) -> mpsc::Receiver<VolumeReply> {
         let ((sender, replies), volumes) = (mpsc::channel(4), self.clone());
         tokio::spawn(async move {
-            let progress = Progress(Some(sender));
+            let progress = ProgressSender(Some(sender));
             let result = Box::pin(volumes.serve(action, &author, &progress)).await;
             volumes.disks_changed.notify_one();
             progress
@@ -90,7 +90,7 @@ impl Volumes {
         &self,
         action: VolumeAction,
         author: &str,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         ensure!(
             *self.is_loaded.borrow(),
@@ -111,7 +111,7 @@ impl Volumes {
     pub(crate) async fn resume(&self, interrupted: Vec<(OwnOperation<'_>, VolumeAction)>) {
         // wait for the agent, because a request needs a membership and the machine's units
         let _ = self.link.users.subscribe().wait_for(Option::is_some).await;
-        let progress = &Progress::default();
+        let progress = &ProgressSender::default();
         for (operation, action) in interrupted {
             let work = Box::pin(async {
                 match operation.replacing() {
@@ -147,7 +147,7 @@ impl Volumes {
                 &name,
                 self.ledger.get(&name).custody.state(),
                 self.count_replicas(&name).await?,
-                &Progress::default(),
+                &ProgressSender::default(),
             )
             .await?;
         }
@@ -158,7 +158,7 @@ impl Volumes {
         &self,
         action: VolumeAction,
         operation: Option<&OwnOperation<'_>>,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let may_stop = Box::pin(async {
             match operation {
@@ -198,20 +198,20 @@ impl Volumes {
                 empty,
                 newest,
             } => {
-                let wish = match (empty, newest) {
-                    (true, _) => Wish::Empty,
-                    (false, true) => Wish::Newest,
-                    (false, false) => Wish::Directory,
+                let wanted = match (empty, newest) {
+                    (true, _) => WantedData::Empty,
+                    (false, true) => WantedData::Newest,
+                    (false, false) => WantedData::Directory,
                 };
                 may_stop.await?;
-                self.adopt(&self.subject(&unit).await?, wish, progress)
+                self.adopt(&self.subject(&unit).await?, wanted, progress)
                     .await
             }
             VolumeAction::AdoptOld { unit, paths } => {
                 may_stop.await?;
                 self.adopt(
                     &self.subject(&unit).await?,
-                    Wish::SetAside(&paths),
+                    WantedData::SetAside(&paths),
                     progress,
                 )
                 .await
@@ -240,7 +240,7 @@ impl Volumes {
         &self,
         subject: &Subject,
         sources: &[(Source, Option<State>)],
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<()> {
         ensure!(
             sources.len() == subject.options.names.len(),

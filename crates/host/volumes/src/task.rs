@@ -191,7 +191,9 @@ impl Task {
         match self {
             Task::ProbeBtrfs => pool::probe(),
             Task::Change(volume, change, history) => change.carry_out(&volume, &history),
-            Task::Upkeep(volume, upkeep) => directory::keep_up(&Place::find(&volume)?, upkeep),
+            Task::Upkeep(volume, upkeep) => {
+                directory::carry_out_upkeep(&Place::find(&volume)?, upkeep)
+            }
             Task::Close(volume) => writing::close(&Place::find(&volume)?),
             Task::LastSnapshot(volume, held) => {
                 writing::quiesce(&Place::find(&volume)?)?;

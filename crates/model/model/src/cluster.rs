@@ -72,7 +72,7 @@ pub struct Cluster {
     pub sets: BTreeMap<Arc<str>, SetRecord>,
     /// The contents of deployments.
     pub deployment_parts: Parts,
-    /// The latest `scale` of each template, and the latest `rebalance`.
+    /// The running and the recently ended operations, by [`Operation::key`].
     pub operations: BTreeMap<String, Operation>,
     /// The latest request to reboot machines.
     pub reboot: Option<Reboot>,

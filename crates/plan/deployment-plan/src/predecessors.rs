@@ -101,10 +101,15 @@ impl<'a> Successors<'a> {
     }
 
     /// The first group that needs the place of a unit, and whether the unit must leave its machine.
-    fn of(&self, name: &UnitName, file: &UnitFile, its: &Requirements) -> Option<(usize, bool)> {
+    fn of(
+        &self,
+        name: &UnitName,
+        file: &UnitFile,
+        requirements: &Requirements,
+    ) -> Option<(usize, bool)> {
         let refusing = self.conflicts.iter();
         let refusing = refusing.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
-        let refused = its.conflicts.iter().flat_map(|pattern| {
+        let refused = requirements.conflicts.iter().flat_map(|pattern| {
             let new_units = self.new_units.iter();
             new_units.filter(|(unit, _)| glob::matches(pattern, unit.as_str()))
         });
@@ -112,7 +117,7 @@ impl<'a> Successors<'a> {
             .map(|(_, group)| *group)
             .chain(refused.map(|(_, group)| *group))
             .min();
-        let resources = resources(name, file, its);
+        let resources = resources(name, file, requirements);
         let needing = resources
             .iter()
             .filter_map(|resource| self.resources.get(resource));

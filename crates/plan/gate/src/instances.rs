@@ -189,8 +189,7 @@ impl<'a> Instances<'a> {
         else {
             return self.cluster.is_removal_ordered(machine, unit);
         };
-        let is_urgent =
-            matches!(self.cause, Cause::Rollout(it) if it.urgent && it.failure.is_none());
+        let is_urgent = matches!(self.cause, Cause::Rollout(rollout) if rollout.urgent && rollout.failure.is_none());
         let is_on_trial = self
             .target(unit, machine)
             .is_some_and(|(_, it)| it.state.is_on_trial());

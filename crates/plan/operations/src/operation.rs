@@ -27,8 +27,11 @@ pub(crate) use source::begin;
 /// How long the record of an operation outlasts it.
 const RETENTION: Duration = Duration::from_secs(86_400);
 
-/// How many ended operations are kept, and how many steps they may have together.
-const MAX_KEPT: (usize, usize) = (100, 20_000);
+/// How many ended operations are kept.
+const MAX_KEPT: usize = 100;
+
+/// How many steps the kept operations may have together.
+const MAX_TOTAL_STEPS: usize = 20_000;
 
 /// Plans the next writes of all operations.
 pub(crate) fn advance(observer: &mut Observer<'_>) -> Vec<Write> {
@@ -106,7 +109,7 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let (mut count, mut steps, mut named) = (0, 0, BTreeSet::new());
     ended.retain(|operation| {
         let is_named = operation.kind.is_named_by_subject() && named.insert(&operation.subject);
-        let has_room = count < MAX_KEPT.0 && steps < MAX_KEPT.1;
+        let has_room = count < MAX_KEPT && steps < MAX_TOTAL_STEPS;
         (count, steps) = (count + 1, steps + operation.steps.len());
         let is_recent = now.saturating_sub(operation.since) < RETENTION;
         Some(operation.number) != latest && !(is_recent && (has_room || is_named))

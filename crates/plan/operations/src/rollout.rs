@@ -9,13 +9,13 @@
 //!                 │ a target fails
 //!                 └──────► Restoring ────────────► Failed
 //!
-//! a target:  Waiting ─► Updating ─► Updated ─► Restoring ─► Restored
-//!             └───► Pending ──────┘
+//! a target:  Waiting ─► InProgress ─► Done ─► RollingBack ─► RolledBack
+//!             └───► Pending ────────┘
 //! ```
 //!
 //! A target is a unit, or a global unit on one machine. A template is a target that never runs, so that it
 //! has the same version as its instances in the end. At most `UpdateParallelism=` targets are
-//! `Updating` or `Restoring` at a time, and each passes the gate before it stops (`turn`).
+//! `InProgress` or `RollingBack` at a time, and each passes the gate before it stops (`turn`).
 //!
 //! A rollout with a [pause](model::rollout::Pause) changes one running target, its canary. The template,
 //! and targets that are stopped, pending or lost, keep their version as well.

@@ -84,12 +84,12 @@ impl ReplicaNeeds<'_> {
             has_tied_volume: self.tied.as_ref().is_some_and(|tied| tied.contains(id)),
             is_unable: is_unable(id),
             is_cordoned: cluster.cordons.contains_key(id),
-            progress: match record.replicas.contains(id) {
-                false => Progress::Nothing,
+            stage: match record.replicas.contains(id) {
+                false => ReplicaStage::Nothing,
                 true if records.replicas_of(name).any(|(machine, _)| machine == id) => {
-                    Progress::Complete
+                    ReplicaStage::Complete
                 }
-                true => Progress::Chosen,
+                true => ReplicaStage::Chosen,
             },
             load: others
                 .clone()
@@ -120,14 +120,14 @@ struct Candidate {
     /// Whether it gets no new units.
     is_cordoned: bool,
     /// What it has of this volume.
-    progress: Progress,
+    stage: ReplicaStage,
     /// How many other replicas it keeps.
     load: usize,
 }
 
 /// What a machine has of a replica.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Progress {
+enum ReplicaStage {
     /// It was not chosen.
     Nothing,
     /// It was chosen, and has no snapshot of the present generation.
@@ -144,7 +144,7 @@ enum Progress {
 /// The last complete replica stays until another one is complete.
 fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<MachineId> {
     let is_complete =
-        |candidate: &Candidate| candidate.progress == Progress::Complete && !candidate.has_failed;
+        |candidate: &Candidate| candidate.stage == ReplicaStage::Complete && !candidate.has_failed;
     let mut chosen: Vec<Candidate> = Vec::new();
     while chosen.len() < REPLICAS {
         let needs_complete = chosen.len() + 1 == REPLICAS && !chosen.iter().any(is_complete);
@@ -155,11 +155,11 @@ fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<Machi
                 needs_complete && !is_complete(candidate),
                 !candidate.has_tied_volume,
                 candidate.is_unable,
-                candidate.is_cordoned && candidate.progress == Progress::Nothing,
+                candidate.is_cordoned && candidate.stage == ReplicaStage::Nothing,
                 zones
                     .filter(|zone| !zone.is_empty() && *zone == candidate.zone)
                     .count(),
-                Reverse(candidate.progress),
+                Reverse(candidate.stage),
                 candidate.load,
                 candidate.id.clone(),
             ))
@@ -176,17 +176,17 @@ fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<Machi
 mod tests {
     #![allow(clippy::unwrap_used)]
 
-    use super::Progress::{Chosen, Complete, Nothing};
+    use super::ReplicaStage::{Chosen, Complete, Nothing};
     use super::*;
 
     /// Machine `x` has failed, and `s` and `t` have a tied volume.
-    fn choose(zone: &str, machines: &[(&str, &str, Progress)]) -> String {
-        let candidate = |&(id, zone, progress): &(&str, &str, Progress)| Candidate {
+    fn choose(zone: &str, machines: &[(&str, &str, ReplicaStage)]) -> String {
+        let candidate = |&(id, zone, stage): &(&str, &str, ReplicaStage)| Candidate {
             id: id.parse().unwrap(),
             zone: zone.to_owned(),
             has_failed: id == "x",
             has_tied_volume: ["s", "t"].contains(&id),
-            progress,
+            stage,
             is_unable: false,
             is_cordoned: false,
             load: 0,

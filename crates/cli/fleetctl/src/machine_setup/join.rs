@@ -191,19 +191,20 @@ async fn request_identity(
 ) -> anyhow::Result<(MachineIdentity, Option<String>)> {
     let port = conf.cluster_port;
     let key_pair = KeyPair::load_or_generate(&machine.join_file())?;
-    // no other machine knows this text
-    let text = secret_hash(&key_pair.key);
+    // The member connects back and expects this answer, to check that it has reached this machine.
+    // It is derived from the private key, so no other machine could give it.
+    let probe_answer = secret_hash(&key_pair.key);
     let request = JoinRequest {
         secret: token.secret.clone(),
         machine_id: machine.id.to_string(),
         certificate_request: key_pair.certificate_request,
         port,
-        probe: text.clone(),
+        probe: probe_answer.clone(),
         network_key: NetworkKey::derive(&key_pair.key).public(),
         own_addresses: own_addresses(),
     };
     let client = connect_to_members(global, members, tls::join_config(token)?)?;
-    let probe = Probe::open(port, text).await?;
+    let probe = Probe::open(port, probe_answer).await?;
     output::set_status_line(&format!("Requesting a certificate from {}", names(members)));
     let response = send(&client, &request, token, members, wait).await;
     output::set_status_line("");

@@ -30,7 +30,7 @@ pub(super) async fn problems(
 ) -> BTreeSet<FileProblem> {
     let mut problems = BTreeSet::new();
 
-    let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(it)) if it.types.values().any(|it| matches!(it, FileType::Program(_))));
+    let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(tree)) if tree.types.values().any(|kind| matches!(kind, FileType::Program(_))));
     let mut machines = Vec::new();
     if files.units.values().any(has_programs) {
         // the request for systemd's check reports a cluster that does not answer

@@ -378,7 +378,7 @@ impl IdentityRecords {
     async fn delete_any(&self, deletions: Vec<TxnOp>) -> Result<bool, Error> {
         let txn = Txn::new().and_then(deletions);
         let response = self.etcd.txn("deleting a credential", txn).await?;
-        let has_deleted = |response: &_| matches!(response, TxnOpResponse::Delete(response) if response.deleted() > 0);
+        let has_deleted = |response: &_| matches!(response, TxnOpResponse::Delete(deletion) if deletion.deleted() > 0);
         Ok(response.op_responses().iter().any(has_deleted))
     }
 

@@ -34,7 +34,7 @@ macro_rules! table {
             type Id = $id;
 
             $(fn change(id: $id, record: Option<Stored<Self>>) -> DecodedChange {
-                let value = record.map(|it| Self { $($revision: it.mod_revision,)? ..it.value });
+                let value = record.map(|decoded| Self { $($revision: decoded.mod_revision,)? ..decoded.value });
                 let change: ToChange<Self> = $change;
                 Ok(Some(change(id, value)))
             }
@@ -81,7 +81,7 @@ table! {
     /// Written by the API before the record of the set names the deployment; immutable. Deleted when the
     /// set no longer names it.
     "deployment/" + (String, u32) => Content,
-        change: |(id, index), it| RecordChange::DeploymentPart((id.into(), index), it.map(Arc::new));
+        change: |(id, index), record| RecordChange::DeploymentPart((id.into(), index), record.map(Arc::new));
 
     /// Written by the refused machine, on a lease of its own.
     "duplicate/" + MachineId => Duplicate;
@@ -98,7 +98,7 @@ table! {
     /// Written by the machine that wins the election, on its lease. The leader deletes it when it
     /// resigns.
     "leader" + () => Leader,
-        change: |(), it| RecordChange::Leader(it.map(|it| it.machine)),
+        change: |(), record| RecordChange::Leader(record.map(|record| record.machine)),
         last_known: |(), cluster| cluster.leader.clone().map(|machine| Leader { machine });
 
     /// Written and deleted by the leader. Leaders of earlier releases ignore it.
@@ -113,7 +113,7 @@ table! {
 
     /// Written and deleted by the API.
     "metadata/" + (MachineId, String) => Metadata,
-        change: |(machine, key), it| RecordChange::Metadata(machine, key, it.map(|it| it.value)),
+        change: |(machine, key), record| RecordChange::Metadata(machine, key, record.map(|record| record.value)),
         last_known: |(machine, key), cluster| {
             let value = cluster.metadata_overrides.get(machine)?.get(key)?.clone();
             Some(Metadata { value })
@@ -153,28 +153,28 @@ table! {
     /// A malformed record counts as deleted: the units stay as they are, and the history begins again.
     "set/" + String => SetRecord,
         revision: revision,
-        change: |set, it| RecordChange::Set(set.into(), it);
+        change: |set, record| RecordChange::Set(set.into(), record);
 
     /// Written by the machine, on its lease.
     "state/" + (UnitName, MachineId) => UnitState,
-        change: |(unit, machine), it| RecordChange::UnitState(unit, machine, it),
+        change: |(unit, machine), record| RecordChange::UnitState(unit, machine, record),
         last_known: |(unit, machine), cluster| cluster.unit_states.get(unit)?.get(machine).cloned();
 
     /// Written and deleted by the leader.
     "target/" + UnitName => Target,
-        change: |unit, it| RecordChange::Target(unit, it.map(|it| it.machine));
+        change: |unit, record| RecordChange::Target(unit, record.map(|record| record.machine));
 
     /// Written by the machine, on its lease: the replica of a lost machine does not count.
     "replica/" + (MachineId, VolumeName) => Replica,
-        change: |(machine, name), it| volume(VolumeChange::Replica(name, machine, it));
+        change: |(machine, name), record| volume(VolumeChange::Replica(name, machine, record));
 
     /// Written by the machine. The API removes volumes from the inventory of a machine that is gone.
     "inventory/" + MachineId => Inventory,
-        change: |machine, it| volume(VolumeChange::Inventory(machine, it));
+        change: |machine, record| volume(VolumeChange::Inventory(machine, record));
 
     /// Written by the holder of the unit's volumes.
     "backup/" + UnitName => BackupRecord,
-        change: |unit, it| volume(VolumeChange::Backup(unit, it));
+        change: |unit, record| volume(VolumeChange::Backup(unit, record));
 }
 
 pub(super) fn volume(change: VolumeChange) -> RecordChange {

@@ -99,7 +99,7 @@ fn write(
         "schemaVersion": 2,
         "mediaType": "application/vnd.docker.distribution.manifest.v2+json",
         "config": describe("container.image.v1+json", configuration),
-        "layers": Vec::from_iter(layers.iter().map(|it| describe("image.rootfs.diff.tar.gzip", it))),
+        "layers": Vec::from_iter(layers.iter().map(|layer| describe("image.rootfs.diff.tar.gzip", layer))),
     });
     fs::write(directory.join("manifest.json"), manifest.to_string())
 }

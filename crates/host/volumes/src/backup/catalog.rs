@@ -12,7 +12,7 @@ use volume_plan::backups::{self, Backup, NoChoice};
 
 use super::repositories::{hash_of, outside, repository};
 use crate::Volumes;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::task::{Location, Repository, ResticTask, Snapshot};
 
 /// Up to this number of machines, all of them are searched for backups, because restored records
@@ -125,7 +125,11 @@ impl Catalog {
 }
 
 impl Volumes {
-    pub(super) async fn catalog(&self, unit: &UnitName, progress: &Progress) -> Result<Catalog> {
+    pub(super) async fn catalog(
+        &self,
+        unit: &UnitName,
+        progress: &ProgressSender,
+    ) -> Result<Catalog> {
         let (target, record) = (
             self.backup_target().await?,
             self.registry.backup_record(unit).await?,
@@ -144,7 +148,7 @@ impl Volumes {
         target: BackupTarget,
         record: BackupRecord,
         cluster: Cluster,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Catalog {
         let concerns_unit = |deployment: &&Deployment| {
             deployment
@@ -224,7 +228,7 @@ impl Volumes {
     pub(crate) async fn list_backups(
         &self,
         unit: &UnitName,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let catalog = self.catalog(unit, progress).await?;
         let (entries, problems) = (catalog.entries(), &catalog.problems);
@@ -254,7 +258,7 @@ impl Volumes {
     }
 
     /// Lists what the records know, including the backups of units that were removed.
-    pub(crate) async fn list_latest_backups(&self, progress: &Progress) -> Result<String> {
+    pub(crate) async fn list_latest_backups(&self, progress: &ProgressSender) -> Result<String> {
         let records = self
             .registry
             .snapshot(&[RecordKind::Backups])

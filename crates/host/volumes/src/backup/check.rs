@@ -26,7 +26,7 @@ use unitfile::UnitName;
 use volume_plan::backups::check_interval;
 
 use crate::machine::Lock;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::task::{Report, Repository, ResticTask};
 use crate::{Volumes, unix_time};
 
@@ -315,7 +315,7 @@ impl Volumes {
         inputs: &Inputs,
         keepers: Cluster,
     ) -> Result<Result<Repository, String>> {
-        let progress = Progress::default();
+        let progress = ProgressSender::default();
         let search = async {
             if !record.outside && record.machines.is_empty() {
                 // search everywhere: a restore has found the backup of a lost cluster without

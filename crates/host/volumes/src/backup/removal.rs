@@ -8,10 +8,10 @@ use records::RecordKind;
 use unitfile::UnitName;
 use volume_plan::backups;
 
-use super::Made;
+use super::NewBackup;
 use crate::Volumes;
 use crate::machine::Lock;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::task::{ResticTask, Snapshot};
 
 /// The unused part of a repository that is not worth rewriting each day.
@@ -22,10 +22,10 @@ impl Volumes {
     pub(super) async fn thin_out(
         &self,
         unit: &UnitName,
-        made: &Made,
+        made: &NewBackup,
         must_prune: bool,
     ) -> Result<()> {
-        let Some(_lock) = self.lock(against_readers(unit)).now_or_never() else {
+        let Some(_lock) = self.lock(reader_locks(unit)).now_or_never() else {
             return Ok(());
         };
         let (record, present) = (
@@ -71,9 +71,9 @@ impl Volumes {
         unit: &UnitName,
         ids: &[String],
         may_be_foreign: bool,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
-        let _lock = self.take_turn(against_readers(unit), progress).await;
+        let _lock = self.take_turn(reader_locks(unit), progress).await;
         let catalog = self.catalog(unit, progress).await?;
         let mut selected = Vec::new();
         for id in ids {
@@ -150,7 +150,7 @@ impl Volumes {
     }
 }
 
-fn against_readers(unit: &UnitName) -> Vec<Lock> {
+fn reader_locks(unit: &UnitName) -> Vec<Lock> {
     vec![
         Lock::Backups(unit.clone()),
         Lock::Verification(unit.clone()),

@@ -14,7 +14,7 @@ use volume_plan::backups;
 
 use super::{DUMP_PATH, date, schedule};
 use crate::machine::Lock;
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::requests::{Subject, prepared};
 use crate::task::{Report, ResticTask, Snapshot};
 use crate::{Volumes, unix_time};
@@ -22,7 +22,7 @@ use crate::{Volumes, unix_time};
 impl Volumes {
     /// Checks that a backup is within reach, and returns its description.
     pub(crate) async fn find_backup(&self, unit: &UnitName, id: &str) -> Result<String> {
-        let catalog = self.catalog(unit, &Progress::default()).await?;
+        let catalog = self.catalog(unit, &ProgressSender::default()).await?;
         Ok(describe(catalog.select(id)?.0))
     }
 
@@ -34,7 +34,7 @@ impl Volumes {
         from: &UnitName,
         id: &str,
         is_wanted: impl Future<Output = Result<()>>,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let _backups = self
             .take_turn(vec![Lock::Backups(from.clone())], progress)
@@ -96,7 +96,7 @@ impl Volumes {
         &self,
         unit: &UnitName,
         id: &str,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let backups = self
             .take_turn(vec![Lock::Backups(unit.clone())], progress)
@@ -128,7 +128,7 @@ impl Volumes {
         &self,
         unit: &UnitName,
         id: &str,
-        progress: &Progress,
+        progress: &ProgressSender,
     ) -> Result<String> {
         let result = self.read_back(unit, id, progress).await;
         let record = self.registry.backup_record(unit).await?;
@@ -154,7 +154,12 @@ impl Volumes {
         result
     }
 
-    async fn read_back(&self, unit: &UnitName, id: &str, progress: &Progress) -> Result<String> {
+    async fn read_back(
+        &self,
+        unit: &UnitName,
+        id: &str,
+        progress: &ProgressSender,
+    ) -> Result<String> {
         let _lock = self
             .take_turn(vec![Lock::Verification(unit.clone())], progress)
             .await;

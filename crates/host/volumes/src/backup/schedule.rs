@@ -15,7 +15,7 @@ use tokio_util::task::AbortOnDropHandle;
 use unitfile::UnitName;
 use volume_plan::backups::{is_due, reschedule};
 
-use crate::progress::Progress;
+use crate::progress::ProgressSender;
 use crate::requests::Subject;
 use crate::{Volumes, unix_time};
 
@@ -133,7 +133,7 @@ impl Volumes {
         }
         let (_turn, progress) = (
             timeout(MAX_QUEUE_TIME, TURN.acquire()).await,
-            Progress::default(),
+            ProgressSender::default(),
         );
         let result = match job {
             Job::Backup => self

@@ -219,7 +219,7 @@ impl Peers {
         let is_removed = |id: &&MachineId| {
             members
                 .as_ref()
-                .is_some_and(|all| all.iter().all(|(member, ..)| *member != **id))
+                .is_some_and(|members| members.iter().all(|(member, ..)| *member != **id))
         };
         let needs = ReplicaNeeds {
             units: ties.requirements().collect(),

@@ -227,7 +227,7 @@ pub(super) fn offer_restored(place: &Place) -> Result<Source> {
     prepared.and(Ok(Source::Subvolume { size: pool.size()? }))
 }
 
-pub(super) fn keep_up(place: &Place, upkeep: Upkeep) -> Result<()> {
+pub(super) fn carry_out_upkeep(place: &Place, upkeep: Upkeep) -> Result<()> {
     match upkeep {
         Upkeep::Inspect => {
             Pool::open(&place.name)?.map_or(Ok(()), |pool| report(&Report::Found(pool.replica()?)))

@@ -37,8 +37,8 @@ pub(crate) struct Writer {
 pub(super) struct Frozen {
     has_units: bool,
     since: Instant,
-    /// Dropping this stops the thread that calls [`excuse`].
-    _excusing: mpsc::Sender<()>,
+    /// Dropping this stops the thread that calls [`suppress_failure_detection`].
+    _suppression: mpsc::Sender<()>,
 }
 
 impl Frozen {
@@ -67,17 +67,17 @@ impl Frozen {
         }
         let groups = Vec::from_iter(groups.iter().map(|group| format!("/sys/fs/cgroup{group}")));
         fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
-        excuse(&marks, &watched);
-        let (_excusing, end) = mpsc::channel();
+        suppress_failure_detection(&marks, &watched);
+        let (_suppression, end) = mpsc::channel();
         std::thread::spawn(move || {
             while end.recv_timeout(POLL_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                excuse(&marks, &watched);
+                suppress_failure_detection(&marks, &watched);
             }
         });
         let frozen = Frozen {
             has_units: !groups.is_empty(),
             since: Instant::now(),
-            _excusing,
+            _suppression,
         };
         for container in &containers {
             run!("podman", "pause", container)?;
@@ -121,7 +121,7 @@ impl Frozen {
 }
 
 /// Keeps health checks, and the watchdogs of these processes, from taking the freeze for a failure.
-fn excuse(marks: &[PathBuf], watched: &[i32]) {
+fn suppress_failure_detection(marks: &[PathBuf], watched: &[i32]) {
     marks
         .iter()
         .for_each(|mark| drop(fs::write(mark, "frozen\n")));

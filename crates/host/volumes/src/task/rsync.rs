@@ -127,13 +127,14 @@ fn prepare_pass(place: &Place, incoming: &Path, pull: &Pull, since: Duration) ->
     for path in holder.split(0) {
         match path? {
             end if end.is_empty() => return Ok(changes.time),
-            path => distrust(&incoming.join(OsStr::from_bytes(&path)))?,
+            path => make_rsync_compare(&incoming.join(OsStr::from_bytes(&path)))?,
         }
     }
     anyhow::bail!("the connection has ended")
 }
 
-pub(super) fn distrust(path: &Path) -> Result<()> {
+/// Changes the time of a copied file, so that the next pass of rsync compares its content.
+pub(super) fn make_rsync_compare(path: &Path) -> Result<()> {
     let metadata = fs::symlink_metadata(path)
         .ok()
         .filter(fs::Metadata::is_file);

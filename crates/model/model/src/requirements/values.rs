@@ -59,53 +59,53 @@ macro_rules! types {
 
 types! {
     Boolean -> bool: "yes or no", ["yes", "no"], parse_boolean;
-    Count -> u32: "a positive number", ["1", "3"], |it| it.parse().ok().filter(|it| *it > 0);
+    Count -> u32: "a positive number", ["1", "3"], |text| text.parse().ok().filter(|count| *count > 0);
     Instances -> u32: "a number from 0 to 10000", ["2", "0"],
-        |it| it.trim().parse().ok().filter(|it| *it <= MAX_INSTANCES);
+        |text| text.trim().parse().ok().filter(|count| *count <= MAX_INSTANCES);
     Size -> u64: "a size such as 512M", ["64M", "0.5G"], parse_memory;
     VolumeSize -> u64: "a size of 256M or more", ["256M"],
-        |it| parse_memory(it).filter(|it| *it >= MIN_SIZE);
+        |text| parse_memory(text).filter(|size| *size >= MIN_SIZE);
     Percentage -> u64: "a percentage such as 50%", ["10%"], parse_cpu;
 
     Seconds -> u64: "a time span such as 90 or 5min", ["90", "1.5min"], parse_time_span;
     TimeLimit -> Duration: "a time span, or infinity", ["5min", "infinity"], parse_limit;
     SettleTime -> Duration: "a time span of up to 10min", ["0", "2s"],
-        |it| parse_duration(it).filter(|it| *it <= MAX_SETTLE_TIME);
+        |text| parse_duration(text).filter(|time| *time <= MAX_SETTLE_TIME);
     Period -> Duration: "a time span from 100ms to 1d", ["500ms", "1min"],
-        |it| parse_duration(it).filter(|it| (Duration::from_millis(100)..=DAY).contains(it));
+        |text| parse_duration(text).filter(|time| (Duration::from_millis(100)..=DAY).contains(time));
     StartPeriod -> Duration: "a time span of up to 1d", ["5min"],
-        |it| parse_duration(it).filter(|it| *it <= DAY);
+        |text| parse_duration(text).filter(|time| *time <= DAY);
     CalendarTime -> (): "a calendar time such as weekly", ["weekly"],
-        |it| looks_like_calendar_time(it).then_some(());
+        |text| looks_like_calendar_time(text).then_some(());
     BackupTime -> (): "a calendar time such as daily or 03:30, or deployment", ["daily", "Sun 03:30"],
-        |it| (it == BEFORE_DEPLOYMENT || looks_like_calendar_time(it)).then_some(());
+        |text| (text == BEFORE_DEPLOYMENT || looks_like_calendar_time(text)).then_some(());
 
     StartsFirst -> bool: "stop-first or start-first", ["start-first"],
-        |it| either(it, "stop-first", "start-first");
-    UpdateMode -> bool: "restart or reload", ["reload"], |it| either(it, "restart", "reload");
+        |text| either(text, "stop-first", "start-first");
+    UpdateMode -> bool: "restart or reload", ["reload"], |text| either(text, "restart", "reload");
     Balance -> crate::routing::Balance: "local, spread or sticky", ["spread", "sticky"], crate::routing::Balance::parse;
-    SpeaksGrpc -> bool: "http or grpc", ["grpc"], |it| either(it, "http", "grpc");
-    OnlyReports -> bool: "restart or report", ["report"], |it| either(it, "restart", "report");
+    SpeaksGrpc -> bool: "http or grpc", ["grpc"], |text| either(text, "http", "grpc");
+    OnlyReports -> bool: "restart or report", ["report"], |text| either(text, "restart", "report");
     VolumeMode -> (): "local, scratch, follow or replicate", ["follow", "scratch"],
-        |it| ["local", "scratch", "follow", REPLICATE].contains(&it).then_some(());
+        |text| ["local", "scratch", "follow", REPLICATE].contains(&text).then_some(());
 
-    Engine -> bool: "podman or docker", ["podman"], |it| either(it, "podman", "docker");
-    Digest -> content::Digest: "a SHA-256", [], |it| it.parse().ok();
+    Engine -> bool: "podman or docker", ["podman"], |text| either(text, "podman", "docker");
+    Digest -> content::Digest: "a SHA-256", [], |text| text.parse().ok();
     Domains -> Vec<domain::Domain>: domain::EXPECTED, ["shop.example.com", "example.com/api"],
-        |it| it.split_whitespace().map(domain::Domain::parse).collect();
-    KeyValue -> (): "key=value", ["disk=ssd"], |it| split_key_value(it).map(drop);
+        |text| text.split_whitespace().map(domain::Domain::parse).collect();
+    KeyValue -> (): "key=value", ["disk=ssd"], |text| split_key_value(text).map(drop);
     Weighted -> (): "[WEIGHT] VALUE with a weight from 1 to 100", ["zone", "80 zone"],
-        |it| matches!(split_weight(it), (1..=100, text) if !text.is_empty()).then_some(());
-    Address -> UnitAddress: address::EXPECTED, ["10.0.0.50/24", "fd00::50/64 eth1"], |it| it.parse().ok();
+        |text| matches!(split_weight(text), (1..=100, text) if !text.is_empty()).then_some(());
+    Address -> UnitAddress: address::EXPECTED, ["10.0.0.50/24", "fd00::50/64 eth1"], |text| text.parse().ok();
     Port -> (): port::EXPECTED, ["8080", "metrics:9100", "http:auto"],
-        |it| (port::Port::parse(it).is_some() || port::parse_auto(it).is_some()).then_some(());
+        |text| (port::Port::parse(text).is_some() || port::parse_auto(text).is_some()).then_some(());
     DataDirectory -> VolumeName: "a directory that holds only the unit's data, such as /srv/db",
         ["/srv/%N"], VolumeName::path;
     PodmanVersion -> quadlet::PodmanVersion: "a version such as 5.4", ["5.4"], quadlet::PodmanVersion::parse;
     Quadlet -> quadlet::QuadletName: "a name such as web.container, in a service", [], quadlet::QuadletName::parse;
-    Unit -> (): "the name of a unit, such as db.service", ["db.service"], |it| unitfile::UnitName::parse(it).ok().map(drop);
-    Namespace -> namespace::Namespace: namespace::EXPECTED, [], |it| it.parse().ok();
-    CredentialVersion -> (): "NAME:VERSION", [], |it| split_version(it).map(drop);
+    Unit -> (): "the name of a unit, such as db.service", ["db.service"], |text| unitfile::UnitName::parse(text).ok().map(drop);
+    Namespace -> namespace::Namespace: namespace::EXPECTED, [], |text| text.parse().ok();
+    CredentialVersion -> (): "NAME:VERSION", [], |text| split_version(text).map(drop);
 
     // Any text is valid, or a rule in `validate` says what exactly is wrong.
     Machine -> (): "the ID of a machine", ["1f8dd964"], |_| Some(());

@@ -235,7 +235,13 @@ impl Replica {
         }
     }
 
-    /// For how long writes may be missing.
+    /// The period of writes that a failover to this replica may lose: the measured loss while the holder
+    /// is down, and otherwise the age.
+    fn possible_loss(&self, now: Duration) -> Duration {
+        self.loss.unwrap_or(self.age(now))
+    }
+
+    /// How long ago the replica was last known to have all writes.
     pub fn age(&self, now: Duration) -> Duration {
         if self.current {
             Duration::ZERO
@@ -441,7 +447,7 @@ impl VolumeRecords {
     ) -> Vec<&MachineId> {
         let recent = self
             .usable_replicas(name)
-            .filter(|(_, replica)| replica.loss.unwrap_or(replica.age(now)) <= max_loss);
+            .filter(|(_, replica)| replica.possible_loss(now) <= max_loss);
         recent.map(|(machine, _)| machine).collect()
     }
 

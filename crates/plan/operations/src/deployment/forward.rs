@@ -229,7 +229,8 @@ impl<'a> Run<'a, '_> {
         }
         let must_return = self.deployment.atomic
             || !self.predecessors(group).is_empty()
-            || (findings.is_version_broken && self.layout.units(group).any(has_way_back));
+            || (findings.is_version_broken
+                && self.layout.units(group).any(has_working_previous_version));
         let withdraws = must_return && !findings.failures.is_empty();
         if findings.is_unsettled && !withdraws {
             return Ok(GroupState::Checking);
@@ -306,7 +307,10 @@ impl<'a> Run<'a, '_> {
                     Verdict::Unsettled => findings.is_unsettled = true,
                     Verdict::Failed(failure) => findings.add(failure, true),
                     Verdict::Pending(failure) => {
-                        findings.add(failure, target.is_none() && has_way_back(planned));
+                        findings.add(
+                            failure,
+                            target.is_none() && has_working_previous_version(planned),
+                        );
                     }
                 }
             }
@@ -321,7 +325,8 @@ impl<'a> Run<'a, '_> {
             file.is_none_or(|file| Kind::of(&unit.name, file).is_job())
         };
         let units = || self.layout.units(group);
-        let is_new_service = units().all(|unit| !has_way_back(unit) && !is_job(unit));
+        let is_new_service =
+            units().all(|unit| !has_working_previous_version(unit) && !is_job(unit));
         if !is_new_service || self.is_second_attempt(group) {
             return false;
         }
@@ -360,7 +365,7 @@ impl<'a> Run<'a, '_> {
 }
 
 /// Whether a unit had another version that worked.
-fn has_way_back(unit: &DeployedUnit) -> bool {
+fn has_working_previous_version(unit: &DeployedUnit) -> bool {
     let before = unit.before.as_ref();
     before.is_some_and(|before| {
         before.hash != unit.hash && before.state != DesiredState::Inactive && !before.down

@@ -136,8 +136,9 @@ impl<'a> Run<'a, '_> {
             let is_new =
                 new.before.is_none() && stored.is_none_or(|stored| stored.hash == new.hash);
             let file = self.file(new.hash)?;
-            let has = self.cluster.units.get(&old.name)?.requirements.as_deref()?;
-            if !is_new || !takes_same_place(has, &Requirements::from_unit_file(&new.name, file)) {
+            let of_old = self.cluster.units.get(&old.name)?.requirements.as_deref()?;
+            if !is_new || !takes_same_place(of_old, &Requirements::from_unit_file(&new.name, file))
+            {
                 return None;
             }
             let policy = UpdatePolicy::from_unit_file(&new.name, file);

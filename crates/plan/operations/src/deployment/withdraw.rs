@@ -229,7 +229,9 @@ impl<'a> Run<'a, '_> {
             match (&planned.before, unit) {
                 (None, Some(unit)) if self.is_needed_by_others(planned, unit) => {}
                 (None, _) => is_complete &= self.destroy(&planned.name),
-                (Some(before), Some(unit)) => goals.extend(self.way_back(planned, before, unit)),
+                (Some(before), Some(unit)) => {
+                    goals.extend(self.rollback_goal(planned, before, unit))
+                }
                 (Some(_), None) => {}
             }
         }
@@ -262,7 +264,7 @@ impl<'a> Run<'a, '_> {
     }
 
     /// What a unit returns to; none if another client has given it a version of its own.
-    fn way_back(
+    fn rollback_goal(
         &self,
         planned: &'a DeployedUnit,
         before: &Before,

@@ -29,7 +29,7 @@ use crate::task::pool::{Pool, READING};
 use crate::task::prepare::create_work;
 use crate::task::restic::snapshots::{COMPLETE, Content, tags};
 use crate::task::restic::{Kind, Location, Repository, Stored};
-use crate::task::rsync::{TIME_GRANULARITY, VANISHED, distrust};
+use crate::task::rsync::{TIME_GRANULARITY, VANISHED, make_rsync_compare};
 use crate::task::{Report, report};
 use crate::unix_time;
 
@@ -68,7 +68,7 @@ impl Store {
         for (place, volume) in places.iter().zip(self.volumes) {
             contents.push(Content {
                 path: place.directory.to_string_lossy().into_owned(),
-                bytes: look_at(place, Duration::MAX)?.bytes,
+                bytes: survey_volume(place, Duration::MAX)?.bytes,
                 owners: if volume.layout.is_for_container {
                     Owners::default()
                 } else {
@@ -180,10 +180,10 @@ impl Upload<'_> {
         let frozen = Frozen::new(self.writers)?;
         let since = unix_time();
         for (place, copy) in self.places.iter().zip(&copies) {
-            let changed = look_at(place, flushed)?.changed;
+            let changed = survey_volume(place, flushed)?.changed;
             changed
                 .iter()
-                .try_for_each(|path| distrust(&copy.join(path)))?;
+                .try_for_each(|path| make_rsync_compare(&copy.join(path)))?;
             frozen.wait_for(start_copying(place, copy)?)?;
         }
         self.thaw(frozen, since)?;
@@ -279,7 +279,7 @@ impl Upload<'_> {
         let mut all = Vec::new();
         for place in self.places {
             all.extend(
-                look_at(place, since)?
+                survey_volume(place, since)?
                     .changed
                     .iter()
                     .map(|path| place.directory.join(path)),
@@ -289,7 +289,7 @@ impl Upload<'_> {
     }
 }
 
-fn look_at(place: &Place, since: Duration) -> Result<Survey> {
+fn survey_volume(place: &Place, since: Duration) -> Result<Survey> {
     survey(&place.directory, since)
         .with_context(|| format!("cannot read {}", place.directory.display()))
 }

@@ -68,7 +68,9 @@ pub(crate) async fn put(
     }
     let (vault, new) = (api.vault()?, front::new_account().map_err(invalid)?);
     vault
-        .update(&Key::Account.name(), |it| _ = it.get_or_insert(new.clone()))
+        .update(&Key::Account.name(), |stored| {
+            _ = stored.get_or_insert(new.clone())
+        })
         .await
         .map_err(ApiError::vault)?;
     vault

@@ -30,7 +30,6 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 use volume_plan::backups::{self, Backup};
 
-pub(crate) use self::check::CheckRequests;
 use crate::machine::Lock;
 use crate::progress::ProgressSender;
 use crate::requests::Subject;

@@ -19,6 +19,7 @@
 //! | `in_sync` | records which replicas keep up |
 //! | `replication` | waits for replicas, before a shutdown and after a restore |
 //! | `backup` | makes, finds, verifies, restores and deletes backups |
+//! | `check_requests` | asks for a check of the backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |
 //! | `adopt` | continues with a state that the machine has |
 //! | `deployments` | makes and restores the backups that deployments ask for |
@@ -27,6 +28,7 @@
 
 mod adopt;
 mod backup;
+mod check_requests;
 mod deployments;
 mod files;
 mod images;

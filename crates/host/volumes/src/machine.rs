@@ -19,7 +19,7 @@ use records::{Membership, RecordKind, Registry};
 use tokio::sync::{OwnedMutexGuard, watch};
 use volume_plan::Demand;
 
-use crate::backup::CheckRequests;
+use crate::check_requests::CheckRequests;
 use crate::ledger::{Entries, Ledger};
 
 const LEDGER: &str = "/var/lib/fleet/volumes.json";

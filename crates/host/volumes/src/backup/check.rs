@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
-use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::atomic::Ordering::SeqCst;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -19,7 +19,7 @@ use futures_util::{StreamExt, stream};
 use model::condition::{Condition, Subject};
 use model::volume::{BackupCheck, BackupRecord};
 use model::{Cluster, MachineId};
-use tokio::sync::{Mutex, oneshot, watch};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use unitfile::UnitName;
@@ -42,34 +42,6 @@ const SERVER_PAUSE: Duration = Duration::from_secs(10);
 
 /// How many other members may be asked for a backup at the target.
 const MAX_PEERS: usize = 3;
-
-/// The requests for a round. One round serves all requests that precede its start.
-#[derive(Default)]
-pub(crate) struct CheckRequests {
-    asked: watch::Sender<u64>,
-    served: watch::Sender<u64>,
-    /// Whether the next round includes the backups whose results still stand.
-    is_forced: AtomicBool,
-    /// One `restic check` runs at a time.
-    inspection_turn: Mutex<()>,
-}
-
-impl CheckRequests {
-    pub(super) fn ask(&self) {
-        self.asked.send_modify(|count| *count += 1);
-    }
-
-    async fn ask_and_wait(&self) {
-        self.ask();
-        let asked = *self.asked.borrow();
-        // cannot fail: `self` has the sender
-        _ = self
-            .served
-            .subscribe()
-            .wait_for(|served| *served >= asked)
-            .await;
-    }
-}
 
 /// The records on which the result of a check depends.
 #[derive(Clone, PartialEq)]

@@ -102,7 +102,9 @@ impl Volumes {
                 }
                 result => result,
             },
-            DataTask::Stop | DataTask::Load | DataTask::Unknown => bail!("no task of a holder"),
+            DataTask::Stop | DataTask::Load | DataTask::Unknown => {
+                bail!("this step is not carried out by the machine of a volume")
+            }
         }
     }
 

@@ -81,7 +81,7 @@ impl Volumes {
         // must not declare its replicas out of sync
         anyhow::ensure!(
             self.fence.guards_volume(name),
-            "it is closed, so no replica falls behind"
+            "the volume is closed for writing, so its replicas cannot fall behind"
         );
         let (membership, records) = (self.membership()?, self.read_volume(name).await?.volumes);
         let elapsed = std::mem::replace(looked_at, Instant::now()).elapsed();

@@ -299,7 +299,10 @@ impl Keeper {
                 != next.revision
         });
         let is_seen = timeout(IDLE_INTERVAL, changed).await.is_ok();
-        anyhow::ensure!(is_seen, "the cluster's store has not taken its record");
+        anyhow::ensure!(
+            is_seen,
+            "the cluster's store has not confirmed the new record of the volume"
+        );
         Ok(())
     }
 

@@ -234,7 +234,7 @@ fn resolve(path: &Path, depth: usize) -> Result<PathBuf> {
             let is_trusted = link.uid() == 0 && depth < MAX_LINKS;
             ensure!(
                 is_trusted,
-                "{} is a link that root has not made, or a loop",
+                "{} is a link that root does not own, or is part of a loop of links",
                 real.display()
             );
             real = resolve(&real.with_file_name(fs::read_link(&real)?), depth + 1)?;

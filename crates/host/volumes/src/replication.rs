@@ -102,7 +102,8 @@ impl Volumes {
             .record(name)
             .is_some_and(|record| !record.replicas.is_empty())
         {
-            let problem = format!("its machine leaves with the last writes: {error:#}");
+            let problem =
+                format!("its machine is leaving before a replica has the last writes: {error:#}");
             let event = events::of_failure(self, name, &problem);
             // ignore a failure: without a majority, the warning in the log has to do
             let _ = self.registry.record_event(&self.machine, event).await;

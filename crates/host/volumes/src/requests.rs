@@ -94,7 +94,7 @@ impl Volumes {
     ) -> Result<String> {
         ensure!(
             *self.is_loaded.borrow(),
-            "machine {} has not read its notes about volumes",
+            "machine {} has not loaded the state of its volumes yet",
             self.machine.short()
         );
         drop(self.lock([Lock::Interrupted]).await);

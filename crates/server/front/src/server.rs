@@ -141,7 +141,9 @@ impl Server {
 
     async fn serve(&mut self, sites: &Sites, names: Option<&NameFiles>) -> io::Result<()> {
         let names = names.ok_or_else(|| {
-            io::Error::other("it needs the cluster's names; remove dns=false from fleet.conf")
+            io::Error::other(
+                "the front needs the cluster's DNS names; remove dns=false from fleet.conf",
+            )
         })?;
         let program = Program::find()?;
         let edition = match self.edition {

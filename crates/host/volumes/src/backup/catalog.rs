@@ -110,7 +110,9 @@ impl Catalog {
                 "all backups of {unit} have data that an undo has rejected; name one from {list}"
             ),
             (Err(NoChoice::OutOfReach), _) | (_, Some(_)) => {
-                bail!("the latest backup may be out of reach; name one from {list}")
+                bail!(
+                    "cannot choose a backup, because the latest backup may be out of reach; name one from {list}"
+                )
             }
         };
         let mut matching = self.entries();

@@ -19,7 +19,7 @@ impl Volumes {
         );
         ensure!(
             record.history.latest_time == record.backup.time,
-            "1.3.0 has not recorded the backup's ID"
+            "the ID of the latest backup is unknown, because fleetd 1.3.0 has made it"
         );
         let location = outside(&target).filter(|_| record.keeper().is_none());
         let repository = repository(location.unwrap_or(Location::Here), unit.as_str(), &target);
@@ -39,7 +39,10 @@ impl Volumes {
         if *machine == self.machine {
             return self.find_latest(unit).await;
         }
-        let cluster = self.cluster.as_ref().context("no certificates")?;
+        let cluster = self
+            .cluster
+            .as_ref()
+            .context("cannot ask another machine: the cluster has no certificates")?;
         let request = Session::FindBackup(unit.clone()).request()?;
         let response = cluster.request(machine, request, Vec::new()).await?;
         Ok(response.json(MAX_ANSWER_BYTES).await?)

@@ -184,7 +184,9 @@ pub(super) fn mount(place: &Place, history: &History) -> Result<()> {
 
 /// Moves the empty mount point as systemd moves a state directory. systemd cannot rename a mount.
 pub(super) fn relocate(place: &Place) -> Result<()> {
-    let target = place.counterpart().context("it is no state directory")?;
+    let target = place
+        .counterpart()
+        .context("the volume is not a StateDirectory=")?;
     ensure!(
         target.is_symlink() || !has_entries(&target),
         "{} is in the way; move it away",

@@ -17,7 +17,7 @@ pub(super) fn create_work(place: &Place) -> Result<&Path> {
     let metadata = fs::symlink_metadata(outer)?;
     ensure!(
         metadata.is_dir() && metadata.uid() == 0,
-        "{} must be a directory of root",
+        "{} must be a directory that root owns",
         outer.display()
     );
     create_directory(&place.work, 0o700)?;

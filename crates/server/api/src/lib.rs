@@ -5,6 +5,7 @@
 
 mod access;
 mod admission;
+mod alarm_sender;
 mod ask_machines;
 mod author;
 mod clock;
@@ -42,4 +43,4 @@ mod write_units;
 pub use context::{Api, EtcdProblems};
 pub use credentials::Credentials;
 pub use server::Listener;
-pub use v2::reboot::can_lose_machine;
+pub use v2::cluster::local_status::can_lose_machine;

@@ -16,8 +16,9 @@ use crate::error::ApiError;
 use crate::jobs::{self, JobHistory};
 use crate::reach::Reach;
 use crate::selection::Selection;
+use crate::v2::cluster::diagnose::Diagnosis;
 use crate::v2::cluster::network;
-use crate::v2::cluster::status::{self, Diagnosis};
+use crate::v2::cluster::status;
 use crate::v2::problems::Scope;
 
 /// What the records say about the cluster.

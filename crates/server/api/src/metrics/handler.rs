@@ -14,7 +14,7 @@ use super::cluster::ClusterMetrics;
 use super::page::{CONTENT_TYPE, Page};
 use crate::error::ApiError;
 use crate::selection::Selection;
-use crate::v2::cluster::status::describe_store;
+use crate::v2::cluster::local_status::describe_store;
 use crate::v2::usage;
 use crate::{Api, worker};
 

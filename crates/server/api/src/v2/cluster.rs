@@ -2,9 +2,11 @@
 
 pub(crate) mod alarms;
 pub(crate) mod ca;
+pub(crate) mod diagnose;
 mod etcd_status;
 pub(crate) mod front;
 pub(crate) mod join;
+pub(crate) mod local_status;
 pub(crate) mod members;
 pub(crate) mod network;
 pub(crate) mod paths;

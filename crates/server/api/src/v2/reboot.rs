@@ -8,15 +8,13 @@ use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
 use judgment::{Change, Edit};
-use members::{Caller, ClusterHandle};
+use members::Caller;
 use model::maintenance::Reboot;
 use model::protocol::REBOOTS;
 use model::{Cluster, Cordon, MachineId};
 use records::RecordKind;
 
-use super::cluster::status::{describe_store, known_members};
 use crate::Api;
-use crate::EtcdProblems;
 use crate::author::Author;
 use crate::error::ApiError;
 use crate::judge::Judge;
@@ -106,24 +104,6 @@ pub(super) async fn leave_out(api: &Api, machine: &MachineId) -> Result<(), ApiE
         }
     }
     Ok(())
-}
-
-/// Whether the store stays writable while any one machine reboots. Of two machines, the one that shuts
-/// down hands its vote over. An external etcd counts if it runs on members.
-pub fn can_lose_machine(cluster: &ClusterHandle, etcd: &EtcdProblems) -> bool {
-    let Some(store) = &cluster.store else {
-        let is_needed = |member: &v2::Member| {
-            etcd.needed_servers
-                .iter()
-                .any(|server| member.hosts(server))
-        };
-        return !known_members(cluster).iter().any(is_needed);
-    };
-    let status = describe_store(cluster, store.as_ref());
-    match &status.members[..] {
-        few @ ([_] | [_, _]) => few.iter().all(|it| it.online == Some(true) && !it.behind),
-        _ => status.tolerated_failures().is_some_and(|it| it > 0),
-    }
 }
 
 fn check_command(command: &str, caller: Option<&Caller>) -> Result<(), ApiError> {

@@ -12,7 +12,7 @@ use model::{Change, Cluster, MachineId, RecordChange};
 use scheduler::{Explainer, Hypothesis, Plan, PlanContext, Retention};
 use unitfile::UnitName;
 
-use super::cluster::status::describe_store;
+use super::cluster::local_status::describe_store;
 use crate::Api;
 use crate::error::ApiError;
 use crate::json;

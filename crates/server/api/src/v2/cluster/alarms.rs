@@ -1,16 +1,15 @@
 //! `/fleet/v2/cluster/alarms`: the webhook that gets the cluster's problems.
 
-use std::io;
 use std::sync::Arc;
 
 use api_types::v2::{AlarmStatus, AlarmTarget};
 use axum::extract::State;
 use model::protocol::VAULT;
 
+use crate::Api;
 use crate::error::ApiError;
 use crate::request::JsonBody;
 use crate::response::{Json, NoContent, Opaque};
-use crate::{Api, router, web_page};
 
 pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Json<AlarmStatus>, ApiError> {
     let found = alarms::read(&api.vault()?).await.map_err(ApiError::vault)?;
@@ -63,20 +62,4 @@ async fn target(api: &Api) -> Result<AlarmTarget, ApiError> {
 pub(super) async fn failure(api: &Api) -> Option<String> {
     let (_, status) = alarms::read(&api.vault().ok()?).await.ok()??;
     Some(status.failure).filter(|it| !it.is_empty())
-}
-
-impl Api {
-    /// Sends alarms whenever that is this machine's task.
-    ///
-    /// # Errors
-    /// The vault cannot be read.
-    #[boxed::future]
-    pub async fn send_alarms(self) -> io::Result<()> {
-        let (Some(cluster), is_leader) = (self.cluster.clone(), self.is_leader.clone()) else {
-            return Ok(());
-        };
-        let client = web_page::own_client(router::routes(Arc::new(self)))
-            .ok_or(io::ErrorKind::InvalidInput)?;
-        alarms::run(cluster, client, move || is_leader()).await
-    }
 }

@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use members::ClusterHandle;
 use records::RecordKind;
 
-use super::status::{connect, known_members};
+use super::local_status::{can_lose_machine, connect, known_members};
 use crate::Api;
 
 /// A machine is online if it is registered. While etcd does not work, it is online if it responds.
@@ -19,7 +19,7 @@ pub(super) async fn describe(api: &Api, cluster: &ClusterHandle) -> ClusterStatu
     };
     status.etcd_error = check(api, &mut status).await.err();
     status.writable = status.etcd_error.is_none();
-    if status.writable && !crate::can_lose_machine(cluster, &api.etcd_problems.borrow()) {
+    if status.writable && !can_lose_machine(cluster, &api.etcd_problems.borrow()) {
         let message = "etcd would lose its majority if one more of its machines failed.";
         status
             .diagnosis

@@ -5,7 +5,7 @@ use api_types::v2::{
 };
 use tokio::time::timeout;
 
-use super::status::Diagnosis;
+use super::diagnose::Diagnosis;
 use crate::Api;
 use crate::error::ApiError;
 use crate::reach::Reach;

@@ -6,18 +6,19 @@ use std::sync::Arc;
 use api_types::v2::{ClusterStatus, Instability, LeaseBound, Member};
 use axum::extract::State;
 use futures_util::future::{OptionFuture, join_all};
-use members::{ClusterHandle, StoreControl, describe_ca_replacement, host_and_port};
-use model::MachineId;
+use members::{ClusterHandle, describe_ca_replacement};
 use model::address::address_of_service;
-use records::{MemberRecord, RecordKind};
+use records::RecordKind;
 use tokio::time::timeout;
 
+use super::CONNECT_TIMEOUT;
+use super::diagnose::Diagnosis;
+use super::local_status::{connect, describe_store, known_members};
 use super::recorded::Recorded;
-use super::{CONNECT_TIMEOUT, responds};
 use crate::Api;
 use crate::clock;
 use crate::error::ApiError;
-use crate::query::{Parameters, Query, param};
+use crate::query::{Query, param};
 use crate::reach::Reach;
 use crate::response::{Either, Json};
 use crate::v2::target_groups::{self, TargetGroups};
@@ -76,28 +77,6 @@ pub(crate) async fn describe(
     }
     add_copies(api, cluster, &mut status).await;
     Ok(status)
-}
-
-/// The values of the parameter `diagnose`.
-#[derive(Clone, Copy)]
-pub(crate) enum Diagnosis {
-    /// The members test their disks and links and check their conditions for this request.
-    Now,
-    /// The response does not wait for the tests, for clients that poll.
-    Recent,
-}
-
-impl Diagnosis {
-    fn requested(query: &Query<impl Parameters>) -> Result<Option<Self>, ApiError> {
-        match query.first(param::Diagnose) {
-            None => Ok(None),
-            Some("now") => Ok(Some(Diagnosis::Now)),
-            Some("recent") => Ok(Some(Diagnosis::Recent)),
-            Some(other) => Err(ApiError::bad_request(format!(
-                "invalid diagnose {other:?}: expected now or recent"
-            ))),
-        }
-    }
 }
 
 /// Whether this machine can read the records now. The reads of one that is behind wait for its disk.
@@ -169,64 +148,4 @@ async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
             member.unstable = Instability::of(&records, &machine.id, clock::unix_time());
         }
     }
-}
-
-/// Describes a cluster whose members store the records themselves, as far as this one knows it.
-pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) -> ClusterStatus {
-    let status = store.status();
-    let mut members = known_members(cluster);
-    let listed: BTreeSet<String> = members.iter().map(|m| m.machine_id.clone()).collect();
-    let unlisted = status.members.keys().map(ToString::to_string);
-    members.extend(
-        unlisted
-            .filter(|id| !listed.contains(id))
-            .map(|machine_id| Member {
-                machine_id,
-                ..Member::default()
-            }),
-    );
-    let has_clients = members.len() > status.max_copies;
-    for member in &mut members {
-        let in_store = status.members.get(member.machine_id.as_str());
-        member.store_role = in_store.map(|in_store| in_store.role);
-        member.store_client = has_clients && in_store.is_none();
-        member.online = in_store.and_then(|in_store| in_store.online);
-        member.behind = in_store.is_some_and(|in_store| in_store.is_behind);
-        member.lag = in_store.map_or(0, |in_store| in_store.lag);
-        let leader = status.leader.as_ref().map(MachineId::as_str);
-        member.leader = leader == Some(&member.machine_id);
-    }
-    members.sort_by(|a, b| a.machine_id.cmp(&b.machine_id));
-    ClusterStatus {
-        machine_id: cluster.machine.to_string(),
-        members,
-        writable: status.is_writable,
-        without_leader_seconds: status.without_leader.as_secs(),
-        removed_by: status.removed_by.unwrap_or_default(),
-        previous_records: status
-            .previous_records
-            .map(|path| path.display().to_string())
-            .unwrap_or_default(),
-        ..ClusterStatus::default()
-    }
-}
-
-/// Finds out whether a member is online by connecting to it.
-pub(super) async fn connect(cluster: &ClusterHandle, member: &mut Member) {
-    if let Ok(id) = MachineId::parse(&member.machine_id) {
-        member.online = Some(id == cluster.machine || responds(cluster, &id).await);
-    }
-}
-
-/// Returns the members and their addresses, as far as this machine knows them.
-pub(crate) fn known_members(cluster: &ClusterHandle) -> Vec<Member> {
-    let list = cluster.access_list.subscribe();
-    let list = list.borrow();
-    let describe = |(id, member): (&MachineId, &MemberRecord)| Member {
-        machine_id: id.to_string(),
-        hostname: member.hostname.clone(),
-        address: host_and_port(member),
-        ..Member::default()
-    };
-    list.members.iter().map(describe).collect()
 }

@@ -2,24 +2,13 @@
 //!
 //! A machine that lacks one is the last resort of a pending unit, and no destination of a move.
 
-use std::net::SocketAddr;
-
+use model::Refusal;
 use model::condition::{ANY_AUTO_PORT, Need, Subject};
-use model::{MachineId, Refusal};
 use unitfile::UnitType;
 
 use crate::feasible::View;
 use crate::pass::Pass;
-use crate::snapshot::{MachineKey, Snapshot, UnitKey};
-
-/// A port of a machine that another machine has tried.
-#[derive(Debug)]
-pub(crate) struct UnusablePort {
-    pub(crate) address: SocketAddr,
-    /// Whether a program has the port. Otherwise a firewall blocks it.
-    pub(crate) is_taken: bool,
-    pub(crate) found_by: MachineId,
-}
+use crate::snapshot::{MachineKey, Snapshot, UnitKey, UnusablePort};
 
 impl Snapshot {
     fn needs_of(&self, unit: UnitKey) -> &[Need] {

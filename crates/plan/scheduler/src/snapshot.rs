@@ -12,6 +12,7 @@ mod reports;
 mod selectors;
 mod spec;
 mod units;
+mod unusable_port;
 mod update;
 mod volumes;
 
@@ -20,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use model::MachineId;
 use unitfile::{Hash, UnitName};
 
-use crate::needs::UnusablePort;
+pub(crate) use unusable_port::UnusablePort;
 
 pub(crate) use departures::{Departure, Departures};
 pub use departures::{Retention, retention};

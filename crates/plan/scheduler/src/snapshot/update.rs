@@ -8,9 +8,9 @@ use model::{Cluster, MachineId, Order, Progress, Protocols, Rollout, UnitRecord}
 use smallvec::SmallVec;
 use unitfile::{Hash, UnitName};
 
+use super::UnusablePort;
 use super::spec::SpecSource;
 use super::{MachineKey, Member, Snapshot, SpecChange, UnitKey, Units};
-use crate::needs::UnusablePort;
 
 /// How a unit's records differ from the snapshot before the update.
 pub(crate) struct UnitChange {

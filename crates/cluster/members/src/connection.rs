@@ -28,14 +28,11 @@ use tower::ServiceExt;
 
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_expiry, check_grpc_access, is_etcd_method};
+use super::current_identity::HTTP2;
 use super::{
     Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, MemberConnector, greeting,
     link_test, probe,
 };
-
-/// The protocols that the port supports, as the TLS handshake names them.
-pub(super) const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
-pub(super) const HTTP2: &[u8] = b"h2";
 
 /// Maximum time for the head of a request to arrive, and for the first request of a connection.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

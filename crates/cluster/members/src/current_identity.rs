@@ -11,8 +11,11 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::connection::{ALPN_PROTOCOLS, HTTP2};
 use super::greeting;
+
+/// The protocols that the port supports, as the TLS handshake names them.
+const ALPN_PROTOCOLS: [&[u8]; 3] = [greeting::PROTOCOL, HTTP2, b"http/1.1"];
+pub(super) const HTTP2: &[u8] = b"h2";
 
 /// For how long a refusal by a member with a later CA is remembered. A machine without a leader
 /// connects more often.

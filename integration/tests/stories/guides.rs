@@ -234,16 +234,17 @@ fn tutorial() -> Result<()> {
 fn shop() -> Result<()> {
     let cluster = boot("guide-shop")?;
     copy_unit_files(&cluster, "shop")?;
-    let variables = "address=10.99.0.50/24\npassword=it's a $ecret\n";
+    let variables = "password=it's a $ecret\n";
     cluster.write_unit("prod.env", variables)?;
     for page in [
         "deploy.md#Deploy an application",
         "../reference/commands.md#Run a command in a unit",
-        "namespaces.md",
         "deploy.md#Update it",
         "deploy.md#When an update fails",
         "deploy.md#Undo a deployment",
         "deploy.md#Try a version on one instance",
+        "deploy.md#Serve at a floating address",
+        "namespaces.md",
         "deploy.md#Remove units",
     ] {
         guide::follow(&cluster, &format!("guides/{page}"))?;

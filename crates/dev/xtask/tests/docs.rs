@@ -102,7 +102,16 @@ fn named_tests_and_files_exist() -> io::Result<()> {
         .map(fs::read_to_string)
         .collect::<io::Result<String>>()?;
     let scenarios = files(&repository(), "txt")?;
-    for page in ["docs/internals/failure-model.md", "crates/README.md"] {
+    for page in [
+        "crates/README.md",
+        "docs/internals/extending.md",
+        "docs/internals/failure-model.md",
+        "docs/internals/invariants.md",
+        "docs/internals/records.md",
+        "docs/internals/tests.md",
+        "docs/internals/vocabulary.md",
+        "docs/internals/where-to-look.md",
+    ] {
         let text = fs::read_to_string(repository().join(page))?;
         for name in text
             .split('`')

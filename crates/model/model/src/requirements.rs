@@ -1,6 +1,7 @@
 //! The `[X-Fleet]` section of a unit file: what a unit requires of its machine.
 //!
-//! `options` is the table of all options. "Add an option" in `crates/README.md` has the steps.
+//! `options` is the table of all options. "Add an option" in `docs/internals/extending.md` has the
+//! steps.
 
 mod error;
 mod exposure;

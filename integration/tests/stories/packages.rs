@@ -214,7 +214,10 @@ fn the_clients_package_never_displaces_the_servers() -> Result<()> {
     m1.enable_apt()?;
     build_package(m1, "1.1.0", "client")?;
     build_package(m1, "1.1.0", "deb")?;
-    manager(m1, "apt-get install --yes ./fleetctl_*.deb && fleetctl version")?;
+    manager(
+        m1,
+        "apt-get install --yes ./fleetctl_*.deb && fleetctl version",
+    )?;
     ensure!(m1.read_file("/usr/bin/fleetd").is_err());
     manager(m1, "apt-get install --yes --no-remove ./flotilla_*.deb")?;
     let unit = RunningUnit::start(m1)?;

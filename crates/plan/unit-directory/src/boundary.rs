@@ -94,8 +94,8 @@ impl<'a> Boundary<'a> {
                 Vec::from_iter(
                     index
                         .iter()
-                        .filter(|it| used.resource.overlaps(it.0))
-                        .map(|it| it.1),
+                        .filter(|(resource, _)| used.resource.overlaps(resource))
+                        .map(|(_, users)| users),
                 )
             } else {
                 Vec::from_iter(index.get(used.resource))
@@ -140,9 +140,9 @@ impl<'a> Boundary<'a> {
 
     /// Returns the units to be stored, and those that stay beside them.
     fn tenants(&self) -> (Vec<Tenant<'a>>, Vec<Tenant<'a>>) {
-        let others = self.cluster.units.values().filter(|it| {
-            (self.set.is_none() || it.set.as_deref() != self.set)
-                && !self.units.contains_key(&it.name)
+        let others = self.cluster.units.values().filter(|unit| {
+            (self.set.is_none() || unit.set.as_deref() != self.set)
+                && !self.units.contains_key(&unit.name)
         });
         let mut others = Vec::from_iter(
             others.filter_map(|it| Some(Tenant::new(&it.name, self.stored(&it.name)?))),
@@ -239,12 +239,13 @@ impl<'a> Boundary<'a> {
             Resource::Host { network, .. } => {
                 network != NAMES_NETWORK
                     && (is_copy
-                        || [own, other].iter().all(|it| {
-                            it.unit
+                        || [own, other].iter().all(|tenant| {
+                            tenant
+                                .unit
                                 .file
                                 .read_options()
                                 .iter()
-                                .any(|it| it.name == "NetworkAlias")
+                                .any(|option| option.name == "NetworkAlias")
                         }))
             }
             _ => true,
@@ -383,8 +384,10 @@ impl<'a> Boundary<'a> {
     fn must_share_machine(&self, unit: &Tenant<'_>, other: &Tenant<'_>) -> bool {
         let (own, machine) = (unit.requirements(), self.cluster.targets.get(other.name));
         let is_there = |id: &String| machine.is_some_and(|it| it.as_str().starts_with(id));
-        let is_anywhere = |it: &Requirements| {
-            it.global && it.selector.metadata.is_empty() && it.selector.constraints.is_empty()
+        let is_anywhere = |requirements: &Requirements| {
+            requirements.global
+                && requirements.selector.metadata.is_empty()
+                && requirements.selector.constraints.is_empty()
         };
         own.machine_id.as_ref().is_some_and(is_there)
             || is_anywhere(&own)

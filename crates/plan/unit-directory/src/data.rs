@@ -79,11 +79,11 @@ fn describe_restores(request: &Request, cluster: &Cluster) -> Option<Vec<Warning
 /// Warns of each `VolumeSize=` that a machine cannot provide.
 pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
     let units = plan.content.units.iter().filter(|it| it.is_present());
-    let all = units.filter_map(|it| {
+    let all = units.filter_map(|unit| {
         Some(volume::shortfalls_of(
             cluster,
-            &it.name,
-            plan.files.get(&it.hash)?,
+            &unit.name,
+            plan.files.get(&unit.hash)?,
         ))
     });
     Vec::from_iter(BTreeSet::from_iter(
@@ -179,8 +179,8 @@ fn overruled_options(
 /// The writable paths among the files that travel with a unit.
 fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
     let paths = file.values("Service", "ReadWritePaths").flat_map(words);
-    paths.filter(|it| {
-        it.trim_start_matches(['-', '+'])
+    paths.filter(|path| {
+        path.trim_start_matches(['-', '+'])
             .starts_with(&format!("{}/", files::DIRECTORY))
     })
 }

@@ -79,8 +79,8 @@ pub(crate) fn unknown_names(
         let similar = distances
             .min()
             .filter(|(distance, it)| *distance <= MAX_DISTANCE.min(it.len() / 2));
-        let hint = similar.map_or_else(String::new, |(_, it)| {
-            format!("; did you mean {it}.{DOMAIN}?")
+        let hint = similar.map_or_else(String::new, |(_, similar)| {
+            format!("; did you mean {similar}.{DOMAIN}?")
         });
         WarningKind::UnknownName.says(format!(
             "{unit} uses {label}.{DOMAIN}, but no service or socket has this name{hint}"

@@ -156,7 +156,9 @@ impl Scope {
         let mut options = file.options().to_vec();
         for option in &mut options {
             option.value = match &quadlet {
-                Some(it) if it.kind.section() == option.section => self.podman_value(option),
+                Some(quadlet) if quadlet.kind.section() == option.section => {
+                    self.podman_value(option)
+                }
                 _ => self.value(&name, option),
             };
             let is_own_user = option.name == "User" && self.namespace.contains(&option.value);

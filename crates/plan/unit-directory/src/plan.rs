@@ -142,10 +142,14 @@ impl Plan {
         }
         let set = cluster.sets.get(&request.set);
         let target = set.zip(request.undoes).and_then(|(set, it)| set.get(it));
-        let unproved = target.filter(|it| it.phase != Phase::Succeeded).map(|it| {
-            WarningKind::UnprovedDeployment
-                .says(format!("deployment {} has not succeeded", it.number))
-        });
+        let unproved = target
+            .filter(|it| it.phase != Phase::Succeeded)
+            .map(|deployment| {
+                WarningKind::UnprovedDeployment.says(format!(
+                    "deployment {} has not succeeded",
+                    deployment.number
+                ))
+            });
         let warnings = unproved.into_iter();
         let warnings = warnings.chain(credentials.returning_values(&request));
         let warnings = warnings.chain(data::undo_warnings(&request, cluster));
@@ -283,7 +287,8 @@ mod tests {
             set: "shop".to_owned(),
             ..v2::Credential::default()
         }]);
-        let by_name = |it: Option<&str>| it.map(|it| ("key".to_owned(), it.to_owned()));
+        let by_name =
+            |version: Option<&str>| version.map(|version| ("key".to_owned(), version.to_owned()));
         credentials.versions = version.map(|it| by_name(it).into_iter().collect());
         let directory = &mut UnitDirectory::from_request(&request.files)?;
         let (origin, cluster) = (Origin::default(), &Cluster::default());

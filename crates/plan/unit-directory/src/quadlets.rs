@@ -135,8 +135,8 @@ impl Member {
             .filter(move |it| it.severity == severity);
         problems.map(move |problem| {
             let mut lines = lines.iter().filter(|_| !problem.about.is_empty());
-            let line = lines.find(|it| {
-                format!("{}={}", it.option.name, it.option.value).contains(&problem.about)
+            let line = lines.find(|source| {
+                format!("{}={}", source.option.name, source.option.value).contains(&problem.about)
             });
             FileProblem {
                 path: self.path.display().to_string(),

@@ -184,9 +184,9 @@ impl ServiceHistory {
                 .filter(|it| is_undone_with(name, &it.name));
             !latest.failures.is_empty()
                 && (!latest.has_ended() || latest.ended >= since)
-                && units.any(|it| {
+                && units.any(|unit| {
                     matches!(
-                        it.progress.known(),
+                        unit.progress.known(),
                         Some(NotReached | RollingBack | RolledBack)
                     )
                 })

@@ -104,11 +104,11 @@ impl UnitDirectory {
                 .map_err(|it| Refusal::of_all([it]))?;
         }
         // `service.d` applies to all services, whatever their names
-        let target = |it: &str| {
-            if it.contains('.') {
-                namespace.qualify(it)
+        let target = |name: &str| {
+            if name.contains('.') {
+                namespace.qualify(name)
             } else {
-                it.to_owned()
+                name.to_owned()
             }
         };
         self.drop_ins = rename(self.drop_ins, target);

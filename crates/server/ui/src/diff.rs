@@ -36,11 +36,12 @@ pub(crate) async fn of_set(client: &Client, changes: &SetDiff) -> Markup {
             .map(|it| changed_files(client, it.from_files, it.to_files)),
     )
     .await;
-    let verb = |it: &Difference| match (it.from.is_empty(), it.to.is_empty()) {
-        (true, _) => "added",
-        (_, true) => "removed",
-        _ => "changed",
-    };
+    let verb =
+        |difference: &Difference| match (difference.from.is_empty(), difference.to.is_empty()) {
+            (true, _) => "added",
+            (_, true) => "removed",
+            _ => "changed",
+        };
     html! {
         @for (unit, files) in units.iter().zip(&files) {
             p { b { (unit.name) } " " (verb(unit)) }

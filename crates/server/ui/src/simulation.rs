@@ -28,11 +28,11 @@ pub(crate) fn outcome(simulation: &Simulation, machines: &MachineIndex) -> Marku
         .iter()
         .filter(|it| !it.to.is_empty() && !kept.contains(&it.unit))
         .collect();
-    let rows = moves.iter().take(LISTED).map(|it| {
-        let from = html! { @if !it.from.is_empty() { (machines.link(&it.from)) " → " } };
+    let rows = moves.iter().take(LISTED).map(|moved| {
+        let from = html! { @if !moved.from.is_empty() { (machines.link(&moved.from)) " → " } };
         [
-            unit_link(&it.unit),
-            html! { (from) (machines.link(&it.to)) },
+            unit_link(&moved.unit),
+            html! { (from) (machines.link(&moved.to)) },
         ]
     });
     html! {

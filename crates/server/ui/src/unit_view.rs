@@ -35,9 +35,9 @@ impl UnitView {
         let mut instances = Vec::new();
         if unit.is_template() {
             instances = client.unit_statuses().await?;
-            instances.retain(|it| {
-                UnitName::parse(&it.name)
-                    .is_ok_and(|it| it != unit && it.template().as_ref() == Some(&unit))
+            instances.retain(|status| {
+                UnitName::parse(&status.name)
+                    .is_ok_and(|name| name != unit && name.template().as_ref() == Some(&unit))
             });
         }
         // instances can be submitted without their template

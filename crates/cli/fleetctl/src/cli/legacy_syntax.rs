@@ -175,7 +175,8 @@ impl<'a> Options<'a> {
     fn short_needs_value(&self, letters: &str) -> bool {
         let mut letters = letters.chars();
         let short = |letter| self.0.iter().rfind(|it| it.get_short() == Some(letter));
-        let with_value = letters.find(|it| short(*it).is_some_and(|it| has_required_value(it)));
+        let with_value =
+            letters.find(|letter| short(*letter).is_some_and(|option| has_required_value(option)));
         with_value.is_some() && letters.next().is_none()
     }
 }

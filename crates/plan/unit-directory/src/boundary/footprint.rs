@@ -89,8 +89,8 @@ impl Footprint {
     pub(super) fn claims(&self) -> impl Iterator<Item = &Resource> {
         self.resources
             .iter()
-            .filter(|it| *it.1 == Usage::Claims)
-            .map(|it| it.0)
+            .filter(|(_, usage)| **usage == Usage::Claims)
+            .map(|(resource, _)| resource)
     }
 
     fn add_option(
@@ -166,7 +166,7 @@ impl Footprint {
                 "--publish" => self.claim(
                     value
                         .rsplit_once(':')
-                        .and_then(|it| Resource::port(it.0, it.1.ends_with("/udp"))),
+                        .and_then(|(host, inner)| Resource::port(host, inner.ends_with("/udp"))),
                 ),
                 "--volume" => {
                     let upper = value
@@ -197,8 +197,8 @@ impl Footprint {
         }
         let options = options.split(',').filter_map(|it| it.split_once('='));
         let own = options
-            .filter(|it| ["alias", "ip", "ip6"].contains(&it.0))
-            .map(|it| it.1);
+            .filter(|(key, _)| ["alias", "ip", "ip6"].contains(key))
+            .map(|(_, value)| value);
         self.claim(own.chain(hosts.iter().copied()).map(|name| Resource::Host {
             network: network.to_owned(),
             name: name.to_lowercase(),

@@ -108,9 +108,9 @@ impl<'a> Tenant<'a> {
 
 /// Gives a container the networks of the pod or the container that it joins.
 pub(super) fn share_networks(units: &mut [Tenant<'_>]) {
-    let hosts = units.iter().flat_map(Tenant::uses).filter(|it| {
-        it.usage == Usage::Claims
-            && matches!(it.resource, Resource::Pod(_) | Resource::Container(_))
+    let hosts = units.iter().flat_map(Tenant::uses).filter(|used| {
+        used.usage == Usage::Claims
+            && matches!(used.resource, Resource::Pod(_) | Resource::Container(_))
     });
     let networks = BTreeMap::from_iter(
         hosts.map(|it| (it.resource.clone(), it.unit.footprint.networks.clone())),

@@ -36,10 +36,11 @@ impl PodmanNames {
             QuadletKind::Image | QuadletKind::Kube => {}
         }
         let mounts = quadlet.mounts().into_iter();
-        self.volumes.extend(mounts.filter_map(|it| match it.source {
-            quadlet::MountSource::Volume(name) => Some(name),
-            _ => None,
-        }));
+        self.volumes
+            .extend(mounts.filter_map(|mount| match mount.source {
+                quadlet::MountSource::Volume(name) => Some(name),
+                _ => None,
+            }));
     }
 }
 
@@ -81,8 +82,8 @@ impl Scope {
         };
         let name = match QuadletName::parse(file).filter(|_| self.has_unit(file)) {
             None => return value.to_owned(),
-            Some(it) if it.kind == QuadletKind::Image => (*name).to_owned(),
-            Some(it) if it.kind == QuadletKind::Build => self.image(name),
+            Some(source) if source.kind == QuadletKind::Image => (*name).to_owned(),
+            Some(source) if source.kind == QuadletKind::Build => self.image(name),
             Some(_) => self.podman_name(name),
         };
         format!("{} {} {name}", self.own(file), self.own(service))
@@ -109,8 +110,8 @@ impl Scope {
         let (name, options) = value.split_at(value.find(':').unwrap_or(value.len()));
         let container = options.strip_prefix(':').filter(|_| name == "container");
         match container {
-            Some(it) if self.podman.containers.contains(it) => {
-                format!("container:{}", self.podman_name(it))
+            Some(container) if self.podman.containers.contains(container) => {
+                format!("container:{}", self.podman_name(container))
             }
             None if self.podman.networks.contains(name) => self.podman_name(name) + options,
             _ => self.if_own(self.has_unit(name), name) + options,
@@ -120,8 +121,12 @@ impl Scope {
     fn mount(&self, value: &str) -> String {
         let is_image = value.split(',').any(|field| field == "type=image");
         let fields = value.split(',').map(|field| match field.split_once('=') {
-            Some((key @ ("source" | "src"), it)) if is_image => format!("{key}={}", self.image(it)),
-            Some((key @ ("source" | "src"), it)) => format!("{key}={}", self.mount_source(it)),
+            Some((key @ ("source" | "src"), source)) if is_image => {
+                format!("{key}={}", self.image(source))
+            }
+            Some((key @ ("source" | "src"), source)) => {
+                format!("{key}={}", self.mount_source(source))
+            }
             _ => field.to_owned(),
         });
         Vec::from_iter(fields).join(",")

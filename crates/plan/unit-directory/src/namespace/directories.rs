@@ -31,7 +31,7 @@ pub(super) struct Directories(BTreeSet<(String, String)>);
 pub(crate) fn directory_root(option: &str) -> Option<&'static str> {
     ROOTS
         .iter()
-        .find(|it| it.0 == option)
+        .find(|(name, ..)| *name == option)
         .map(|(_, roots)| roots[0])
 }
 

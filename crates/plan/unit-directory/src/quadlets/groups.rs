@@ -195,8 +195,9 @@ fn groups(members: &[Member]) -> Vec<Vec<usize>> {
     for (index, member) in members.iter().enumerate().filter(|(_, it)| !is_global(it)) {
         let mut shared = [provided(member), needed(member, &written)].concat();
         // services and images from outside of the directory may be on every machine
-        let is_foreign = |it: &Shared| {
-            matches!(it, Shared::Service(_) | Shared::BuiltImage(_)) && !all_provided.contains(it)
+        let is_foreign = |shared: &Shared| {
+            matches!(shared, Shared::Service(_) | Shared::BuiltImage(_))
+                && !all_provided.contains(shared)
         };
         shared.retain(|it| !everywhere.contains(it) && !is_foreign(it));
         for thing in shared {

@@ -202,7 +202,7 @@ fn content_of(member: &Member, path: &str, around: &Surroundings<'_>) -> Found {
     let mut found = paths
         .iter()
         .map(|path| (around.look)(&beside(member, path)));
-    let is_empty = |it: &Found| match it {
+    let is_empty = |found: &Found| match found {
         Found::Missing => true,
         Found::Directory(names) => names.iter().all(|name| name.starts_with('.')),
         Found::File(_) => false,

@@ -124,12 +124,12 @@ fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
             .filter_map(|it| it.strip_prefix("container:")),
     );
     let required = stop_dependencies(&member.service, &member.quadlet.file);
-    let owners = known.values().filter(|it| {
-        it.name.kind == QuadletKind::Container
-            && names.contains(&it.podman_name.as_str())
-            && !it.service.is_template()
-            && !required.contains(&it.service.to_string())
-            && !required.contains(&it.name.to_string())
+    let owners = known.values().filter(|owner| {
+        owner.name.kind == QuadletKind::Container
+            && names.contains(&owner.podman_name.as_str())
+            && !owner.service.is_template()
+            && !required.contains(&owner.service.to_string())
+            && !required.contains(&owner.name.to_string())
     });
     for owner in owners {
         member.implied.add("Unit", "Requires", &owner.service);

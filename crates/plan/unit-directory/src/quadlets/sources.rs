@@ -109,8 +109,9 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             problems: Vec::new(),
         })
     };
-    let places_itself = |it: &Member| {
-        it.quadlet
+    let places_itself = |member: &Member| {
+        member
+            .quadlet
             .file
             .values(SECTION, "MachineOf")
             .next()

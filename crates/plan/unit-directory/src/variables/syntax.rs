@@ -230,6 +230,6 @@ mod tests {
         let text = "\u{feff}A=1\nexport B=2\nC=3 # c\nD='4 # d'\n# E=5 # e\nF=#f\nG=\"7\nexport H=8\"\n\
                     I='9' # i\n";
         let lines = environment_warnings(text.as_bytes()).into_iter();
-        assert_eq!(Vec::from_iter(lines.map(|it| it.0)), [1, 2, 3, 9]);
+        assert_eq!(Vec::from_iter(lines.map(|(line, ..)| line)), [1, 2, 3, 9]);
     }
 }

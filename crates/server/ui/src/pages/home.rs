@@ -179,17 +179,20 @@ impl Overview<'_> {
             .rollouts
             .iter()
             .filter(|it| it.failure.is_some() && is_recent(it));
-        problems.add(failed, Some("/operations"), |it| {
-            rollouts::summary(it, self.machines, self.now)
+        problems.add(failed, Some("/operations"), |rollout| {
+            rollouts::summary(rollout, self.machines, self.now)
         });
         // a withdrawn rollout is listed already
         let is_listed = |unit: &str| {
             let mut failures = self.rollouts.iter().filter_map(|it| it.failure.as_ref());
             failures.any(|failure| failure.unit == unit)
         };
-        let failed = self.deployments.iter().filter(|it| {
-            self.now.saturating_sub(it.time) < RECENT_ROLLOUT
-                && it.failures.iter().any(|failure| !is_listed(&failure.unit))
+        let failed = self.deployments.iter().filter(|deployment| {
+            self.now.saturating_sub(deployment.time) < RECENT_ROLLOUT
+                && deployment
+                    .failures
+                    .iter()
+                    .any(|failure| !is_listed(&failure.unit))
         });
         problems.add(failed, Some("/sets"), |it| self.deployment(it));
         problems
@@ -204,8 +207,8 @@ impl Overview<'_> {
         let deployments = self.deployments.iter().filter(|it| !it.has_ended());
         progress.add(deployments, Some("/sets"), |it| self.deployment(it));
         let active = self.rollouts.iter().filter(|it| rollouts::is_active(it));
-        progress.add(active, Some("/operations"), |it| {
-            rollouts::summary(it, self.machines, self.now)
+        progress.add(active, Some("/operations"), |rollout| {
+            rollouts::summary(rollout, self.machines, self.now)
         });
         let draining = tiles.iter().filter(|tile| tile.units_to_drain() > 0);
         progress.add(draining, Some("/machines"), |tile| {

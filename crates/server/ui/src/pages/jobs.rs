@@ -29,8 +29,8 @@ pub(crate) async fn get(
     let (shown, pages) = paging::page(&latest, PAGE_SIZE, parameters.page, "/jobs");
     let units = visit.client.unit_statuses().await?;
     let has_run: HashSet<&str> = latest.iter().map(|it| it.unit.as_str()).collect();
-    let new = units.iter().filter(|it| {
-        it.job && it.desired_state != DesiredState::Inactive && !has_run.contains(&*it.name)
+    let new = units.iter().filter(|unit| {
+        unit.job && unit.desired_state != DesiredState::Inactive && !has_run.contains(&*unit.name)
     });
     let new = unit_row::rows(new, visit.now);
     // an earlier release of fleetd does not know the request
@@ -53,11 +53,11 @@ pub(crate) async fn get(
 /// Shows when timers elapse next; nothing if there are none.
 pub(crate) fn next_runs(timers: &[Timer], machines: &MachineIndex) -> Markup {
     let rows = timers.iter().take(PAGE_SIZE);
-    let rows = rows.map(|it| {
+    let rows = rows.map(|timer| {
         [
-            unit_link(&it.unit),
-            time(it.next),
-            machines.link(&it.machine_id),
+            unit_link(&timer.unit),
+            time(timer.next),
+            machines.link(&timer.machine_id),
         ]
     });
     html! {

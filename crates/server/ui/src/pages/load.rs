@@ -131,8 +131,8 @@ fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
     graphs.extend(machine.disks.iter().map(|disk| Graph {
         title: format!("{} ({})", disk.title(), disk.room_text()),
         current: format!("{}% full", disk.current.used_percent()),
-        lines: vec![line("", &disk.history, disk.current, |it| {
-            Some(it.used_percent())
+        lines: vec![line("", &disk.history, disk.current, |usage| {
+            Some(usage.used_percent())
         })],
         top: 100,
         format: |percent| format!("{percent}%"),
@@ -222,8 +222,8 @@ fn line<T: Copy>(
     current: T,
     figure: impl Fn(T) -> Option<u64>,
 ) -> Line {
-    let sample = |it: &Sample<T>| {
-        let (time, value) = (it.time, figure(it.value)?);
+    let sample = |sample: &Sample<T>| {
+        let (time, value) = (sample.time, figure(sample.value)?);
         Some(Sample { time, value })
     };
     Line {

@@ -77,11 +77,11 @@ pub(crate) async fn get(
     let mut marks = load::marks(&visit, &machines, &[])
         .await
         .unwrap_or_default();
-    marks.extend(history.iter().map(|it| Mark {
-        time: it.time,
-        text: match it.description() {
-            text if text.is_empty() => format!("Deployment {}", it.number),
-            text => format!("Deployment {}: {text}", it.number),
+    marks.extend(history.iter().map(|deployment| Mark {
+        time: deployment.time,
+        text: match deployment.description() {
+            text if text.is_empty() => format!("Deployment {}", deployment.number),
+            text => format!("Deployment {}: {text}", deployment.number),
         },
     }));
     let load = load_of(&visit, &own).await;
@@ -171,16 +171,16 @@ fn health(unit: &DeploymentUnit) -> Health {
 }
 
 fn history_table(visit: &Visit, history: &[Deployment]) -> Markup {
-    let rows = history.iter().enumerate().map(|(index, it)| {
-        let may_return = visit.is_operator && index > 0 && it.state == Phase::Succeeded;
+    let rows = history.iter().enumerate().map(|(index, deployment)| {
+        let may_return = visit.is_operator && index > 0 && deployment.state == Phase::Succeeded;
         [
-            sets::link(it),
-            sets::badge(it),
-            ago(it.time, visit.now),
-            it.author.render(),
-            html! { @if !it.commit.is_empty() { code { (it.short_commit()) } } },
-            excerpt(&it.description()),
-            html! { @if may_return { a href={ (set_path(&it.set)) "/undo?to=" (it.number) } { "Return to " (it.number) } } },
+            sets::link(deployment),
+            sets::badge(deployment),
+            ago(deployment.time, visit.now),
+            deployment.author.render(),
+            html! { @if !deployment.commit.is_empty() { code { (deployment.short_commit()) } } },
+            excerpt(&deployment.description()),
+            html! { @if may_return { a href={ (set_path(&deployment.set)) "/undo?to=" (deployment.number) } { "Return to " (deployment.number) } } },
         ]
     });
     let header = [

@@ -57,9 +57,9 @@ pub(crate) async fn get(
     let mut marks = load::marks(&visit, &unit.machines, &[])
         .await
         .unwrap_or_default();
-    marks.extend(versions.iter().map(|it| Mark {
-        time: it.time,
-        text: format!("Version {:.7}", it.hash),
+    marks.extend(versions.iter().map(|version| Mark {
+        time: version.time,
+        text: format!("Version {:.7}", version.hash),
     }));
     let (rows, path) = (unit.rows(*now), unit_path(unit.name()));
     let rollout = rollouts
@@ -68,11 +68,11 @@ pub(crate) async fn get(
     let mut options = versions.iter().take(1).flat_map(|version| &version.options);
     let description = options.find(|it| it.section == "Unit" && it.name == "Description");
     // a template stands for all its instances
-    let description = description.map(|it| {
+    let description = description.map(|option| {
         if unit.unit.is_template() {
-            it.value.clone()
+            option.value.clone()
         } else {
-            unitfile::expand_specifiers(&it.value, &unit.unit)
+            unitfile::expand_specifiers(&option.value, &unit.unit)
         }
     });
     // one instance does not know the others

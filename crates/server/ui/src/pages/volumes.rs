@@ -42,7 +42,7 @@ pub(crate) async fn of_unit(visit: &Visit, unit: &str, machines: &MachineIndex) 
         .await
         .unwrap_or_default()
         .volumes;
-    volumes.retain(|it| it.units.iter().any(|it| it == unit));
+    volumes.retain(|volume| volume.units.iter().any(|user| user == unit));
     html! {
         @if !volumes.is_empty() { section #volumes { h2 { "Volumes" } (list(&volumes, machines, visit.now)) } }
     }
@@ -50,27 +50,27 @@ pub(crate) async fn of_unit(visit: &Visit, unit: &str, machines: &MachineIndex) 
 
 /// Shows what `fleetctl volume list` prints.
 fn list(volumes: &[Volume], machines: &MachineIndex, now: u64) -> Markup {
-    let rows = volumes.iter().map(|it| {
+    let rows = volumes.iter().map(|volume| {
         [
             html! {
-                code { (it.directory()) }
-                @for problem in &it.problems { p.notice.bad { (machines.reason(problem)) } }
-                @for limit in &it.limits { p.muted { (machines.reason(limit)) } }
+                code { (volume.directory()) }
+                @for problem in &volume.problems { p.notice.bad { (machines.reason(problem)) } }
+                @for limit in &volume.limits { p.muted { (machines.reason(limit)) } }
             },
-            html! { @for unit in &it.units { (unit_link(unit)) " " } },
-            machines.link(&it.machine_id),
-            state(it),
-            html! { (it.mode) },
-            html! { @if !it.protection.is_absent() { span data-label="protection" { (it.protection) } } },
-            html! { @if let Some(size) = it.size_bytes { (format_size(size)) } },
+            html! { @for unit in &volume.units { (unit_link(unit)) " " } },
+            machines.link(&volume.machine_id),
+            state(volume),
+            html! { (volume.mode) },
+            html! { @if !volume.protection.is_absent() { span data-label="protection" { (volume.protection) } } },
+            html! { @if let Some(size) = volume.size_bytes { (format_size(size)) } },
             html! {
-                @for replica in &it.replicas {
+                @for replica in &volume.replicas {
                     div data-label="replica" { (machines.link(&replica.machine_id)) " " (replica.age_seconds.map_or("missing".to_owned(), format_time_span)) }
                 }
             },
             html! {
-                @if let Some(time) = it.backup_time { span data-label="backup" { (ago(time, now)) } }
-                @if let Some(time) = it.verify_time { div { "verified " (ago(time, now)) } }
+                @if let Some(time) = volume.backup_time { span data-label="backup" { (ago(time, now)) } }
+                @if let Some(time) = volume.verify_time { div { "verified " (ago(time, now)) } }
             },
         ]
     });

@@ -55,10 +55,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     }
     hosts::remember(&hosts);
     // First those that an earlier attempt may have broken. The leader is last, so that the lead moves once.
-    turns.sort_by_key(|(member, host, it)| {
+    turns.sort_by_key(|(member, host, package)| {
         (
             is_up(member),
-            host.version.as_ref() != Some(&it.version),
+            host.version.as_ref() != Some(&package.version),
             member.leader,
         )
     });
@@ -77,8 +77,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
 
 fn destinations(members: &[Member]) -> Result<Vec<String>> {
     let mut known = hosts::remembered();
-    let find = |it: &Member| {
-        known.remove(&it.machine_id).with_context(|| format!("This computer has never logged in to the machine at {}: name the machines, as for ssh", it.address))
+    let find = |member: &Member| {
+        known.remove(&member.machine_id).with_context(|| format!("This computer has never logged in to the machine at {}: name the machines, as for ssh", member.address))
     };
     members.iter().map(find).collect()
 }
@@ -97,10 +97,12 @@ async fn require_others(client: &Client, host: &Host) -> Result<()> {
 
 async fn until_back(client: &Client, host: &Host) -> Result<()> {
     let version = host.step("waiting for fleetd", AWAIT_FLEETD, &[]).await?;
-    let is_back = |it: &Member| {
-        it.machine_id == host.machine_id
-            && is_up(it)
-            && version.split_whitespace().any(|word| word == it.version)
+    let is_back = |member: &Member| {
+        member.machine_id == host.machine_id
+            && is_up(member)
+            && version
+                .split_whitespace()
+                .any(|word| word == member.version)
     };
     let started = Instant::now();
     while !members(client)

@@ -104,7 +104,7 @@ impl FirstDay {
         self.follow("guides/install.md", &["Add a machine"])?;
         self.wait_until_redundant()?;
         self.0.machine("m3")?.kill()?;
-        wait_for_text(&["offline"], || self.run("fleetctl cluster status"))?;
+        wait_for_text(&["3 machines that are online"], || self.run("fleetctl cluster status"))?;
         self.follow("guides/install.md", &["Replace a dead machine"])?;
         self.wait_until_redundant()?;
         self.wait_for_site_at("m5")

@@ -1,7 +1,7 @@
 //! `fleetctl cluster create HOST...`: makes a cluster of fresh machines, over SSH.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{IsTerminal, Read};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use terminal::output;
 
 use super::{add, front, network};
 use crate::args::GlobalOptions;
-use crate::connect::new_client;
+use crate::connect::{new_client, read_machine_names};
 use crate::hosts::{Host, PackageOptions};
 use crate::server_selection::{Servers, user_directory};
 
@@ -106,6 +106,9 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         fs::remove_file(unfinished)?;
     }
     add::admit(&client, &hosts, &options.packages).await?;
+    if std::io::stdout().is_terminal() {
+        read_machine_names(&client).await;
+    }
     if options.front {
         add::install_caddy(&hosts).await?;
         front::enable(&client, &front::Settings::default()).await?;

@@ -9,6 +9,23 @@ pub fn line<'a>(words: impl IntoIterator<Item = &'a str>) -> String {
         .join(" ")
 }
 
+/// A line that runs `command` with sh, and passes it `text` as `$1`. The text is escaped for printf,
+/// because a login shell such as tcsh or fish interprets some characters even inside quotes.
+pub(crate) fn with_text(command: &str, text: &str) -> String {
+    let escape = |character: char| match character {
+        '\n' | '!' | '\\' | '\'' => format!("\\0{:03o}", u32::from(character)),
+        _ => character.to_string(),
+    };
+    let command = format!(r#"set -- "$(printf %b "$1")"; {command}"#);
+    line([
+        "sh",
+        "-c",
+        &command,
+        "sh",
+        &String::from_iter(text.chars().map(escape)),
+    ])
+}
+
 /// A line that runs `command` in the user's shell, with exit code 128 + N if signal N ends it. The
 /// exit code of ssh(1) does not show signals.
 pub fn with_signals(command: &str) -> String {
@@ -21,7 +38,19 @@ pub fn with_signals(command: &str) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::disallowed_methods, clippy::unwrap_used)]
-    use super::{line, with_signals};
+    use super::{line, with_signals, with_text};
+
+    #[test]
+    fn a_text_arrives_unchanged_in_one_line() {
+        let text = "it's 100% \\n!7\n\"$HOME\" ü";
+        let line = with_text(r#"printf %s "$1""#, text);
+        assert!(!line.contains(['\n', '!']), "{line}");
+        let output = std::process::Command::new("sh")
+            .args(["-c", &line])
+            .output()
+            .unwrap();
+        assert_eq!(output.stdout, text.as_bytes());
+    }
 
     #[test]
     fn a_signal_becomes_an_exit_code() {

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use os::command;
 use os::program::{Guard, Run};
-use tokio::io::AsyncWriteExt;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::process::{ChildStdin, ChildStdout};
 
 use crate::quote;
 use crate::socket_dir::socket_dir;
 
 /// Runs the script `$1` as root, if that needs no password.
-const WITHOUT_PASSWORD: &str = r#"[ "$(id -u)" = 0 ] && exec sh -ec "$1"; command -v sudo >/dev/null || { echo "the machine has no sudo: log in as root" >&2; exit 1; }; sudo -n true && exec sudo -n sh -ec "$1"; exit 77"#;
+const WITHOUT_PASSWORD: &str = r#"[ "$(id -u)" = 0 ] && exec sh -ec "$1"; command -v sudo >/dev/null || { echo "the machine has no sudo: log in as root" >&2; exit 1; }; LC_ALL=C sudo -n true && exec sudo -n sh -ec "$1"; exit 77"#;
 
 /// The exit code of [`WITHOUT_PASSWORD`] if sudo refuses.
 const SUDO_REFUSES: i32 = 77;
 
 /// Runs the script `$1` as root. sudo reads the password from the first line of the input.
-const WITH_PASSWORD: &str = r#"exec sudo -S -k -p "" sh -ec "$1""#;
+const WITH_PASSWORD: &str = r#"exec env LANGUAGE=C sudo -S -k -p "" sh -ec "$1""#;
 
 const PASSWORD_ATTEMPTS: usize = 3;
 
@@ -60,15 +61,13 @@ impl RootShell {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
             outcome => return outcome.map(|_| shell),
         };
-        if !io::stdin().is_terminal() {
-            return Err(io::Error::other(format!(
-                "{refusal}\nlog in as root, or allow sudo without a password, or run this command on a terminal to type the password"
-            )));
-        }
         let previous = previous.and_then(|shell| shell.password.as_deref());
         for _ in 0..PASSWORD_ATTEMPTS {
+            if !io::stdin().is_terminal() || !is_about_password(&refusal) {
+                break;
+            }
             if shell.password.is_some() {
-                terminal::output::eprint(&refusal.to_string());
+                terminal::output::eprint("sudo has not accepted that password.");
             }
             shell.password = Some(ask_for_password(destination, previous)?);
             match shell.run("", &[]).await {
@@ -76,7 +75,18 @@ impl RootShell {
                 Err(error) => refusal = error,
             }
         }
-        Err(refusal)
+        let remedy = match (is_about_password(&refusal), &shell.password) {
+            (true, Some(_)) => return Err(io::Error::other("sudo has not accepted the password")),
+            (true, None) => {
+                "allow sudo without a password, or run this command on a terminal to type it"
+            }
+            (false, _) => {
+                "let this user run all commands with sudo, without the setting requiretty"
+            }
+        };
+        Err(io::Error::other(format!(
+            "{refusal}\nlog in as root, or {remedy}"
+        )))
     }
 
     /// The destination, as the user has typed it.
@@ -91,42 +101,31 @@ impl RootShell {
     pub async fn run(&self, script: &str, input: &[u8]) -> io::Result<String> {
         // the loop discards the password if sudo has not read it
         let script = format!(
-            "while read -r line && [ \"$line\" != {BEGINNING} ]; do :; done\n\
-             echo {BEGINNING}; PATH=$PATH:/usr/sbin:/sbin\n{script}"
+            "echo {BEGINNING}; PATH=$PATH:/usr/sbin:/sbin\n\
+             while read -r line && [ \"$line\" != {BEGINNING} ]; do :; done\n{script}"
         );
-        let (as_root, mut preamble) = match &self.password {
-            Some(password) => (WITH_PASSWORD, format!("{password}\n")),
-            None => (WITHOUT_PASSWORD, String::new()),
+        let as_root = if self.password.is_some() {
+            WITH_PASSWORD
+        } else {
+            WITHOUT_PASSWORD
         };
-        // after a wrong password, sudo would count any further line as another attempt
-        if !input.is_empty() {
-            preamble.extend([BEGINNING, "\n"]);
-        }
         let socket = socket_dir()?.join(format!("fleetctl-{}-%C", std::process::id()));
         let mut ssh = command!("ssh", "-T", "-a", "-x", "-S", socket);
         ssh.args(OPTIONS.iter().flat_map(|it| ["-o", it]));
-        ssh.args([
-            "--",
-            &self.destination,
-            &quote::line(["sh", "-c", as_root, "sh", &script]),
-        ]);
+        ssh.args(["--", &self.destination, &quote::with_text(as_root, &script)]);
         // ssh may ask on the terminal for a passphrase, or about a host key
         let mut child = ssh
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .start_interactive()?;
         let _guard = Guard::of(&child)?;
-        let mut stdin = child.stdin.take().ok_or(io::ErrorKind::BrokenPipe)?;
-        // a script that stops reading says why
-        let (_, ended) = tokio::join!(
-            async move {
-                stdin.write_all(preamble.as_bytes()).await?;
-                stdin.write_all(input).await
-            },
+        let pipes = child.stdin.take().zip(child.stdout.take());
+        let (stdin, stdout) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
+        let (output, ended) = tokio::try_join!(
+            self.converse(stdin, stdout, input),
             child.wait_with_output()
-        );
-        let ended = ended?;
-        let [output, errors] = [&ended.stdout, &ended.stderr].map(|it| String::from_utf8_lossy(it));
+        )?;
+        let [output, errors] = [&output, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes));
         match output.split_once(BEGINNING) {
             Some((_, output)) if ended.status.success() => Ok(output.trim().to_owned()),
             Some(_) if errors.trim().is_empty() => Err(io::Error::other(ended.status.to_string())),
@@ -140,6 +139,29 @@ impl RootShell {
         }
     }
 
+    /// Sends the password and the input, and returns the output. Errors of writing are ignored, because
+    /// a script that stops reading says why.
+    async fn converse(
+        &self,
+        mut stdin: ChildStdin,
+        stdout: ChildStdout,
+        input: &[u8],
+    ) -> io::Result<Vec<u8>> {
+        let (mut stdout, mut output) = (BufReader::new(stdout), Vec::new());
+        if let Some(password) = &self.password {
+            _ = stdin.write_all(format!("{password}\n").as_bytes()).await;
+        }
+        if !input.is_empty() {
+            // wait for the script, because sudo-rs discards whatever it reads together with the password
+            let mark = format!("{BEGINNING}\n").into_bytes();
+            while !output.ends_with(&mark) && stdout.read_until(b'\n', &mut output).await? > 0 {}
+            _ = stdin.write_all(&mark).await;
+        }
+        let send = async move { stdin.write_all(input).await };
+        let (_, read) = tokio::join!(send, stdout.read_to_end(&mut output));
+        read.map(|_| output)
+    }
+
     /// The name or the address to which ssh connects.
     ///
     /// # Errors
@@ -151,6 +173,12 @@ impl RootShell {
         let name = settings.lines().find_map(|it| it.strip_prefix("hostname "));
         Ok(name.ok_or(io::ErrorKind::NotFound)?.to_owned())
     }
+}
+
+/// Whether sudo or sudo-rs wants a password, or another one. They exit with 1 for every refusal.
+fn is_about_password(refusal: &io::Error) -> bool {
+    let message = refusal.to_string().to_lowercase();
+    message.contains("password") || message.contains("authentication")
 }
 
 fn ask_for_password(destination: &str, previous: Option<&str>) -> io::Result<String> {

@@ -12,3 +12,5 @@ fi || {
 }
 systemctl unmask --quiet caddy.service
 systemctl disable --quiet caddy.service
+# Debian's next upgrade of Caddy would enable a service whose state it has not recorded.
+! command -v deb-systemd-helper || DPKG_MAINTSCRIPT_PACKAGE=caddy deb-systemd-helper update-state caddy.service

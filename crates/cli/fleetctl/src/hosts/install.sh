@@ -3,7 +3,7 @@ work=$(mktemp -d -p /var/tmp)
 trap 'rm -r "$work"' EXIT
 cd "$work"
 cat >package
-[ "$(wc -c <package)" -eq "$size" ]
+[ "$(wc -c <package)" -eq "$size" ] || { echo 'the package has not arrived completely' >&2; exit 1; }
 
 with_apt() {
     export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1

@@ -23,6 +23,10 @@ enum Fault {
 pub fn judge(hosts: &[Host]) -> PathCheck {
     let mut check = PathCheck::default();
     for target in hosts {
+        if let Some(problem) = replaced(target, hosts) {
+            check.problems.push(problem);
+            continue;
+        }
         let sources = Vec::from_iter(
             hosts
                 .iter()
@@ -107,6 +111,16 @@ fn describe(fault: &Fault, sources: &[&Host], target: &Host) -> PathProblem {
         ),
     };
     PathProblem { message, remedy }
+}
+
+/// Says so if another member answers at the address of one that is offline. No firewall is to blame then.
+fn replaced(host: &Host, hosts: &[Host]) -> Option<PathProblem> {
+    let is_successor = |other: &Host| other.error.is_none() && other.member == host.member;
+    let (name, address, id) = (&host.name, &host.member, &host.id);
+    (host.error.is_some() && host.address.is_none() && hosts.iter().any(is_successor)).then(|| PathProblem {
+        message: format!("The member {name} is offline, and another member now has its address {address}"),
+        remedy: format!("If you have reinstalled or replaced {name}, remove its old entry: fleetctl cluster remove {id}"),
+    })
 }
 
 /// Says so if some paths of a machine were not tried.

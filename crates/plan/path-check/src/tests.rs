@@ -102,3 +102,17 @@ fn the_cost_for_a_machine_is_limited() {
         100 * MAX_PEERS
     );
 }
+
+#[test]
+fn the_old_entry_of_a_reinstalled_machine_is_not_blamed_on_the_firewall() {
+    let mut hosts = tried(
+        "10.0.0",
+        3,
+        |_, to| if to == "n3" { Unreachable } else { Works },
+    );
+    hosts[2].member = hosts[1].member.clone();
+    (hosts[2].address, hosts[2].error) = (None, Some("invalid peer certificate".into()));
+    let problems = judge(&hosts).problems;
+    assert_eq!(problems.len(), 1, "{problems:?}");
+    assert!(problems[0].remedy.ends_with("fleetctl cluster remove n3"));
+}

@@ -167,6 +167,13 @@ fn a_deb_replaces_an_installation_from_source_and_is_upgraded_and_purged() -> Re
     manager(m1, "apt-get purge --yes flotilla")?;
     ensure!(m1.read(["ls", "-A", "/var/lib/fleet"])? == "volumes.json");
     ensure!(m1.read_file(drop_in).is_err(), "{drop_in} is left");
+
+    m1.read(["mount", "-t", "tmpfs", "disk", "/var/lib/fleet"])?;
+    manager(
+        m1,
+        &format!("dpkg --install {first} && dpkg --purge flotilla"),
+    )?;
+    ensure!(m1.read(["ls", "-A", "/var/lib/fleet"])?.is_empty());
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use crate::support::new_servers::{admit_alice, ensure_equipped, install, offer_f
 const MACHINES: usize = 6;
 
 const OFFERED: &str =
-    "ufw curl caddy postgresql gunicorn python3-django python3-psycopg2 python3-whitenoise";
+    "ufw curl caddy postgresql gunicorn python3-django python3-psycopg2 python3-whitenoise tcsh";
 
 /// Prints the processes, mounts, interfaces, routes, packet filters, units and files of Flotilla.
 const TRACES: &str = r"{
@@ -44,6 +44,13 @@ impl FirstDay {
         for server in servers {
             install(server, "ufw")?;
             sh(server, "ufw allow 22/tcp; ufw --force enable")?;
+        }
+        install(&servers[1], "tcsh")?;
+        sh(&servers[1], "chsh --shell /bin/tcsh alice")?;
+        if codename == "trixie" {
+            lab.offer_packages(&["sudo-rs"])?;
+            install(&servers[2], "sudo-rs")?;
+            sh(&servers[2], "ln -s /usr/bin/sudo-rs /usr/local/bin/sudo")?;
         }
         build_package(laptop, env!("CARGO_PKG_VERSION"), "client")?;
         install(laptop, "curl")?;
@@ -104,7 +111,9 @@ impl FirstDay {
         self.follow("guides/install.md", &["Add a machine"])?;
         self.wait_until_redundant()?;
         self.0.machine("m3")?.kill()?;
-        wait_for_text(&["3 machines that are online"], || self.run("fleetctl cluster status"))?;
+        wait_for_text(&["3 machines that are online"], || {
+            self.run("fleetctl cluster status")
+        })?;
         self.follow("guides/install.md", &["Replace a dead machine"])?;
         self.wait_until_redundant()?;
         self.wait_for_site_at("m5")
@@ -119,7 +128,9 @@ impl FirstDay {
         self.run("fleetctl move db m2; fleetctl unload 'web@*'")?;
         for name in ["m2", "m4", "m5"] {
             let server = self.0.machine(name)?;
-            sh(server, "apt purge flotilla")?;
+            sh(server, "apt purge --autoremove flotilla")?;
+            // the check needs ip and nft, and an upgrade of Caddy must not enable its service
+            install(server, "--reinstall iproute2 nftables caddy")?;
             ensure_no_trace(server)?;
         }
         let open_data = "mount -o loop /var/lib/fleet-volumes/*.img /media; test -s /media/live/data/PG_VERSION; umount /media";

@@ -158,8 +158,8 @@ pub(crate) async fn describe_set_aside(client: &Client) -> String {
             None => "an unknown amount".to_owned(),
         };
         Some(format!(
-            "Failovers or restores have set {amount} of {name} aside. \"fleetctl volume remove --old {}\" \
-             deletes that, and VolumeKeepReplacedSec= gives it a lifetime.\n",
+            "{name} keeps {amount} of old data from before failovers or restores. Delete it with \
+             \"fleetctl volume remove --old {}\", or let VolumeKeepReplacedSec= do that.\n",
             shell_word(&name)
         ))
     };

@@ -24,7 +24,8 @@ pub enum Progress {
     RollingBack,
     /// The unit has its previous version again. If the unit was new, it has been removed.
     RolledBack,
-    /// Another client has stopped, replaced or destroyed the unit in the meantime.
+    /// Another client has stopped, replaced or destroyed the unit in the meantime. A reload also
+    /// gives this value to a unit that is down.
     Superseded,
     /// The unit has failed, and was not rolled back.
     Failed,

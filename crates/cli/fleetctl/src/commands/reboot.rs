@@ -40,7 +40,7 @@ pub(crate) struct Options {
     /// Show the latest reboot, and follow it if it is in progress
     #[arg(long)]
     status: bool,
-    /// End the reboot that is in progress; a command that has started still reboots its machine
+    /// End the reboot that is in progress, and stop the command of --run
     #[arg(long)]
     cancel: bool,
     /// Do not wait for the machines

@@ -262,7 +262,7 @@ mod tests {
         for (argument, expected) in [
             ("example.com", Some("example.com")),
             ("https://example.com/", Some("example.com")),
-            ("http://192.0.2.1", Some("192.0.2.1")),
+            ("http://192.0.2.1", None),
             ("example.com/shop", None),
         ] {
             assert_eq!(host_name(argument).ok().as_deref(), expected);

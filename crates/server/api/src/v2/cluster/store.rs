@@ -91,7 +91,8 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
     let status = store.status();
     if let Some(leader) = &status.leader {
         return Err(ApiError::conflict(format!(
-            "the cluster works and needs no recovery: machine {leader} leads it"
+            "the cluster works and needs no recovery: machine {leader} leads it. If that machine has only \
+             just failed, try again in a few seconds"
         )));
     }
     if let Some(address) = cluster.identity.later_authority() {

@@ -37,7 +37,7 @@ impl Converter<'_> {
         self.convert_image(name, &mut service, &mut unit);
         self.convert_environment(name, &mut service, &mut unit);
         for node in service.descendants().into_iter().filter(|it| it.has_secret) {
-            let message = "this secret stands in the Quadlet, which every viewer of the cluster can read; pass it in \"environment\"";
+            let message = "this secret appears in the Quadlet, which every viewer of the cluster can read; pass it in \"environment\"";
             self.report(node, message);
         }
         self.convert_command_secrets(name, &service, &mut unit);

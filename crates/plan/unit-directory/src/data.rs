@@ -196,7 +196,7 @@ fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -
         let holder = cluster.volumes.managed(name).map(|it| &it.machine);
         let machine = holder.or(cluster.targets.get(unit))?.short();
         Some(WarningKind::DataLeftBehind.says(format!(
-            "the data of {unit} in {} stays on machine {machine}, and no unit of the directory gets it",
+            "the data of {unit} in {} stays on machine {machine}, and no unit of the set will use it",
             directories(name, unit, cluster)
         )))
     };

@@ -70,7 +70,15 @@ async fn to_etcd(config: &Config, etcd: &Registry, backup: &Path) -> anyhow::Res
         "the etcd at {servers} has records below {prefix}: if no machine uses them, delete them with \
          \"etcdctl del --prefix {prefix}\""
     );
-    let count = copy(&in_memory(config, &store).await?, etcd).await?;
+    let source = in_memory(config, &store).await?;
+    for (name, _) in source.identity_records().credentials().await? {
+        if gateway::is_login(&name) {
+            eprintln!(
+                "WARNING: {name} will stop working, because store logins need the embedded store. Give the units that use it access to the etcd before you restart fleetd."
+            );
+        }
+    }
+    let count = copy(&source, etcd).await?;
     Ok(format!("{count} records copied to the etcd at {servers}"))
 }
 

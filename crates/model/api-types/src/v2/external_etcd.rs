@@ -14,14 +14,14 @@ impl Member {
     }
 }
 
-/// The other member that runs the only server which this machine knows.
+/// The member that runs the only server which this machine knows.
 fn host_of_only_server(status: &ClusterStatus) -> Option<&Member> {
     let [server] = &status.etcd_servers[..] else {
         return None;
     };
     let host = status.members.iter().filter(|member| member.hosts(server));
     match Vec::from_iter(host)[..] {
-        [host] if host.machine_id != status.machine_id => Some(host),
+        [host] => Some(host),
         _ => None,
     }
 }
@@ -49,6 +49,12 @@ pub(super) fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
         .filter(|report| report.store.as_ref().is_some_and(|store| store.is_false()));
     let verdict = match &Vec::from_iter(failing.map(|report| report.machine_id.as_str()))[..] {
         [] => match host_of_only_server(status) {
+            // each machine may be configured with only its own server
+            Some(host) if host.machine_id == status.machine_id => format!(
+                "; any machine may fail{}. That holds for {} only if etcd keeps its majority without it",
+                status.exceptions(),
+                name(&host.machine_id)
+            ),
             Some(host) => format!(
                 "; {} runs that server and must stay online",
                 name(&host.machine_id)

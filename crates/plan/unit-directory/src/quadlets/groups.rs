@@ -116,7 +116,7 @@ fn make_sticky(member: &mut Member, around: &Surroundings<'_>) -> Option<String>
         return None;
     }
     Some(format!(
-        "{} keeps data in {}: it stays on its machine, even while that is lost. For shared storage \
+        "{} keeps data in {}: it stays on its machine, and waits if that machine fails. For shared storage \
          or a cache, set Sticky=no in [X-Fleet]",
         member.quadlet.name,
         member.data.join(" and ")

@@ -170,6 +170,8 @@ impl<'a> FollowedDeployment<'a> {
         for unit in &change.units {
             if let Some((planned, known)) = self.units.get_mut(unit.name.as_str())
                 && let Some(progress) = unit.progress.known().filter(|it| *it != *known)
+                // an updated instance is reported as in progress again during the last check of its service
+                && (*known, progress) != (Progress::Done, Progress::InProgress)
             {
                 *known = progress;
                 changed.push((*planned, progress));

@@ -71,6 +71,11 @@ fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
         1,
         "m2 is a member of another cluster",
     )?;
+    expect(
+        &format!("{create} --tunnel m3 --strict-host-key-checking=false"),
+        0,
+        "The cluster is ready",
+    )?;
     expect("fleetctl cluster create m3", 1, "choose another --name")?;
     ensure!(m3.read_file("/usr/bin/fleetd").is_err());
     expect("fleetctl cluster add m3", 0, "joined the cluster")?;

@@ -125,7 +125,8 @@ impl RootShell {
             self.converse(stdin, stdout, input),
             child.wait_with_output()
         )?;
-        let [output, errors] = [&output, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+        let [output, errors] =
+            [&output, &ended.stderr].map(|bytes| String::from_utf8_lossy(bytes).replace('\r', ""));
         match output.split_once(BEGINNING) {
             Some((_, output)) if ended.status.success() => Ok(output.trim().to_owned()),
             Some(_) if errors.trim().is_empty() => Err(io::Error::other(ended.status.to_string())),
@@ -135,7 +136,7 @@ impl RootShell {
                 errors.trim(),
             )),
             // images of clouds answer root with the name of their user
-            None => Err(io::Error::other((output + errors).replace('\r', "").trim())),
+            None => Err(io::Error::other((output + &errors).trim())),
         }
     }
 

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use api_types::v2::NetworkRequest;
 use clap::Args;
-use client::Direct;
 use identity::{JoinToken, UserFile, check_user_name};
+use ssh::Ssh;
 use terminal::output;
 
 use super::{add, front, network};
@@ -69,6 +69,11 @@ fn name(text: &str) -> Result<String, &'static str> {
 pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()> {
     let file = user_directory().join(format!("{}.json", options.name));
     let (unfinished, shown) = (file.with_extension("unfinished"), file.display());
+    let connector = Arc::new(Ssh::new(global.ssh.to_login())?);
+    connector
+        .tunnel()
+        .await
+        .context("Unable to log in to the bastion of --tunnel")?;
     let mut hosts = Host::inspect_all(&options.hosts).await?;
     if !file.exists() {
         let token = own_token(&unfinished)
@@ -80,11 +85,11 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
             hosts.push(host.refresh().await?);
         }
     }
-    let client = new_client(global, Servers::of_user_file(&file)?, Arc::new(Direct))?;
+    let client = new_client(global, Servers::of_user_file(&file)?, connector)?;
     // as a context, the advice for a fleetd that is down would replace this one
     let unreachable = |error| {
         anyhow::anyhow!(
-            "Unable to reach the cluster of {shown}: {error}\nOpen its port for this computer. For a new cluster, delete that file or choose a --name."
+            "Unable to reach the cluster of {shown}: {error}\nOpen its port for this computer, or add --tunnel USER@BASTION. For a new cluster, delete that file or choose a --name."
         )
     };
     let members = client.cluster_status().await.map_err(unreachable)?.members;

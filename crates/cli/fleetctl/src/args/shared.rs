@@ -56,16 +56,16 @@ pub(crate) struct SshOptions {
         default_value = "~/.fleetctl/known_hosts"
     )]
     known_hosts_file: String,
-    /// Whether the command line or the environment has any of these options.
+    /// Whether the command line or the environment has an option of [`Self::IDS`].
     #[arg(skip)]
     pub(crate) is_given: bool,
 }
 
 impl SshOptions {
-    pub(crate) const IDS: [&str; 5] = [
+    /// The options that choose how to log in.
+    pub(crate) const IDS: [&str; 4] = [
         "tunnel",
         "ssh_username",
-        "ssh_timeout",
         "strict_host_key_checking",
         "known_hosts_file",
     ];

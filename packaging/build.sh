@@ -65,7 +65,7 @@ sh "$here/../integration/setup-machine.sh" --only-files --root "$files" --prefix
 for program in "$files"/usr/bin/*; do
     strip ${symbols:+--strip-debug} "$program"
     [ -z "$symbols" ] || readelf --sections "$program" | grep -q '\.symtab' ||
-        fail "${program##*/} has no symbols; build it with CARGO_PROFILE_RELEASE_STRIP=none"
+        fail "${program##*/} has no symbols, which backtraces need; give programs that are not stripped"
 done
 [ -z "$docs" ] || cp -R "$docs/." "$files/usr/share"
 gzip -9n "$files"/usr/share/man/man?/*

@@ -127,8 +127,6 @@ fn build_programs() -> Result<PathBuf> {
             "fleetctl",
         ])
         .args(["--target", &format!("{target}.{GLIBC}")])
-        // zig would remove the symbols together with the debug information; build.sh keeps them
-        .env("CARGO_PROFILE_RELEASE_STRIP", "none")
         .env("PATH", path_with(&tools.join("bin"))?);
     run_in_workspace(&mut build)?;
     Ok(target_dir().join(target).join("release"))

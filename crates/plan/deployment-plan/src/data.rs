@@ -88,7 +88,7 @@ impl Request {
             (target + 1..=latest).map(|number| set.get(number).ok_or(UndoError::NotKept(number)));
         let mut undone: Vec<&Deployment> = undone.collect::<Result<_, _>>()?;
         undone.retain(|deployment| deployment.has_reached_units());
-        // skip deployments that were rolled back completely, because the target's programs went on
+        // skip deployments that were rolled back completely, because the target's programs kept
         // writing after them
         while let [first, next, ..] = undone[..]
             && next.undoes.is_none()

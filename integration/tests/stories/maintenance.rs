@@ -134,6 +134,20 @@ stories! {
         wait_for_output(cluster, &format!("events {m2} --lines 1"), "drained")
     }
 
+    a_drain_names_a_start_on_another_machine_that_holds_it_up(2, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        cluster.start("web.service", SLEEP)?;
+        let drained = cluster.wait_active("web.service")?;
+        cluster.write_unit("slow.service", "[Service]\nType=notify\nTimeoutStartSec=infinity\nExecStart=/bin/sleep infinity\n")?;
+        cluster.fleetctl(&format!("cordon {drained}"))?;
+        cluster.fleetctl("start --no-block slow.service")?;
+        wait_for_output(cluster, "list-units", "activating")?;
+        cluster.fleetctl(&format!("drain {drained} --no-block"))?;
+        wait_for_output(cluster, "operations", "slow.service to finish starting")?;
+        cluster.fleetctl("destroy slow.service")?;
+        wait_for_output(cluster, &format!("events {drained} --kind drained"), "drained")
+    }
+
     a_drain_continues_without_its_command_and_under_another_leader(3, long)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.write_unit("slow@.service", "[Service]\nExecStartPre=/bin/sleep 0.3\nExecStart=/bin/sleep infinity\n")?;

@@ -217,7 +217,7 @@ impl Pass<'_> {
                 continue;
             };
             let max = usize::try_from(max).unwrap_or(usize::MAX);
-            let budget = max.saturating_sub(self.snapshot.count_moving_units(machine));
+            let budget = max.saturating_sub(self.snapshot.moving_units(machine).count());
             let reason = Refusal::Cordoned(cordon.reason.clone());
             self.drain_machine(machine, budget, &reason);
         }
@@ -287,21 +287,23 @@ impl Snapshot {
         self.units[unit].runs_job || (is_trigger && others.iter().any(is_its_job))
     }
 
-    /// How many units are on their way from a machine: not settled on their new one, or not stopped
-    /// here. Those that wait for a job do not count. It follows from the records alone, so a new leader
-    /// continues a drain.
-    fn count_moving_units(&self, machine: MachineKey) -> usize {
+    /// The units that may be on their way from a machine: those that have not stopped there, and those
+    /// that have not settled on another member. The records do not say where a unit has come from, so
+    /// any starting unit counts, unless it waits for a job. In return, a new leader continues a drain.
+    pub(crate) fn moving_units(&self, machine: MachineKey) -> impl Iterator<Item = &UnitName> {
+        let is_other_member =
+            move |target: MachineKey| target != machine && self.machines[target].is_member();
         let jobs = self.units.iter().filter(|(_, unit)| unit.runs_job);
         let jobs: Vec<UnitKey> = jobs.map(|(key, _)| key).collect();
         self.units
             .iter()
-            .filter(|(key, _)| !self.waits_for_job(*key, &jobs))
-            .filter(|(_, unit)| {
+            .filter(move |(key, _)| !self.waits_for_job(*key, &jobs))
+            .filter(move |(_, unit)| {
                 let mut reports = unit.reports.iter();
-                let is_arriving = !unit.settled && unit.target != Some(machine);
+                let is_arriving = !unit.settled && unit.target.is_some_and(is_other_member);
                 is_arriving || reports.any(|report| report.lingering && report.machine == machine)
             })
-            .count()
+            .map(|(_, unit)| &unit.name)
     }
 }
 

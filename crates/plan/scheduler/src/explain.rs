@@ -77,6 +77,23 @@ impl Explainer {
         found.map(|(_, wait)| wait)
     }
 
+    /// The starting and stopping units that keep the drain of a machine from moving more, sorted by name.
+    pub fn drain_paused_by(&self, machine: &MachineId) -> Vec<&UnitName> {
+        let snapshot = self.view().snapshot;
+        let Some(machine) = snapshot.machines.find(machine) else {
+            return Vec::new();
+        };
+        let mut moving = Vec::from_iter(snapshot.moving_units(machine));
+        let limit = snapshot.machines[machine]
+            .cordon()
+            .and_then(|cordon| cordon.drain);
+        if limit.is_none_or(|limit| moving.len() < limit as usize) {
+            return Vec::new();
+        }
+        moving.sort();
+        moving
+    }
+
     /// The units that a drain could take off a machine, and that wait at the gate.
     pub fn drain_waits(&self, cluster: &Cluster, machine: &MachineId) -> BTreeMap<UnitName, Wait> {
         let (view, mut waits) = (self.view(), BTreeMap::new());

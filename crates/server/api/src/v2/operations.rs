@@ -176,10 +176,32 @@ fn wait(
             let mut due =
                 with(begun.map_or(Progress::Waiting, |it| it.progress)).take(MAX_EXPLAINED);
             let held = due.find_map(|it| stop_wait::of_unit(cluster, explainer, &it.unit));
-            held.map(|it| (WaitKind::Gate, it.awaited))
+            held.map(|it| it.awaited)
+                .or_else(|| start_before_drain(cluster, explainer, operation))
+                .map(|awaited| (WaitKind::Gate, awaited))
                 .or(begun.map(|it| (WaitKind::Step, it.awaited())))
         }
     }
+}
+
+/// Names the unit for which a drain waits although that unit is not one of its steps.
+fn start_before_drain(
+    cluster: &Cluster,
+    explainer: &Explainer,
+    operation: &Operation,
+) -> Option<String> {
+    let machine = operation
+        .subject
+        .parse()
+        .ok()
+        .filter(|_| operation.kind == Kind::Drain)?;
+    let steps = || operation.steps.iter();
+    steps().find(|step| cluster.targets.get(&step.unit) == Some(&machine))?;
+    let mut moving = explainer.drain_paused_by(&machine).into_iter();
+    let unit = moving.find(|&unit| steps().all(|step| step.unit != *unit))?;
+    Some(format!(
+        "{unit} to finish starting or stopping, before the drain moves the next unit"
+    ))
 }
 
 fn no_such_operation() -> ApiError {

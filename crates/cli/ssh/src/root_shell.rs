@@ -37,6 +37,11 @@ const OPTIONS: [&str; 6] = [
     "ClearAllForwardings=yes",
 ];
 
+/// What sudo says when it refuses to run a script without a password.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+struct SudoRefusal(String);
+
 /// Access to a machine as root, directly or through sudo.
 pub struct RootShell {
     destination: String,
@@ -58,8 +63,8 @@ impl RootShell {
             password: None,
         };
         let mut refusal = match shell.run("", &[]).await {
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => error,
-            outcome => return outcome.map(|_| shell),
+            Ok(_) => return Ok(shell),
+            Err(error) => error.downcast::<SudoRefusal>()?.0,
         };
         let previous = previous.and_then(|shell| shell.password.as_deref());
         for _ in 0..PASSWORD_ATTEMPTS {
@@ -72,7 +77,7 @@ impl RootShell {
             shell.password = Some(ask_for_password(destination, previous)?);
             match shell.run("", &[]).await {
                 Ok(_) => return Ok(shell),
-                Err(error) => refusal = error,
+                Err(error) => refusal = error.to_string(),
             }
         }
         let remedy = match (is_about_password(&refusal), &shell.password) {
@@ -131,10 +136,9 @@ impl RootShell {
             Some((_, output)) if ended.status.success() => Ok(output.trim().to_owned()),
             Some(_) if errors.trim().is_empty() => Err(io::Error::other(ended.status.to_string())),
             Some(_) => Err(io::Error::other(errors.trim())),
-            None if ended.status.code() == Some(SUDO_REFUSES) => Err(io::Error::new(
-                io::ErrorKind::PermissionDenied,
-                errors.trim(),
-            )),
+            None if ended.status.code() == Some(SUDO_REFUSES) => {
+                Err(io::Error::other(SudoRefusal(errors.trim().to_owned())))
+            }
             // images of clouds answer root with the name of their user
             None => Err(io::Error::other((output + &errors).trim())),
         }
@@ -177,8 +181,8 @@ impl RootShell {
 }
 
 /// Whether sudo or sudo-rs wants a password, or another one. They exit with 1 for every refusal.
-fn is_about_password(refusal: &io::Error) -> bool {
-    let message = refusal.to_string().to_lowercase();
+fn is_about_password(refusal: &str) -> bool {
+    let message = refusal.to_lowercase();
     message.contains("password") || message.contains("authentication")
 }
 

@@ -169,7 +169,13 @@ async fn handle(
     let mut response = if let Some(location) = clean_location(&request) {
         redirect(&location)
     } else if has_escaped_slash(&request) {
-        ApiError::not_found("").into_response()
+        // without a message, a client of API v2 would conclude that the server lacks the route
+        let message = if path.starts_with("/fleet/v2/") {
+            "a name cannot contain a slash"
+        } else {
+            ""
+        };
+        ApiError::not_found(message).into_response()
     } else {
         reword(next.run(request).await)
     };

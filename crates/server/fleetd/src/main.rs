@@ -1,6 +1,7 @@
 //! `fleetd`: reads the command line and the configuration, and runs the daemon.
 
 use std::ffi::CStr;
+use std::io::Write;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -64,14 +65,25 @@ fn main() -> ExitCode {
                 }
             });
         }
-        Ok(args::Command::Version) => println!("fleetd version {VERSION}"),
-        Ok(args::Command::Help) => println!("{}", args::usage("fleetd")),
+        Ok(args::Command::Version) => return print(&format!("fleetd version {VERSION}")),
+        Ok(args::Command::Help) => return print(&args::usage("fleetd")),
         Err(error) => {
             eprintln!("{error}");
             return ExitCode::from(error.exit_code());
         }
     }
     ExitCode::SUCCESS
+}
+
+/// Prints a line. `println!` would panic on a full disk or a closed pipe.
+fn print(line: &str) -> ExitCode {
+    match writeln!(std::io::stdout(), "{line}") {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            eprintln!("fleetd: writing the output: {error}");
+            ExitCode::FAILURE
+        }
+    }
 }
 
 /// Prints the problems of the configuration. Fails if fleetd would not start with it.
@@ -97,8 +109,7 @@ fn copy_store(config_argument: Option<PathBuf>, direction: Direction) -> anyhow:
     Paths::resolve(&mut config, paths::from_environment)?;
     let runtime = tokio::runtime::Runtime::new()?;
     let outcome = runtime.block_on(store_transfer::run(config, direction))?;
-    println!("{outcome}");
-    Ok(())
+    Ok(writeln!(std::io::stdout(), "{outcome}")?)
 }
 
 /// Runs one of the services that work without fleetd, until systemd stops the process. `name` tells it

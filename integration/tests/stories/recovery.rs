@@ -7,7 +7,8 @@ use integration::{Backing, Cluster, Machine, wait_for};
 
 use crate::eventually::wait_for_text;
 use crate::support::{
-    ensure_undisturbed, run_story, running_units, start_jobs, start_test_unit, wait_until_moved,
+    ensure_undisturbed, run_story, running_units, start_jobs, start_test_unit, stderr_of,
+    wait_until_moved,
 };
 
 /// Maximum time for the machines to notice each other.
@@ -160,6 +161,37 @@ fn a_machine_that_knows_no_member_finds_the_cluster_and_is_not_recovered() -> Re
     })
 }
 
+/// The survivor has given up its store after a restore, and the others are lost before it gets a new one.
+fn a_survivor_between_two_stores_says_how_to_recover() -> Result<()> {
+    run_story("between-s", 3, Backing::EmbeddedStore, |cluster| {
+        let mut staying = start_jobs(cluster, 6)?;
+        staying.retain(|_, (machine, _)| machine == "m1");
+        let (survivor, restoring) = (cluster.machine("m1")?, cluster.machine("m2")?);
+        let pause_between_stores = "cd /run/systemd/system && mkdir -p fleet.service.d && \
+            printf '[Service]\nExecStartPre=sh -c \"until test -e /run/go; do sleep 0.2; done\"\n' \
+            >fleet.service.d/pause.conf && systemctl daemon-reload";
+        survivor.read(["sh", "-c", pause_between_stores])?;
+        let restore = "fleetctl cluster backup saved && fleetctl cluster restore --yes saved 2>&1";
+        let said = restoring.read(["sh", "-c", restore])?;
+        ensure!(said.contains("is on only 2 of 3 machines"), "{said}");
+        for name in ["m2", "m3"] {
+            cluster.machine(name)?.kill()?;
+        }
+        survivor.read(["touch", "/run/go"])?;
+
+        let remedy =
+            "mv -T /var/lib/fleet/store.old-1 /var/lib/fleet/store && systemctl restart fleet";
+        wait_for_text(&[remedy], || {
+            Ok(stderr_of(&cluster.try_fleetctl("cluster recover --yes")?))
+        })?;
+        survivor.read(["sh", "-c", remedy])?;
+        cluster.fleetctl("cluster recover --yes")?;
+        cluster.fleetctl("cluster remove m2 m3")?;
+        wait_for_text(&["6"], || Ok(running_jobs(survivor)?.len().to_string()))?;
+        ensure_undisturbed(cluster, &staying)
+    })
+}
+
 /// Waits until each job runs on one machine, according to their systemds.
 fn ensure_each_runs_once(cluster: &Cluster) -> Result<()> {
     wait_for("each job to run once", TIMEOUT, || {
@@ -183,6 +215,7 @@ mod long {
     crate::support::tests! {
         removed_machines_start_nothing_when_their_power_returns,
         two_clusters_become_one_when_they_meet,
+        a_survivor_between_two_stores_says_how_to_recover,
         a_machine_that_knows_no_member_finds_the_cluster_and_is_not_recovered,
     }
 }

@@ -183,11 +183,18 @@ fn a_backup_can_be_restored_on_any_machine() -> Result<()> {
     run_story("restore-s", 3, Backing::EmbeddedStore, |cluster| {
         let before = start_jobs(cluster, 6)?;
         // at least one of them does not lead the store
-        for name in ["m2", "m3"] {
+        for (name, previous_store) in [
+            ("m2", "/var/lib/fleet/store.old-1"),
+            ("m3", "/var/lib/fleet/store.old-2"),
+        ] {
             let machine = cluster.machine(name)?;
             let file = "/root/fleet.backup";
             machine.read(["fleetctl", "cluster", "backup", "--force", file])?;
             machine.read(["fleetctl", "cluster", "restore", "--yes", file])?;
+            for member in cluster.lab.machines() {
+                member.read(["test", "-d", previous_store])?;
+                member.read(["test", "-d", "/var/lib/fleet/store"])?;
+            }
             cluster.wait_for_members(3)?;
             wait_for_status(cluster, "Any 1 of 3 machines may fail")?;
             ensure_undisturbed(cluster, &before)?;

@@ -1,17 +1,12 @@
 //! What fleetd does on a copy of a member: it runs neither the store nor units, and says why.
 
-use std::path::Path;
-
 use api::Listener;
-use api_types::v1::{ErrorBody, ErrorDetail};
-use axum::Router;
 use axum::http::StatusCode;
 use members::{ThisMember, first_address};
 use model::MachineId;
-use tokio::task::JoinSet;
 
 use crate::signals::{Signal, Signals};
-use crate::{notify, sockets};
+use crate::{notify, refusal};
 
 /// Refuses all requests and reports this machine to the members, until a signal stops fleetd.
 /// `original` is the address of the member.
@@ -22,7 +17,7 @@ pub(crate) async fn run(
     member: &ThisMember,
     machine: &MachineId,
     original: &str,
-    api_socket: &Path,
+    listeners: &[Listener],
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     member.port.stop().await;
@@ -37,27 +32,9 @@ pub(crate) async fn run(
     );
     tracing::error!("{message}");
     notify::status(&format!("Kept out: a copy of the member at {original}"));
-    let router = Router::new().fallback(async move || {
-        let code = StatusCode::CONFLICT;
-        let error = ErrorDetail {
-            code: code.as_u16(),
-            message,
-        };
-        (code, axum::Json(ErrorBody { error }))
-    });
-    let mut servers = JoinSet::new();
-    for listener in sockets::listeners(api_socket).await? {
-        match listener {
-            Listener::Unix(socket) => {
-                servers.spawn(axum::serve(socket, router.clone()).into_future())
-            }
-            Listener::Tcp(socket) => {
-                servers.spawn(axum::serve(socket, router.clone()).into_future())
-            }
-        };
-    }
     notify::ready();
     tokio::select! {
+        failed = refusal::serve(listeners, |_| StatusCode::CONFLICT, message) => match failed? {},
         never = member.report_as_copy() => match never {},
         () = async { while signals.next().await != Signal::Stop {} } => Ok(()),
     }

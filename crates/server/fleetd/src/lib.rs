@@ -20,6 +20,7 @@ mod network_changes;
 pub mod notify;
 pub mod paths;
 pub mod process;
+mod refusal;
 pub mod registry_connection;
 pub mod signals;
 pub mod sockets;

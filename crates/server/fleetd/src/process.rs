@@ -1,6 +1,7 @@
 //! The life of the process: starts the daemon, handles signals, and stops the daemon as systemd
 //! intends.
 
+use std::io::Write;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use address::AddressFiles;
 use agent::Directories;
 use anyhow::Context;
+use api::Listener;
 use identity::MachineIdentity;
 use members::{ClusterHandle, CurrentIdentity, StoreServices, ThisMember, memory, repair_identity};
 use model::{Machine, MachineId};
@@ -19,7 +21,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::config::{self, Config, LoadedConfig};
 use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
-use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options};
+use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options, missing_copy};
 use crate::log::LogLevel;
 use crate::machine::MachineFacts;
 use crate::mesh;
@@ -78,6 +80,7 @@ impl Process {
             config.cluster_listen,
             config.cluster_port,
         )?;
+        let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
             choose_addresses(member, &config, &mut machine, &self.facts());
             if self.is_first_start() {
@@ -86,8 +89,8 @@ impl Process {
             if let Some(original) = member.connector.instances().original() {
                 // with the original's key, this machine would draw its packets
                 mesh::disconnect(self.paths.directories.network).await;
-                let socket = &self.paths.api_socket;
-                return kept_out::run(member, &machine_id, &original, socket, &mut signals).await;
+                return kept_out::run(member, &machine_id, &original, &listeners, &mut signals)
+                    .await;
             }
         }
         if let Some(member) = member.as_ref().filter(|it| it.identity.get().is_new_member) {
@@ -112,6 +115,7 @@ impl Process {
         let store = if embedded_store {
             tokio::select! {
                 store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),
+                failed = missing_copy::explain(&config.store_dir, &listeners) => match failed? {},
                 () = found_original(member.as_ref()) => return Ok(()),
             }
         } else {
@@ -126,6 +130,7 @@ impl Process {
                 store.as_ref(),
                 member.as_ref(),
                 &dns_tasks,
+                listeners,
             )
             .await?;
         let servers = Servers { store, member };
@@ -210,6 +215,7 @@ impl Process {
         store: Option<&EmbeddedStore>,
         member: Option<&ThisMember>,
         dns_tasks: &TaskGroup,
+        listeners: Vec<Listener>,
     ) -> anyhow::Result<(Daemon, Arc<DbusSystemd>)> {
         let bus = if config.systemd_user {
             Bus::User
@@ -239,7 +245,7 @@ impl Process {
             },
             content_dir: Some(config.content_dir.clone()),
             has_real_machine: !config.systemd_user,
-            listeners: sockets::listeners(&self.paths.api_socket).await?,
+            listeners,
             cluster,
         };
         Ok((Daemon::start(parts).await?, systemd))
@@ -281,7 +287,7 @@ impl Process {
                 Signal::DumpState => {
                     // fleet 1.0 prints to standard output as well
                     tracing::info!("Dumping server state");
-                    println!("{}", daemon.dump_state());
+                    _ = writeln!(std::io::stdout(), "{}", daemon.dump_state());
                 }
             }
         }

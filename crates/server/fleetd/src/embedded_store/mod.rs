@@ -10,6 +10,7 @@ mod control;
 mod failed_disk;
 mod last_leader;
 mod members;
+pub(crate) mod missing_copy;
 mod summary;
 
 pub use members::cluster_options;

@@ -42,9 +42,15 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let identities = read_keys("--identity", &options.identity)?;
     let backup = Backup::open(&options.file, &identities);
     let mut backup = backup.with_context(|| format!("cannot read {path}"))?;
+    let mut returning_copies = 0;
     // an earlier fleetd cannot tell, and the restore itself reports a damaged backup
     if let Ok(summary) = client.inspect_backup(backup.records.clone()).await {
         show(client, &summary).await;
+        let copies = new_records::machines_with_copy(client).await;
+        returning_copies = copies
+            .iter()
+            .filter(|id| summary.members.contains(id))
+            .count();
     }
     let question = format!("Replace the cluster's store with {path}?");
     output::eprint("Users and machines that were removed after the backup return with it.");
@@ -60,6 +66,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let restored = restore_files(client, &mut backup, &options.file).await;
     output::set_status_line("");
     restored.context("The records are restored, but not all files of units; repeat the command")?;
+    new_records::wait_for_copies(client, returning_copies).await;
     output::print(&format!("Store restored from {path}"));
     Ok(())
 }

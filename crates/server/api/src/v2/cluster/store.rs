@@ -120,6 +120,12 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
             )
         }));
     }
+    if status.members.is_empty() {
+        return Err(ApiError::conflict(
+            "this machine's copy of the cluster's store has not arrived, so the recovered cluster would be empty: \
+             run the command on another member. If all are lost, use \"fleetctl cluster restore\" with a backup",
+        ));
+    }
     let missing = missing_voters(cluster, &status).await;
     let voters = status
         .members

@@ -1,0 +1,53 @@
+//! Tells clients what to do while this machine has no store, and no member admits it.
+
+use std::convert::Infallible;
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use api::Listener;
+use axum::http::StatusCode;
+use tokio::time::sleep;
+
+use super::previous_records;
+use crate::{notify, refusal};
+
+/// The time for which requests wait instead. A member usually admits this machine within a second.
+const PATIENCE: Duration = Duration::from_secs(10);
+
+/// Refuses requests with an explanation if the store in `dir` is still missing after [`PATIENCE`]. The
+/// caller drops the future when the store has started.
+///
+/// # Errors
+/// A socket cannot be used.
+pub(crate) async fn explain(dir: &Path, listeners: &[Listener]) -> io::Result<Infallible> {
+    sleep(PATIENCE).await;
+    if dir.exists() {
+        return std::future::pending().await;
+    }
+    let last_resort = match previous_records(dir) {
+        Some(previous) => format!(
+            "return to this machine's previous records with \"mv -T {} {} && systemctl restart fleet\", and \
+             then run \"fleetctl cluster recover\" or \"fleetctl cluster restore\"",
+            previous.display(),
+            dir.display()
+        ),
+        None => "restore a backup on a new machine".to_owned(),
+    };
+    let message = format!(
+        "this machine has no copy of the cluster's store, and no member has given it one; \"journalctl -u fleet\" \
+         says why. If all other members are lost for good, {last_resort}"
+    );
+    notify::status("Waiting for a member that has the cluster's store");
+    refusal::serve(listeners, status_of, message).await
+}
+
+/// Clients repeat a request after 503, and fleetctl then points to `cluster status`. It prints the message
+/// only for other statuses.
+fn status_of(path: &str) -> StatusCode {
+    if path.starts_with("/fleet/v2/cluster") {
+        StatusCode::CONFLICT
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    }
+}

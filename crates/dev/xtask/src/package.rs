@@ -7,8 +7,9 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
-use crate::build::{cargo_with_env, run_in_workspace, target_dir};
+use crate::build::{run_in_workspace, target_dir};
 use crate::deps;
+use crate::test::programs::cargo_test;
 
 /// The version of the C library from which on the programs run: that of RHEL 8 and Debian 10.
 const GLIBC: &str = "2.28";
@@ -96,10 +97,9 @@ fn test_deb(programs: &Path) -> Result<()> {
             ("FLOTILLA_PROFILE", programs.as_os_str()),
             ("FLOTILLA_RELEASE", release.as_ref()),
         ];
-        cargo_with_env(
-            "test --workspace --test machines -- packages::a_deb",
-            &variables,
-        )?;
+        let mut story = cargo_test();
+        story.args(["--test=machines", "--", "packages::a_deb"]);
+        run_in_workspace(story.envs(variables))?;
     }
     Ok(())
 }

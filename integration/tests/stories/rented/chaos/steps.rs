@@ -105,6 +105,8 @@ impl Change {
                 format!("start {other}"),
             ],
             Change::Collision => vec![
+                // after a failover, the other site may itself still be waiting for the port
+                format!("exec {other} systemctl is-active {other}"),
                 format!("move --no-block {site} {target}"),
                 format!("why {site} | grep 'has port 8080'"),
                 format!("move {site} {home}"),

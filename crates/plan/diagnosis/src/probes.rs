@@ -9,7 +9,7 @@ use std::net::{IpAddr, SocketAddr};
 use model::condition::{ANY_AUTO_PORT, FRONT_SERVICE, Subject};
 use model::domain::PORT_NAME;
 use model::endpoints::UnitCopy;
-use model::{Cluster, Kind, Machine, MachineId, Requirements};
+use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
 use unitfile::{UnitName, UnitType};
 
 /// The number of other machines that try a port.
@@ -146,6 +146,7 @@ impl<'a> Probes<'a> {
                     copy.machine.id != *id
                         && self.cluster.is_suitable(machine, &copy.requirements)
                         && self.cluster.lack(id, &copy.requirements).is_none()
+                        && !follows_unit_on(self.cluster, &copy.requirements, id)
                 });
                 let units = Vec::from_iter(arriving.map(|copy| copy.unit));
                 if let Some(ip) = self.address_of(machine).filter(|_| !units.is_empty()) {
@@ -215,4 +216,14 @@ fn takes_its_port_along(unit: &Requirements) -> bool {
     let is_container = unit.is_quadlet || unit.needs.iter().any(|need| is_engine(&need.subject));
     let stays = unit.global || unit.sticky || unit.machine_id.is_some();
     !stays && !is_container && unit.addresses.is_empty()
+}
+
+/// Whether a machine already has a unit that this one follows. A listener there may be that unit, whose
+/// port this one only announces.
+fn follows_unit_on(cluster: &Cluster, unit: &Requirements, machine: &MachineId) -> bool {
+    unit.peers.iter().any(|peer| {
+        let pattern = peer.pattern();
+        let mut scheduled = cluster.schedule.get(machine).into_iter().flatten();
+        scheduled.any(|(name, _)| glob::matches(&pattern, name.as_str()))
+    })
 }

@@ -2,6 +2,8 @@
 //!
 //! A machine that lacks one is the last resort of a pending unit, and no destination of a move.
 
+use std::net::Ipv4Addr;
+
 use model::Refusal;
 use model::condition::{ANY_AUTO_PORT, Need, Subject};
 use unitfile::UnitType;
@@ -133,7 +135,8 @@ impl View<'_> {
     }
 
     /// Whether no program outside of the cluster has a port of the unit. A firewall is no reason to refuse
-    /// a move: it may admit the unit's clients.
+    /// a move: it may admit the unit's clients. Neither is a listener beside a unit that this one follows:
+    /// it may only announce that unit's port.
     pub(crate) fn check_foreign_ports(
         self,
         unit: UnitKey,
@@ -143,9 +146,16 @@ impl View<'_> {
             .snapshot
             .unusable_ports_of(unit, machine)
             .filter(|port| port.is_taken && port.address.port() != ANY_AUTO_PORT);
-        match taken.map(|port| port.address).min() {
-            Some(address) if !self.is_port_taken(unit, machine) => {
-                Err(Refusal::Lacks(Subject::Path(address)))
+        let mut neighbors = self.placements.units_on(machine);
+        match taken.map(|port| port.address.port()).min() {
+            Some(port)
+                if !self.is_port_taken(unit, machine)
+                    && !neighbors.any(|other| self.snapshot.follows(unit, other)) =>
+            {
+                // without their addresses, the machines have equal refusals, which a message counts
+                Err(Refusal::Lacks(Subject::Path(
+                    (Ipv4Addr::UNSPECIFIED, port).into(),
+                )))
             }
             _ => Ok(()),
         }

@@ -1,5 +1,5 @@
 #? for name in app db store linked own-name db-host; do get $name; done
-#? hostname; awk '/elsewhere/ {print $1}' /etc/hosts; timeout 3 wget -qO- http://hidden/ 2>/dev/null | wc -l
+#? hostname; awk '/elsewhere/ {print $1}' /etc/hosts; { timeout 3 wget -qO- http://hidden/ | wc -l; } 2>/dev/null
 services:
   app:
     image: localhost/box

@@ -21,6 +21,7 @@ pub(super) enum Verdict {
     PassedAlone,
     Corrected,
     Internals,
+    Outdated,
     Ignored,
     LacksRelease,
     PassedButListed,
@@ -42,6 +43,7 @@ impl ExpectedFailures {
                 (["#", ..], _) => {}
                 (["corrected:", _, ..], _) => reason = Some(Verdict::Corrected),
                 (["internals:", _, ..], _) => reason = Some(Verdict::Internals),
+                (["outdated:", _, ..], _) => reason = Some(Verdict::Outdated),
                 ([releases @ .., name], Some(verdict))
                     if !releases.is_empty() && releases.iter().all(is_release) =>
                 {
@@ -56,7 +58,7 @@ impl ExpectedFailures {
                     }
                 }
                 _ => bail!(
-                    "{LIST}:{number}: expected \"corrected: REASON\" or \"internals: REASON\", and below it \"RELEASE... STORY\""
+                    "{LIST}:{number}: expected \"corrected: REASON\", \"internals: REASON\" or \"outdated: REASON\", and below it \"RELEASE... STORY\""
                 ),
             }
         }
@@ -82,6 +84,7 @@ impl fmt::Display for Verdict {
             Verdict::PassedAlone => "failed beside others, and passed alone",
             Verdict::Corrected => "failed as listed: a corrected wrong result",
             Verdict::Internals => "failed as listed: a test of internals",
+            Verdict::Outdated => "failed as listed: fails with its own release too",
             Verdict::Ignored => "not run: ignored by the release",
             Verdict::LacksRelease => "not run: needs \"cargo xtask previous-release\"",
             Verdict::PassedButListed => "PASSED, BUT LISTED AS A FAILURE",

@@ -7,13 +7,14 @@
 use std::collections::BTreeSet;
 use std::fmt;
 use std::fs::{self, File};
-use std::io::Write;
+use std::io::{ErrorKind, Write};
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, Result};
 use model::volume::{Replica, State};
 use os::command;
+use os::program::Run;
 use serde::{Deserialize, Serialize};
 use volume_plan::space::Pressure;
 
@@ -29,6 +30,9 @@ const PIN_PREFIX: &str = "pin-";
 
 /// Snapshots stay for this long, so that two replicas have one in common after a failover.
 const KEEP_RECENT: Duration = Duration::from_secs(5);
+
+/// The wait for the space of deleted subvolumes ends if none has become free in this time.
+const CLEANING_PATIENCE: Duration = Duration::from_secs(20);
 
 /// What a machine knows of a snapshot beside its name. 1.3.0 wrote no notes.
 #[derive(Default, Serialize, Deserialize)]
@@ -159,10 +163,26 @@ impl Pool {
     pub(super) fn free_space_beside(&self, kept: Option<Snapshot>) -> Result<()> {
         self.delete_backups()?;
         self.delete_snapshots_where(|snapshot| Some(*snapshot) != kept)?;
-        // unlike syncfs(2), this wakes the thread that frees the space
-        run!("btrfs", "filesystem", "sync", self.path(""))?;
-        run!("btrfs", "subvolume", "sync", self.path(""))?;
-        sync(&self.path(""))
+        self.wait_for_cleaning()
+    }
+
+    /// Waits while btrfs frees the space of deleted subvolumes. It may never finish, as when a process
+    /// still uses one, and the caller has the lock without which the image cannot grow.
+    fn wait_for_cleaning(&self) -> Result<()> {
+        let (root, mut free_before) = (self.path(""), None);
+        loop {
+            // unlike syncfs(2), this wakes the thread that frees the space
+            run!("btrfs", "filesystem", "sync", &root)?;
+            let free = space(&root)?.free;
+            if free_before.is_some_and(|before| free <= before) {
+                return Ok(());
+            }
+            match command!("btrfs", "subvolume", "sync", &root).run_blocking(CLEANING_PATIENCE) {
+                Ok(_) => return sync(&root),
+                Err(error) if error.kind() == ErrorKind::TimedOut => free_before = Some(free),
+                Err(error) => return Err(error.into()),
+            }
+        }
     }
 
     pub(super) fn delete_backups(&self) -> Result<()> {

@@ -108,8 +108,13 @@ fn a_volume_does_not_outgrow_its_replicas() -> Result<()> {
 #[test]
 fn a_full_volume_grows_while_its_unit_is_elsewhere() -> Result<()> {
     const FILL: &str = "mountpoint -q /var/lib/db; for n in 1 2 3; do cat /dev/urandom >>/var/lib/db/large || sync -f /var/lib/db; done";
+    // btrfs cannot free this subvolume, so a wait for free space must not depend on it
+    const USE_DELETED: &str = "cd /var/lib/fleet-volumes/db-*/; btrfs subvolume create used
+        systemd-run --service-type=exec --working-directory=$PWD/used sleep infinity
+        btrfs subvolume delete used";
     run_story("volume-stuck", 3, Backing::EmbeddedStore, |cluster| {
         start(cluster, &unit("", ""))?;
+        shell(cluster, "m2", USE_DELETED)?;
         shell(cluster, "m2", FILL)?;
         let sum = shell(cluster, "m2", "cksum /var/lib/db/large")?;
         cluster.fleetctl("unload db")?;

@@ -28,6 +28,7 @@ const STEP: Duration = Duration::from_millis(250);
 const OBSERVATION: Duration = Duration::from_secs(40);
 const WORKER_STOP: Duration = Duration::from_secs(100);
 
+const WORKER: &str = "app1.service";
 const DATABASE: &str = "fenced1.service";
 const DATABASE_FILE: &str = "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 0.9\nTimeoutStopSec=1\n[X-Fleet]\nFence=yes\n";
 
@@ -116,7 +117,7 @@ async fn start_units(cluster: &mut SimCluster, obstacle: Obstacle) -> Result<Mac
         );
         launch(
             &registry,
-            "app1.service".parse()?,
+            WORKER.parse()?,
             &UnitFile::parse(worker.as_bytes())?,
             None,
         )
@@ -184,7 +185,7 @@ async fn obstruct(
 
 /// logind lets the shutdown begin at any time while fleetd hands the units over.
 async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
-    let (delay, start) = (cluster.rng.millis(0..=120_000), Instant::now());
+    let delay = cluster.rng.millis(0..=120_000);
     let machine = cluster.machines.get_mut(holder).context("no machine")?;
     let systemd = machine.systemd().clone();
     let shutdown = async {
@@ -194,9 +195,14 @@ async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Resu
     tokio::join!(machine.stop_fleetd(Shutdown::MachineShutdown), shutdown);
     sleep(OBSERVATION).await;
     ensure_one_writer(cluster)?;
-    let mut runs = cluster.machines[holder].history().iter();
+    let end_of = |unit: &str| {
+        let mut runs = cluster.machines[holder].history().iter();
+        let run = runs.find(|run| run.unit.as_str() == unit);
+        run.map(|run| run.ended_at)
+            .with_context(|| format!("{unit} has not stopped"))
+    };
     ensure!(
-        runs.any(|run| run.unit.as_str() == DATABASE && run.ended_at > start + WORKER_STOP),
+        end_of(DATABASE)? > end_of(WORKER)?,
         "the unit was killed before its turn to stop"
     );
     machine_of_database(cluster).map(drop)

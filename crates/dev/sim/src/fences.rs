@@ -6,6 +6,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, ensure};
 use fleetd::daemon::Shutdown;
 use model::MachineId;
+use model::fence::MAX_CLOCK_DRIFT;
 use records::Registry;
 use systemd::Systemd as _;
 use testkit::Rng;
@@ -186,6 +187,8 @@ async fn obstruct(
 /// logind lets the shutdown begin at any time while fleetd hands the units over.
 async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
     let delay = cluster.rng.millis(0..=120_000);
+    // the machine's clock may run fast
+    let earliest_turn = Instant::now() + WORKER_STOP * (100 - MAX_CLOCK_DRIFT) / 100;
     let machine = cluster.machines.get_mut(holder).context("no machine")?;
     let systemd = machine.systemd().clone();
     let shutdown = async {
@@ -202,7 +205,7 @@ async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Resu
             .with_context(|| format!("{unit} has not stopped"))
     };
     ensure!(
-        end_of(DATABASE)? > end_of(WORKER)?,
+        end_of(DATABASE)? > end_of(WORKER)?.max(earliest_turn),
         "the unit was killed before its turn to stop"
     );
     machine_of_database(cluster).map(drop)

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
@@ -170,11 +171,13 @@ impl Manager {
     }
 
     pub(crate) fn end_invocation(&mut self, name: &UnitName) {
+        static ENDS: AtomicU64 = AtomicU64::new(0);
         if let Some((invocation, _)) = self.unit(name).invocation.take() {
             self.ended_invocations.push(EndedInvocation {
                 unit: name.clone(),
                 invocation,
                 ended_at: Instant::now(),
+                rank: ENDS.fetch_add(1, Ordering::Relaxed),
             });
         }
     }

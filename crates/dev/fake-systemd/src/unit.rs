@@ -28,6 +28,8 @@ pub struct EndedInvocation {
     pub invocation: Invocation,
     /// When it ended.
     pub ended_at: Instant,
+    /// Its place among the ends on all machines. A paused clock gives a cause and its effect one time.
+    pub rank: u64,
 }
 
 /// `SubState`

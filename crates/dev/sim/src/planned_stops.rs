@@ -79,6 +79,7 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
     let (end, mut serial) = (Instant::now() + DURATION, 0);
     while Instant::now() < end && trace.violation().is_none() {
         sleep(rng.millis(0..=MAX_PAUSE_MILLIS)).await;
+        invariant.note_step();
         cluster.end_expired_faults().await?;
         cluster.check_invariants().await;
         match invariant.check(&cluster.machines) {

@@ -300,10 +300,13 @@ impl World {
             lost as u64 <= (MAX_LOSS + 3 * LEASE).as_secs() || clock != START,
             "the replica is too old",
         );
+        // writes that an earlier failover has given up must not come back
+        let lineage = self.record().unwrap().lineage();
         let mut others = self
             .machines
             .iter()
-            .filter_map(|it| it.replica().and(it.disk.snapshot));
+            .filter_map(|it| it.replica().and(it.disk.snapshot))
+            .filter(|snapshot| lineage.includes(snapshot.state));
         let has_newer = others.any(|it| it.state.includes(replica.state) && it.data > replica.data);
         self.require(!has_newer, "another replica is newer");
         self.acknowledged = replica.data;

@@ -27,6 +27,8 @@ const RECOVERY: Duration = Duration::from_secs(20);
 #[derive(Debug, Default)]
 pub(crate) struct LastReady {
     faults: Vec<(MachineId, Range<Instant>)>,
+    /// When a request may have arrived, or a fault may have ended.
+    steps: Vec<Instant>,
     checked_until: Option<Instant>,
 }
 
@@ -36,6 +38,8 @@ struct Run<'a> {
     machine: &'a MachineId,
     start: Instant,
     end: Instant,
+    /// Orders the ends that have the same time.
+    end_rank: u64,
 }
 
 impl Run<'_> {
@@ -56,6 +60,10 @@ impl LastReady {
     pub(crate) fn note_fault(&mut self, machine: MachineId, until: Instant) {
         self.faults
             .push((machine, Instant::now()..until + RECOVERY));
+    }
+
+    pub(crate) fn note_step(&mut self) {
+        self.steps.push(Instant::now());
     }
 
     /// Checks the planned stops of ready instances since the previous call. Returns their number.
@@ -80,7 +88,7 @@ impl LastReady {
                 .iter()
                 .filter(|it| it.unit != stop.unit && !(stops_all && it.machine == stop.machine));
             if !runs.iter().any(|it| it.is_ready_after(stop.end))
-                && let Some(other) = on_its_way(&Vec::from_iter(beside), stop)
+                && let Some(other) = on_its_way(&Vec::from_iter(beside), stop, self.horizon(stop))
             {
                 return Err(format!(
                     "systemd on {} stopped {}, the last ready instance, {:?} ago, while {other} was on its way",
@@ -91,6 +99,13 @@ impl LastReady {
             }
         }
         Ok(count)
+    }
+
+    /// Returns up to when the starts that follow a stop could be foreseen. A later step may make room
+    /// for an instance that had nowhere to go.
+    fn horizon(&self, stop: &Run<'_>) -> Instant {
+        let later = self.steps.iter().copied().filter(|step| *step > stop.end);
+        later.fold(stop.end + RESTART, Instant::min)
     }
 
     fn is_disturbed(&self, runs: &[Run<'_>], time: Instant) -> bool {
@@ -105,34 +120,37 @@ impl LastReady {
     }
 }
 
-/// An instance that was starting at the time of a stop, or that restarted at the same time.
-fn on_its_way<'a>(runs: &[&'a Run<'_>], stop: &Run<'_>) -> Option<&'a UnitName> {
+/// Returns an instance that was starting at the time of a stop, or was between two runs. The next run
+/// must have begun before `horizon`.
+fn on_its_way<'a>(runs: &[&'a Run<'_>], stop: &Run<'_>, horizon: Instant) -> Option<&'a UnitName> {
     let was_stopped = |unit: &UnitName| {
-        runs.iter()
-            .any(|it| it.unit == *unit && it.became_ready() && it.ends_with(stop))
+        let mut earlier = runs.iter().filter(|run| run.end_rank < stop.end_rank);
+        earlier.any(|run| run.unit == *unit && run.became_ready() && run.ends_with(stop))
     };
-    let mut next = runs
-        .iter()
-        .filter(|it| it.start < stop.end + RESTART && stop.end + MOMENT < it.end);
-    next.find(|it| it.start + MOMENT < stop.end || was_stopped(&it.unit))
-        .map(|it| &it.unit)
+    runs.iter()
+        .filter(|run| run.start < horizon && stop.end + MOMENT < run.end)
+        .find(|run| run.start + MOMENT < stop.end || was_stopped(&run.unit))
+        .map(|run| &run.unit)
 }
 
 fn runs(machine: &SimMachine) -> impl Iterator<Item = Run<'_>> {
     let ended = machine
         .history()
         .iter()
-        .map(|it| (it.unit.clone(), it.invocation, it.ended_at));
+        .map(|it| (it.unit.clone(), it.invocation, it.ended_at, it.rank));
     let running = machine
         .running()
         .into_iter()
-        .map(|(unit, it)| (unit, it, Instant::now()));
-    ended.chain(running).filter_map(|(unit, invocation, end)| {
-        Some(Run {
-            unit,
-            machine: &machine.id,
-            start: invocation.started_at?,
-            end,
+        .map(|(unit, it)| (unit, it, Instant::now(), u64::MAX));
+    ended
+        .chain(running)
+        .filter_map(|(unit, invocation, end, end_rank)| {
+            Some(Run {
+                unit,
+                machine: &machine.id,
+                start: invocation.started_at?,
+                end,
+                end_rank,
+            })
         })
-    })
 }

@@ -26,6 +26,7 @@ pub(crate) fn overlapping_invocations(
             unit,
             invocation,
             ended_at,
+            rank: u64::MAX,
         });
         let all = running.chain(machine.take_ended_invocations());
         let exclusive = all.filter_map(|run| exclusive_part(id, run, observer));
@@ -106,6 +107,7 @@ mod tests {
                 started_at: Some(at(started)),
             },
             ended_at: at(ended),
+            rank: ended,
         }
     }
 

@@ -176,6 +176,7 @@ impl TestCluster {
                 record.start_request = self.context.now.as_millis().try_into().unwrap();
                 self.apply(RecordChange::Unit(unit(name), Some(record)));
             }
+            ["between-runs", machine, name] => self.between_runs(machine, name),
             ["waits-to-start", machine, name] => self.waits_to_start(machine, name),
             ["cannot-fetch", machine, name] => self.cannot_fetch(machine, name),
             ["unwritable", machine, name] => self.unwritable(machine, name),

@@ -75,6 +75,18 @@ impl TestCluster {
         ));
     }
 
+    /// A machine reports that it has stopped a unit, and has not started it again yet.
+    pub(crate) fn between_runs(&mut self, machine: &str, name: &str) {
+        let state = UnitState {
+            active: "inactive".into(),
+            sub: "dead".into(),
+            current_state: DesiredState::Loaded,
+            ..self.running(name)
+        };
+        let (name, machine) = (unit(name), machine_id(machine));
+        self.apply(RecordChange::UnitState(name, machine, Some(state)));
+    }
+
     /// A machine reports that it cannot start a unit before another machine has stopped it.
     pub(crate) fn waits_to_start(&mut self, machine: &str, name: &str) {
         let state = UnitState {

@@ -158,7 +158,8 @@ impl<'a> Instances<'a> {
             let is_expected = its.occupies_machine() || its.activity().is_transitional();
             let returns = state.activity() == Activity::DependencyStopped
                 && its.readiness() != Readiness::Down;
-            is_expected && (returns || self.is_changing(dependency, id, its))
+            self.is_between_runs(dependency, id, its)
+                || (is_expected && (returns || self.is_changing(dependency, id, its)))
         };
         if self.is_changing(&unit.name, id, state)
             || (state.readiness() == Readiness::Down && self.is_due(&unit.name, id))
@@ -176,6 +177,16 @@ impl<'a> Instances<'a> {
             Activity::Failed | Activity::Exited | Activity::Stopped => Readiness::Idle,
             activity => activity.readiness(),
         }
+    }
+
+    /// Whether a machine is about to start a unit that it has stopped. It may not have reported yet that
+    /// the unit's dependents have stopped too.
+    fn is_between_runs(self, unit: &UnitName, machine: &MachineId, state: &UnitState) -> bool {
+        let schedule = self.cluster.schedule.get(machine);
+        let assignment = schedule.and_then(|units| units.get(unit));
+        assignment.is_some_and(|assignment| assignment.desired == DesiredState::Launched)
+            && state.current_state == DesiredState::Loaded
+            && state.problem.is_empty()
     }
 
     /// Whether a stop is on its way to a unit, or its version is on trial. The unit's record says

@@ -127,11 +127,11 @@ impl Pass<'_> {
             .get(&Rollout::service(&units[unit].name));
         let has_had_turn = rollout.is_some_and(|rollout| {
             let target = rollout.target_on(&units[unit].name, &host.id);
-            let is_its_change = match rollout.order {
+            let on_trial = target.filter(|target| target.state.is_on_trial());
+            on_trial.is_some_and(|target| match rollout.order {
                 Some(_) => next.order != present.order,
-                None => next.hash != present.hash,
-            };
-            is_its_change && target.is_some_and(|target| target.state.is_on_trial())
+                None => next.hash != present.hash && next.hash == target.current,
+            })
         });
         let is_stopped = next.desired < present.desired;
         if self.ignores_gate || has_had_turn || is_stopped || !host.is_member() || host.is_leaving()

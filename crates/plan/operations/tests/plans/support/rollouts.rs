@@ -95,6 +95,7 @@ impl TestRollouts {
             ["new-leader"] => self.planner = RolloutPlanner::default(),
             ["versions"] => return self.versions(),
             // placements are the subject of other scenarios
+            ["show-plan"] => return self.cluster.line("plan"),
             ["plan"] => drop(self.cluster.line("plan")),
             _ => return self.cluster.line(line),
         }

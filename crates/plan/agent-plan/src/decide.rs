@@ -304,7 +304,10 @@ fn watch_failures(draft: &mut Draft<'_>) {
 fn is_final(draft: &mut Draft<'_>) -> bool {
     let (units, plan) = (&draft.state.units, &draft.plan);
     let is_idle = units.values().all(|unit| unit.attempt.operation.is_none());
-    if is_idle && plan.actions.is_empty() && plan.wake_at.is_none() && draft.topics.is_empty() {
+    // a note has no result, so no further plan would follow it
+    let mut actions = plan.actions.iter();
+    let only_notes = actions.all(|(_, action)| matches!(action, Action::Note(_)));
+    if is_idle && only_notes && plan.wake_at.is_none() && draft.topics.is_empty() {
         return true;
     }
     let removes = |(_, action): &(UnitName, Action)| matches!(action, Action::RemoveFile { .. });

@@ -9,7 +9,7 @@ use model::MachineId;
 use model::event::{Event, EventKind};
 use records::Membership;
 use tokio::sync::{mpsc, watch};
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use unitfile::UnitName;
 
 use super::membership::{MembershipReceiver, membership_changed, next_membership};
@@ -17,6 +17,10 @@ use super::membership::{MembershipReceiver, membership_changed, next_membership}
 /// How long the records may be out of reach before the machine starts units without them. The network
 /// may come up later than fleetd.
 const ISOLATION_DELAY: Duration = Duration::from_secs(20);
+
+/// How long those starts may go on after the machine has joined. The agent takes over what is left, so
+/// a start that waits for the schedule cannot keep the machine from following it.
+const ISOLATION_GRACE: Duration = Duration::from_secs(5);
 
 /// Runs the agent under the latest membership. It continues when the membership is lost, so that
 /// units keep running.
@@ -46,7 +50,14 @@ async fn first_membership(
             return Ok(membership);
         }
         if !agent.reaches_records().await {
-            agent.start_isolated(machine).await?;
+            let grace_ended = async {
+                next_membership(memberships).await;
+                sleep(ISOLATION_GRACE).await;
+            };
+            tokio::select! {
+                started = agent.start_isolated(machine) => started?,
+                () = grace_ended => {}
+            }
             return Ok(next_membership(memberships).await);
         }
     }

@@ -127,6 +127,35 @@ stories! {
         wait_for_web("running")
     }
 
+    a_service_that_answers_sigterm_with_an_error_returns_with_its_dependency(1, long)
+    fn story(cluster: &mut Cluster) -> Result<()> {
+        let m1 = cluster.machine("m1")?;
+        let wait_for_app = |activity: &str| {
+            wait_for_output(cluster, &format!("list-units --no-legend --activity {activity}"), "app.service")
+        };
+        // without After=, the service is still stopping when its dependency is back
+        let like_java = "[Unit]\nRequires=db.service\n[Service]\nType=notify\nNotifyAccess=all\n\
+            ExecStart=/bin/sh -c 'trap \"sleep 1; exit 143\" TERM; systemd-notify --ready; sleep infinity & wait'\n";
+        cluster.start("db.service", SLEEP)?;
+        cluster.start("app.service", like_java)?;
+        cluster.fleetctl("stop db.service")?;
+        wait_for_app("dependency-stopped")?;
+        cluster.fleetctl("start db.service")?;
+        wait_for_app("running")?;
+
+        let first_run = m1.property("app.service", "InvocationID")?;
+        cluster.fleetctl("restart db.service")?;
+        wait_for("another run of the service", TIMEOUT, || match m1.property("app.service", "InvocationID") {
+            Ok(run) if !run.is_empty() && run != first_run => Ok(()),
+            other => Err(format!("{other:?}")),
+        })?;
+        wait_for_app("running")?;
+
+        // the same exit is a failure if fleetd has not caused it
+        m1.read(["systemctl", "kill", "app.service"])?;
+        wait_for_app("failed")
+    }
+
     install_sections_apply_until_the_next_boot(1, shared)
     fn story(cluster: &mut Cluster) -> Result<()> {
         cluster.start("main.service", SLEEP)?;

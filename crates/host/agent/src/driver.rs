@@ -145,6 +145,11 @@ impl Driver {
             }
             next = self.tasks.arrived_result();
         }
+        let names = self.machine.dependents_of_ended_stops();
+        if !names.is_empty() {
+            self.read_changed_units(ChangedUnits { names, all: false })
+                .await;
+        }
         self.observe_claims();
     }
 

@@ -4,13 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use model::health::Peers;
-use model::{ActiveState, HealthStatus, Order, Verb};
+use model::{HealthStatus, Order, Verb};
 use unitfile::UnitName;
 
+use crate::dependents;
 use crate::inquiry::{Answer, Question};
 use crate::intent::{Basis, Intent, Intents, LeaveLimits};
 use crate::late_dependencies;
-use crate::need::{Need, need, triggered_units};
+use crate::need::need;
 use crate::phase::Transition;
 use crate::plan::Note;
 use crate::running_jobs::running_jobs;
@@ -65,7 +66,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         }
         is_needed
     });
-    start_dependents(state, now);
+    dependents::start_again(state, now);
     late_dependencies::start_again(state, now);
     count_unhealthy(state, now);
     if let (Basis::Leaving(limits), None) = (intents.basis, state.departure) {
@@ -300,79 +301,6 @@ fn count_unhealthy(state: &mut State, now: Duration) {
         if limit.is_some_and(|limit| unit.health.count_strike(limit, now)) {
             state.changed.insert(name);
         }
-    }
-}
-
-/// Makes a start due for units that were stopped together with another one that is back. systemd
-/// starts them only if it restarts the other unit itself.
-fn start_dependents(state: &mut State, now: Duration) {
-    let triggered = triggered_units(&state.units);
-    let mut awaited = BTreeSet::new();
-    let mut due = Vec::new();
-    for (name, unit) in &state.units {
-        if let Some(dependency) = unit.awaited_dependency() {
-            awaited.insert(dependency);
-            if unit.order.intent.is_run()
-                && unit.is_settled()
-                && unit.launch.next_try().is_none_or(|time| time <= now)
-                && is_back(state, &triggered, dependency, unit, now)
-            {
-                due.push(name.clone());
-            }
-        }
-    }
-    state.dependencies.retain(|name, _| awaited.contains(name));
-    for name in due {
-        if let Some(unit) = state.units.get_mut(&name) {
-            unit.start_again(now);
-            state.changed.insert(name);
-        }
-    }
-}
-
-/// Whether a dependency has been started again, or is about to be.
-fn is_back(
-    state: &State,
-    triggered: &BTreeSet<&UnitName>,
-    name: &UnitName,
-    dependent: &Unit,
-    now: Duration,
-) -> bool {
-    let unit = state.units.get(name);
-    let step = unit.and_then(|unit| Some((unit, need(unit, triggered.contains(name))?)));
-    if let Some((unit, step)) = &step {
-        let is_due = unit.attempt.operation.is_none()
-            && unit.attempt.next_at().is_some_and(|time| time <= now)
-            && state.basis == Basis::Confirmed;
-        match step {
-            // as in `systemctl restart`: in their order, and also if the dependency fails soon after
-            Need::Change(change) if change.start && is_due => return true,
-            // do not start yet: the stop, or its next attempt, would stop the dependent again
-            Need::Stop(_) | Need::Prepare(_) if unit.phase.is_stopping() || unit.wait.is_none() => {
-                return false;
-            }
-            _ => {}
-        }
-    }
-    let status = state
-        .dependencies
-        .get(name)
-        .filter(|status| !status.starting);
-    match status.map(model::Status::active_state) {
-        Some(ActiveState::Active) => {
-            unit.is_none_or(|unit| unit.attempt.operation != Some(Operation::Stop))
-        }
-        Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
-        // a unit that is only part of another one (`PartOf=`) does not need it
-        Some(ActiveState::Failed) => {
-            // a start that has failed shows the need of `Requisite=`
-            let needs_it = dependent.launch.problem.is_some()
-                || dependent
-                    .spec()
-                    .is_some_and(|spec| spec.starts.contains(name));
-            unit.is_some_and(Unit::has_failed) && !needs_it
-        }
-        _ => false,
     }
 }
 

@@ -32,6 +32,7 @@ mod check;
 mod claim;
 mod claims;
 mod decide;
+mod dependents;
 mod failure;
 mod follow;
 pub mod guard;

@@ -11,6 +11,7 @@ use unitfile::{UnitName, UnitType};
 use crate::begin::{begin, note_withdrawn};
 use crate::check::Check;
 use crate::decide::decide;
+use crate::dependents::{cause_of_stop, note_stops};
 use crate::follow::follow;
 use crate::hold::hold_claims;
 use crate::intent::{Basis, Intent, Intents};
@@ -50,6 +51,7 @@ impl Machine {
         self.state.inquiries.retain(&topics);
         note_withdrawn(&mut self.state, &withdrawn, now);
         begin(&mut self.state, &plan, &starts, now);
+        note_stops(&mut self.state.units);
         hold_claims(&mut self.state, &mut plan, now.monotonic);
         plan
     }
@@ -282,6 +284,27 @@ impl Machine {
             .filter_map(Unit::awaited_dependency)
             .cloned()
             .collect()
+    }
+
+    /// Returns the units that were last seen up, although the stop of their dependency has ended.
+    /// Report their status before the next plan, which takes a unit that is still up as unaffected.
+    pub fn dependents_of_ended_stops(&self) -> BTreeSet<UnitName> {
+        let units = &self.state.units;
+        let dependents = units.iter().filter(|(name, unit)| {
+            unit.launch.stops_with.is_some()
+                && unit.may_be_up()
+                && cause_of_stop(units, name).is_none()
+        });
+        dependents.map(|(name, _)| name.clone()).collect()
+    }
+
+    /// Returns the dependency whose stop by fleetd has left a service failed. The caller resets the
+    /// failure, and reports that the service was stopped together with the dependency.
+    pub fn cause_of_failed_stop(&self, name: &UnitName, status: &Status) -> Option<&UnitName> {
+        let unit = self.state.units.get(name)?;
+        let has_failed = !status.starting && status.active_state() == ActiveState::Failed;
+        let cause = unit.launch.stops_with.as_ref();
+        cause.filter(|_| has_failed && unit.should_run())
     }
 
     /// Whether the [`Reading`](crate::Reading) of this new status needs the ending of the run.

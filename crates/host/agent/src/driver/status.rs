@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use agent_plan::{Observation, Reading, UnitEvent};
+use model::Ending;
 use model::address::address_of_service;
 use systemd::{ChangedUnits, Status, SystemdError};
 use tokio::time::Instant;
@@ -79,7 +80,7 @@ impl Driver {
     }
 
     /// Adds the details that the planner needs. `timed` are the units that need the time of their state.
-    async fn observe_status(&mut self, status: Statuses, timed: &Statuses) {
+    async fn observe_status(&mut self, mut status: Statuses, timed: &Statuses) {
         let systemd = self.agent.systemd();
         let versions = status.keys().filter_map(|name| self.machine.version(name));
         // record the runs before the endings are read, because reading lets systemd forget the runs
@@ -87,12 +88,14 @@ impl Driver {
             .runs
             .observe(systemd, &Vec::from_iter(versions.cloned()))
             .await;
+        let mut stopped = self.reset_failed_stops(&mut status).await;
         let mut times = optional(timed.is_empty(), systemd.state_times(timed)).await;
         let ended = status
             .iter()
             .filter(|(name, status)| self.machine.needs_ending(name, status));
         let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
         let mut endings = optional(ended.is_empty(), systemd.endings(&ended)).await;
+        endings.extend(ended.iter().filter_map(|name| stopped.remove_entry(name)));
         for (name, status) in status {
             let ending = endings.remove(&name);
             // note the ending in a file, because systemd may have forgotten it when the next agent
@@ -111,6 +114,25 @@ impl Driver {
             };
             self.observe(Observation::Unit(name, UnitEvent::Read(reading)));
         }
+    }
+
+    /// Resets the services that have failed only because fleetd has stopped a dependency. Updates their
+    /// status, and returns their endings, which systemd forgets with the failure.
+    async fn reset_failed_stops(&self, statuses: &mut Statuses) -> BTreeMap<UnitName, Ending> {
+        let mut endings = BTreeMap::new();
+        for (name, status) in statuses.iter() {
+            let Some(dependency) = self.machine.cause_of_failed_stop(name, status) else {
+                continue;
+            };
+            tracing::info!(unit = %name, %dependency, "unit did not stop cleanly with its dependency");
+            if let Err(error) = self.agent.systemd.reset_failed(name).await {
+                tracing::warn!(unit = %name, error = %with_causes(&error), "cannot reset unit");
+            }
+            endings.insert(name.clone(), Ending::DependencyStopped(dependency.clone()));
+        }
+        let names = Vec::from_iter(endings.keys().cloned());
+        statuses.extend(self.read_status(&names).await);
+        endings
     }
 
     /// Returns the units that wait for their restart while another program has one of their ports.

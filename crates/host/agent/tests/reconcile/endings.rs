@@ -57,6 +57,46 @@ async fn unit_runs_after_an_update_of_the_unit_that_it_requires() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn start_that_is_ended_by_the_stop_of_a_dependency_is_no_failure() {
+    let mut machine = TestMachine::start().await;
+    let (helper, text) = (
+        "queue-helper.service",
+        format!("{HELPER}ExecStartPre=/bin/sleep 10\n"),
+    );
+    machine
+        .launch(&[("queue.service", SLEEP), (helper, &text)])
+        .await;
+    machine.wait_for_active_state(helper, "activating").await;
+    machine.load(&[("queue.service", SLEEP)]).await;
+    wait_for_activity(&mut machine, helper, Activity::DependencyStopped).await;
+    assert_eq!(machine.published_states()[&unit(helper)].crash, "");
+
+    machine.restart_agent().await;
+    machine.launch(&[("queue.service", SLEEP)]).await;
+    wait_for_activity(&mut machine, helper, Activity::Running).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn unit_at_the_end_of_a_chain_waits_for_its_own_dependency() {
+    let mut machine = TestMachine::start().await;
+    let top = HELPER.replace("queue", "relay") + "ExecStartPre=/bin/sleep 10\n";
+    let below = [("queue.service", SLEEP), ("relay.service", HELPER)];
+    machine
+        .launch(&[below[0], below[1], ("top.service", &top)])
+        .await;
+    machine
+        .wait_for_active_state("top.service", "activating")
+        .await;
+    machine.load(&below).await;
+    wait_for_activity(&mut machine, "top.service", Activity::DependencyStopped).await;
+
+    // its start would start the relay, which the operator has stopped
+    machine.launch(&below[..1]).await;
+    tokio::time::sleep(Duration::from_secs(600)).await;
+    assert_eq!(machine.count_calls("start top.service"), 1);
+}
+
+#[tokio::test(start_paused = true)]
 async fn unit_stays_down_while_the_unit_that_it_requires_is_stopped() {
     let mut machine = TestMachine::start().await;
     let units = [("queue.service", SLEEP), ("queue-helper.service", HELPER)];

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use model::Ending;
 use model::rollout::MAX_SETTLE_TIME;
+use unitfile::UnitName;
 
 use crate::time::Time;
 
@@ -28,6 +29,8 @@ pub(crate) struct Launch {
     pub(crate) activation: Activation,
     /// How the run ended; none while the unit is up, and if that is not known.
     pub(crate) ending: Option<Ending>,
+    /// The dependency through which a stop by fleetd is taking this unit down.
+    pub(crate) stops_with: Option<UnitName>,
 }
 
 /// The first crash after a start.

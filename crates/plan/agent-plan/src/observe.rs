@@ -167,6 +167,9 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         unit.wait = None;
         unit.is_fetched &= failure.kind != FailureKind::NotFetched;
         unit.attempt.fail(failure, now.monotonic);
+        // a client would take the failure of an earlier request for the outcome of its own
+        let is_obsolete = unit.attempt.intent != unit.order.intent;
+        unit.attempt.failure.take_if(|_| is_obsolete);
     }
     unit.notice_failure(now.monotonic);
     unit.follow_run(now);

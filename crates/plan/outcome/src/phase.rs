@@ -109,7 +109,8 @@ fn start_phase(status: &UnitStatus) -> Phase {
     let Some(state) = current_state(status) else {
         return Phase::InProgress(Reason::state(status));
     };
-    if state.starting {
+    // the problem of a unit that is stopping may be that of an earlier attempt to stop it
+    if state.starting || state.active_state() == ActiveState::Deactivating {
         return Phase::InProgress(Reason::state(status));
     }
     if !state.problem.is_empty() {

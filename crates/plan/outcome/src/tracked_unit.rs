@@ -407,6 +407,18 @@ mod tests {
         assert_eq!(outcome_of(&mut unit, running), Some(true));
     }
 
+    #[test]
+    fn another_attempt_at_an_earlier_stop_does_not_fail_a_start() {
+        let busy = |active| {
+            let problem = "target is busy".to_owned();
+            state("launched", active, false).map(|state| MachineUnitState { problem, ..state })
+        };
+        let mut unit = start(&status("loaded", busy("active")));
+        assert_eq!(outcome_of(&mut unit, busy("deactivating")), None);
+        let running = state("launched", "active", false);
+        assert_eq!(outcome_of(&mut unit, running), Some(true));
+    }
+
     fn skipped(start_request: u64) -> UnitStatus {
         let skipped = state("launched", "inactive", false).map(|state| MachineUnitState {
             activity: Activity::Skipped.into(),

@@ -18,6 +18,7 @@
 //! | `volume PATH granted`, `volume PATH REASON` | the machine has the valid directory, or revokes it |
 //! | `sleep SECONDS`, `restart-agent` | |
 //! | `settle` | plans and acts until nothing happens; prints a line for each plan, then the waits |
+//! | `finish` | ends the slow actions, without another plan |
 //! | `state UNIT` | prints the published state |
 //! | `passes UNIT COUNT`, `failed-checks UNIT` | further checks pass; prints the published counts |
 //! | `rivals UNIT` | prints the units whose answers do not count for its check |
@@ -66,6 +67,10 @@ impl Player {
                     .failed_checks
                     .map_or("none".into(), |it| it.to_string())
                     + "\n";
+            }
+            ["finish"] => {
+                world.slow.clear();
+                world.finish();
             }
             ["restart-agent"] => world.restart_agent(),
             ["lease-expired", name] => world.observe(Observation::LeaseExpired(unit(name))),

@@ -327,6 +327,7 @@ mod tests {
         UnitStatus {
             name: "a.service".to_owned(),
             exists: true,
+            hash: "v1".to_owned(),
             desired_state: Extensible::from_name(desired),
             current_state: state
                 .as_ref()

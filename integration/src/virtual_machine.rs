@@ -47,9 +47,10 @@ const QEMU: &str = "-accel tcg -m 1024 -nodefaults -display none -daemonize -no-
     -chardev file,id=console,path=console,append=on -serial chardev:console \
     -device virtio-net,netdev=lab -device virtio-rng";
 
-/// The options after `net.ifnames=` only save time.
-const KERNEL_OPTIONS: &str = "console=ttyS0 quiet root=/dev/vda net.ifnames=0 mitigations=off \
-    systemd.ssh_auto=no systemd.mask=getty.target systemd.mask=timers.target \
+/// Without `no_timer_check`, the kernel panics if a busy host delays its first timer interrupts. The
+/// options after that one only save time.
+const KERNEL_OPTIONS: &str = "console=ttyS0 quiet root=/dev/vda net.ifnames=0 no_timer_check \
+    mitigations=off systemd.ssh_auto=no systemd.mask=getty.target systemd.mask=timers.target \
     systemd.mask=modprobe@drm.service";
 
 /// A virtual machine with Debian 13 and its stock kernel. `/var/lib` is on a second disk, and

@@ -94,8 +94,8 @@ impl TestRollouts {
             ["run"] => return self.run(),
             ["new-leader"] => self.planner = RolloutPlanner::default(),
             ["versions"] => return self.versions(),
-            // placements are the subject of other scenarios
             ["show-plan"] => return self.cluster.line("plan"),
+            // placements are the subject of other scenarios
             ["plan"] => drop(self.cluster.line("plan")),
             _ => return self.cluster.line(line),
         }

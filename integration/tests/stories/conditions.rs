@@ -70,3 +70,39 @@ fn programs_and_ports_are_checked() -> Result<()> {
         checks_activate_no_service(cluster)
     })
 }
+
+#[test]
+fn a_drain_moves_a_unit_that_announces_a_port_of_the_machines() -> Result<()> {
+    run_story("announced-port", 2, Backing::Etcd, |cluster| {
+        cluster.ensure_certificates()?;
+        for (machine, port) in [("m1", "8080"), ("m2", "8080"), ("m2", "8081")] {
+            cluster.machine(machine)?.read([
+                "systemd-run",
+                "/bin/busybox",
+                "httpd",
+                "-f",
+                "-p",
+                port,
+            ])?;
+        }
+        let options = "[X-Fleet]\nPrefer=name=m1\n";
+        cluster.write_unit("site.service", &format!("{SLEEP}{options}Port=8080\n"))?;
+        cluster.fleetctl("start site")?;
+        ensure!(cluster.wait_active("site.service")? == "m1");
+
+        let server = "[Service]\nExecStart=/bin/busybox httpd -f -p 8081\n";
+        cluster.write_unit(
+            "web.service",
+            &format!("{server}{options}Port=8081\nHealthCheck=tcp://localhost:8081\n"),
+        )?;
+        cluster.fleetctl("start web")?;
+        wait_for_output(cluster, "cluster status", "another program has port 8081")?;
+        ensure_failed_with(&cluster.try_fleetctl("drain m1")?, "a free port 8081")?;
+        ensure!(cluster.wait_active("web.service")? == "m1");
+
+        cluster.fleetctl("destroy web")?;
+        cluster.fleetctl("drain m1")?;
+        ensure!(cluster.wait_active("site.service")? == "m2");
+        Ok(())
+    })
+}

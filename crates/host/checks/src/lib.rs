@@ -158,7 +158,13 @@ impl Inspector {
         };
         let began = Instant::now();
         let condition = match subject {
-            Subject::Endpoint(address) => ports::check_endpoint(address).await,
+            Subject::Endpoint(address) => {
+                let found = ports::check_endpoint(address).await;
+                if found.is_true() && ports::is_own(address) {
+                    self.identify_listener(address.port()).await;
+                }
+                found
+            }
             Subject::Path(address) => ports::check_path(address).await,
             Subject::Unit(ref name) if self.is_failed_engine(name).await => {
                 Condition::failed("has failed")

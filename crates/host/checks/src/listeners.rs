@@ -11,7 +11,7 @@ use network_plan::{Listener, Owner, Protocol};
 
 use crate::Inspector;
 
-/// The most records for one unit.
+/// The most records of one kind for one unit.
 const MAX_RANGES: usize = 32;
 
 pub(crate) struct ListenerCheck {
@@ -31,6 +31,13 @@ impl ListenerCheck {
 }
 
 impl Inspector {
+    /// Publishes who listens on a port of this machine that has just answered, unless that is known.
+    pub(crate) async fn identify_listener(&self, port: u16) {
+        if !self.listeners.lock().await.listeners.has_tcp_port(port) {
+            self.check_listeners().await;
+        }
+    }
+
     pub(crate) async fn check_listeners(&self) {
         let (check, own) = (
             &mut *self.listeners.lock().await,
@@ -55,7 +62,7 @@ impl Inspector {
 }
 
 fn subjects(listeners: BTreeSet<Listener>) -> BTreeSet<Subject> {
-    let mut ports: BTreeMap<String, Vec<u16>> = BTreeMap::new();
+    let mut ports: BTreeMap<(String, bool), Vec<u16>> = BTreeMap::new();
     for Listener {
         protocol,
         address,
@@ -65,14 +72,22 @@ fn subjects(listeners: BTreeSet<Listener>) -> BTreeSet<Subject> {
         if let Owner::Unit(unit) = owner
             && (protocol == Protocol::Tcp || address.port() < FIRST_EPHEMERAL_PORT)
             && !address.ip().is_loopback()
-            && !network::is_inside(address.ip())
         {
-            ports.entry(unit).or_default().push(address.port());
+            let is_private = network::is_inside(address.ip());
+            ports
+                .entry((unit, is_private))
+                .or_default()
+                .push(address.port());
         }
     }
-    let of_unit = |(unit, ports): (String, Vec<u16>)| {
+    let of_unit = |((unit, is_private), ports): ((String, bool), Vec<u16>)| {
+        let subject = if is_private {
+            Subject::PrivateListener
+        } else {
+            Subject::Listener
+        };
         let ranges = PortRange::merge(ports).into_iter().take(MAX_RANGES);
-        ranges.map(move |range| Subject::Listener(unit.clone(), range))
+        ranges.map(move |range| subject(unit.clone(), range))
     };
     ports.into_iter().flat_map(of_unit).collect()
 }

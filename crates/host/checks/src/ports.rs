@@ -96,8 +96,8 @@ fn explain_refusal(address: SocketAddr) -> Condition {
     }
 }
 
-/// Only an own address can be the source of packets. This sends nothing.
-fn is_own(address: SocketAddr) -> bool {
+/// Whether the address is this machine's: only then can it be the source of packets. This sends nothing.
+pub(crate) fn is_own(address: SocketAddr) -> bool {
     let source = || {
         let socket = UdpSocket::bind((address.ip(), 0))?;
         socket.connect(address)?;

@@ -34,6 +34,13 @@ impl Listeners {
         self.owners.iter().map(listener).collect()
     }
 
+    /// Whether one of the known sockets has this TCP port.
+    pub fn has_tcp_port(&self, port: u16) -> bool {
+        self.owners
+            .keys()
+            .any(|(protocol, socket)| *protocol == Protocol::Tcp && socket.address.port() == port)
+    }
+
     /// Looks again. `receipts` is the directory that has a file for each unit of the cluster.
     ///
     /// # Errors

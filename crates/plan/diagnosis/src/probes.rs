@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use model::condition::{ANY_AUTO_PORT, FRONT_SERVICE, Subject};
+use model::condition::{ANY_AUTO_PORT, Condition, FRONT_SERVICE, Subject};
 use model::domain::PORT_NAME;
 use model::endpoints::UnitCopy;
 use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
@@ -122,6 +122,9 @@ impl<'a> Probes<'a> {
         {
             for port in &copy.requirements.ports {
                 let is_auto = copy.requirements.auto_ports.contains(&port.name);
+                if !is_auto && self.only_announces(copy, port.number) {
+                    continue;
+                }
                 let number = if is_auto { ANY_AUTO_PORT } else { port.number };
                 let services = users
                     .entry((number, is_backend(&copy.requirements, &port.name)))
@@ -160,6 +163,28 @@ impl<'a> Probes<'a> {
             }
         }
         probes
+    }
+
+    /// Whether a unit's port is served by a program that would not move with it, such as the machine's own
+    /// web server or a global unit. The unit expects that program on its next machine, not a free port.
+    fn only_announces(&self, copy: &UnitCopy<'_>, port: u16) -> bool {
+        let conditions = self.cluster.conditions.get(&copy.machine.id);
+        let Some((conditions, ip)) = conditions.zip(self.address_of(copy.machine)) else {
+            return false;
+        };
+        let answers = conditions
+            .get(&Subject::Endpoint((ip, port).into()))
+            .is_some_and(Condition::is_true);
+        let knows_listeners = !conditions.contains_key(&Subject::Listeners);
+        let mut listeners = conditions
+            .keys()
+            .filter_map(|subject| subject.listener_on(port));
+        let stays = |name: &str| {
+            let unit = self.cluster.units.get(name);
+            unit.and_then(|unit| unit.requirements.as_deref())
+                .is_some_and(stays_on_its_machine)
+        };
+        answers && knows_listeners && listeners.all(stays)
     }
 
     fn serving(&self) -> impl Iterator<Item = &UnitCopy<'a>> {
@@ -214,8 +239,11 @@ fn is_backend(unit: &Requirements, port_name: &str) -> bool {
 fn takes_its_port_along(unit: &Requirements) -> bool {
     let is_engine = |subject: &Subject| matches!(subject, Subject::Program(name) if name.ends_with("docker") || name.ends_with("podman"));
     let is_container = unit.is_quadlet || unit.needs.iter().any(|need| is_engine(&need.subject));
-    let stays = unit.global || unit.sticky || unit.machine_id.is_some();
-    !stays && !is_container && unit.addresses.is_empty()
+    !stays_on_its_machine(unit) && !is_container && unit.addresses.is_empty()
+}
+
+fn stays_on_its_machine(unit: &Requirements) -> bool {
+    unit.global || unit.sticky || unit.machine_id.is_some()
 }
 
 /// Whether a machine already has a unit that this one follows. A listener there may be that unit, whose

@@ -134,24 +134,23 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Whether no program outside of the cluster has a port of the unit. A firewall is no reason to refuse
-    /// a move: it may admit the unit's clients. Neither is a listener beside a unit that this one follows:
-    /// it may only announce that unit's port.
+    /// Whether no program outside of the cluster has a port of the unit. A port counts only if the moving
+    /// group listens on it: otherwise the unit announces the port of a program that it expects there.
+    /// A firewall is no reason to refuse a move, because it may admit the unit's clients.
     pub(crate) fn check_foreign_ports(
         self,
         unit: UnitKey,
+        group: &[UnitKey],
         machine: MachineKey,
     ) -> Result<(), Refusal> {
         let taken = self
             .snapshot
             .unusable_ports_of(unit, machine)
-            .filter(|port| port.is_taken && port.address.port() != ANY_AUTO_PORT);
-        let mut neighbors = self.placements.units_on(machine);
-        match taken.map(|port| port.address.port()).min() {
-            Some(port)
-                if !self.is_port_taken(unit, machine)
-                    && !neighbors.any(|other| self.snapshot.follows(unit, other)) =>
-            {
+            .filter(|port| port.is_taken && port.address.port() != ANY_AUTO_PORT)
+            .map(|port| port.address.port())
+            .filter(|&port| group.iter().any(|&member| self.listens_on(member, port)));
+        match taken.min() {
+            Some(port) if !self.is_port_taken(unit, machine) => {
                 // without their addresses, the machines have equal refusals, which a message counts
                 Err(Refusal::Lacks(Subject::Path(
                     (Ipv4Addr::UNSPECIFIED, port).into(),
@@ -159,6 +158,15 @@ impl View<'_> {
             }
             _ => Ok(()),
         }
+    }
+
+    /// Whether the unit's present machine has seen it listen on a port.
+    fn listens_on(self, unit: UnitKey, port: u16) -> bool {
+        let name = self.snapshot.units[unit].name.as_str();
+        self.placements.machine_of(unit).is_some_and(|machine| {
+            let mut listeners = self.snapshot.machines[machine].listeners.iter();
+            listeners.any(|subject| subject.listener_on(port) == Some(name))
+        })
     }
 
     /// For a service that has failed: a machine with a need or a free port that its own machine lacks.

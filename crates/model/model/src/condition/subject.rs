@@ -36,6 +36,8 @@ pub enum Subject {
     Path(SocketAddr),
     /// This unit listens on these ports, at an address that is not only for the cluster.
     Listener(String, PortRange),
+    /// This unit listens on these ports, at an address of the cluster's network.
+    PrivateListener(String, PortRange),
     /// The machine can tell who listens on it. Only a machine that cannot publishes this.
     Listeners,
     /// The latest backup of this unit is where a restore would look for it.
@@ -62,7 +64,9 @@ impl Subject {
             Subject::Unit(name) => name.to_string(),
             Subject::Endpoint(address) => address.to_string(),
             Subject::Path(address) => format!("a free port {}", address.port()),
-            Subject::Listener(unit, ports) => format!("port {ports} of {unit}"),
+            Subject::Listener(unit, ports) | Subject::PrivateListener(unit, ports) => {
+                format!("port {ports} of {unit}")
+            }
             Subject::Listeners => "the ports of units".to_owned(),
             Subject::Backup(unit) => format!("the backup of {unit}"),
             Subject::File(name) | Subject::Helper(name) | Subject::Other(name) => name.clone(),
@@ -83,9 +87,23 @@ impl Subject {
         )
     }
 
+    /// The unit that listens on a port, if the subject is about that.
+    pub fn listener_on(&self, port: u16) -> Option<&str> {
+        match self {
+            Subject::Listener(unit, ports) | Subject::PrivateListener(unit, ports) => {
+                ports.into_iter().contains(&port).then_some(unit)
+            }
+            _ => None,
+        }
+    }
+
     /// Whether the scheduler reads the conditions of the subject.
     pub fn affects_placement(&self) -> bool {
-        self.is_need() || matches!(self, Subject::Path(_))
+        self.is_need()
+            || matches!(
+                self,
+                Subject::Path(_) | Subject::Listener(..) | Subject::PrivateListener(..)
+            )
     }
 
     fn parse(text: &str) -> Option<Subject> {
@@ -94,6 +112,10 @@ impl Subject {
             ("engine", "") => Subject::Engine,
             ("listeners", "") => Subject::Listeners,
             (_, "") => return None,
+            ("private-listener", rest) => {
+                let (unit, ports) = rest.rsplit_once(':')?;
+                Subject::PrivateListener(unit.to_owned(), PortRange::parse(ports)?)
+            }
             ("listener", rest) => {
                 let (unit, ports) = rest.rsplit_once(':')?;
                 Subject::Listener(unit.to_owned(), PortRange::parse(ports)?)
@@ -140,6 +162,7 @@ impl fmt::Display for Subject {
             Subject::Endpoint(address) => write!(f, "endpoint:{address}"),
             Subject::Path(address) => write!(f, "path:{address}"),
             Subject::Listener(unit, ports) => write!(f, "listener:{unit}:{ports}"),
+            Subject::PrivateListener(unit, ports) => write!(f, "private-listener:{unit}:{ports}"),
             Subject::Listeners => f.write_str("listeners"),
             Subject::Backup(unit) => write!(f, "backup:{unit}"),
             Subject::Helper(name) => write!(f, "helper:{name}"),

@@ -91,7 +91,7 @@ impl View<'_> {
             Some(other) => Err(Refusal::PortTaken(self.snapshot.units[other].name.clone())),
             None => group
                 .iter()
-                .try_for_each(|&unit| self.check_foreign_ports(unit, machine)),
+                .try_for_each(|&unit| self.check_foreign_ports(unit, group, machine)),
         }
     }
 

@@ -31,6 +31,8 @@ pub(crate) struct Machine {
     pub(crate) present: BTreeSet<Subject>,
     /// The others, each with the time until which the machine had it.
     pub(crate) missing: BTreeMap<Subject, u64>,
+    /// The subjects that say on which ports its units listen.
+    pub(crate) listeners: Vec<Subject>,
     /// Where other machines try its ports.
     pub(crate) address: Option<IpAddr>,
     /// How many units have a report of the machine.
@@ -152,6 +154,7 @@ impl Machines {
             unwritable_units: BTreeSet::new(),
             present: BTreeSet::new(),
             missing: BTreeMap::new(),
+            listeners: Vec::new(),
             address: None,
             reports: 0,
         });

@@ -80,6 +80,7 @@ impl Snapshot {
             record.and_then(|record| record.network_address().or(record.address.parse().ok()));
         machine.present.clear();
         machine.missing.clear();
+        machine.listeners.clear();
         for (subject, found) in record.and(cluster.conditions.get(id)).into_iter().flatten() {
             match subject {
                 Subject::Path(port) if found.is_false() => {
@@ -88,6 +89,9 @@ impl Snapshot {
                         is_taken: found.reason == TAKEN,
                         found_by: id.clone(),
                     });
+                }
+                Subject::Listener(..) | Subject::PrivateListener(..) => {
+                    machine.listeners.push(subject.clone())
                 }
                 _ if !subject.is_need() => {}
                 _ if found.is_true() => _ = machine.present.insert(subject.clone()),

@@ -73,6 +73,8 @@ impl Inspector {
     /// machines, which shows that all of them can read conditions.
     #[boxed::future]
     pub async fn run(self: Arc<Self>, membership: Membership) -> Infallible {
+        // publishing withdraws the listeners that are not known, and a drain relies on them
+        self.check_listeners().await;
         let mut shared_list = self.registry.watch_checks(&Checker::All);
         let mut own_list = self
             .registry

@@ -1,4 +1,4 @@
-//! `fleetctl cluster restore` while units run.
+//! `fleetctl cluster restore` while units run, and on a new machine.
 
 use anyhow::{Result, ensure};
 use integration::Backing;
@@ -7,6 +7,9 @@ use crate::eventually::wait_for_text;
 use crate::support::{
     self, SLEEP, ensure_undisturbed, run_story, running_units, start_test_unit, stderr_of,
 };
+
+/// The CA that a machine trusts.
+const AUTHORITY: &str = "/var/lib/fleet/identity/ca.pem";
 
 /// The machines may need longer than their leases to find the restored records. The guard stops the
 /// fenced units then, and they start again as soon as the leader has made a new schedule.
@@ -52,6 +55,42 @@ fn a_restore_moves_no_unit_and_holds_up_no_fenced_one() -> Result<()> {
     })
 }
 
+#[test]
+fn a_new_machine_is_a_member_when_a_restore_reports_success() -> Result<()> {
+    run_story("restored-new-s", 1, Backing::EmbeddedStore, |cluster| {
+        let lost = support::cluster("restored-gone", 1, Backing::EmbeddedStore)?;
+        lost.fleetctl("cluster backup /root/fleet.backup")?;
+        let backup = lost.machine("m1")?.read_file("/root/fleet.backup")?;
+        let authority = lost.machine("m1")?.read_file(AUTHORITY)?;
+        drop(lost);
+        let machine = cluster.machine("m1")?;
+        let own_authority = machine.read(["cat", AUTHORITY])?;
+        cluster.fleetctl("cluster backup /root/own.backup")?;
+        machine.write_file("/root/lost.backup", &backup)?;
+
+        // the second time, the machine has the right CA, but the backup does not list it
+        for _ in 0..2 {
+            cluster.fleetctl("cluster restore --yes /root/lost.backup")?;
+            ensure!(
+                machine.read_file(AUTHORITY)? == authority,
+                "the machine still has its own CA"
+            );
+            // only a member has an address
+            wait_for_text(&[":7443"], || {
+                machine.read(["sh", "-c", "fleetctl cluster status | grep -w leader"])
+            })?;
+        }
+
+        // if fleetd cannot save the new identity, the command fails, and fleetd keeps trying
+        let obstacle = "/var/lib/fleet/identity.new";
+        machine.read(["mount", "--mkdir", "--types=tmpfs", "tmpfs", obstacle])?;
+        let failed = cluster.try_fleetctl("cluster restore --yes /root/own.backup")?;
+        support::ensure_failed_with(&failed, obstacle)?;
+        machine.read(["umount", "--lazy", obstacle])?;
+        wait_for_text(&[&own_authority], || machine.read(["cat", AUTHORITY])).map(drop)
+    })
+}
+
 fn a_unit_whose_secret_is_newer_than_the_backup_keeps_running_and_can_move() -> Result<()> {
     run_story("restored-secret-s", 2, Backing::EmbeddedStore, |cluster| {
         let unit = format!("{SLEEP}LoadCredential=key\n[X-Fleet]\nUpdateSettleSec=0\n");
@@ -91,7 +130,7 @@ fn a_member_that_the_backup_lacks_joins_again() -> Result<()> {
     for part in ["the backup lacks the members", "User files name"] {
         ensure!(said.contains(part), "{said}");
     }
-    // fleetd restarts once more, with a certificate of the restored CA
+    // m2 joins only when it has noticed that its own cluster no longer works
     wait_for_text(&["joined the cluster"], || {
         let printed = cluster.fleetctl("cluster token")?;
         m2.read(["sh", "-c", printed.lines().last().unwrap_or_default()])

@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use integration::Backing;
 
-use crate::eventually::{wait_for_output, wait_for_text};
+use crate::eventually::wait_for_text;
 use crate::support::{self, copy_shared_storage, guide, stderr_of};
 
 fn the_shop_returns_on_new_machines() -> Result<()> {
@@ -33,8 +33,6 @@ fn the_shop_returns_on_new_machines() -> Result<()> {
     for part in ["Written: 2", "Sets:    shop", "the data of db.service"] {
         ensure!(said.contains(part), "{said}");
     }
-    // fleetd restarts once more, with a certificate of the restored CA
-    wait_for_output(&new, "cluster token", "join")?;
     new.grow(2, &support::fleet()?)?;
     new.fleetctl(&format!("cluster remove {lost}"))?;
     new.fleetctl("volume restore --yes db")?;

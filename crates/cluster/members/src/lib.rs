@@ -30,7 +30,8 @@
 //! | `link_test` | which packets pass between two members |
 //! | `pending` | limits connections without a certificate |
 //! | `publish` | writes this machine's part of the identity records |
-//! | `reissue` | gives this machine a certificate of the CA in restored records |
+//! | `reissue` | makes this machine a member of the cluster in restored records |
+//! | `backup_records` | opens a backup, to change it before a restore |
 //! | `ca_replacement` | replaces the CA, and this machine's key |
 //! | `current_identity` | the certificate that this machine uses now |
 //! | `repair` | repairs the machine's identity with what the cluster knows |
@@ -43,6 +44,7 @@ mod access_list;
 mod address_book;
 mod address_exchange;
 mod announcement;
+mod backup_records;
 mod ca_replacement;
 mod caller;
 mod client_limits;
@@ -92,6 +94,7 @@ pub use own_address::OwnAddress;
 pub use path_test::open_test_port;
 pub use port::ClusterPort;
 pub use publish::{PublishError, follow_identity_records};
+pub use reissue::{NewIdentity, add_this_machine};
 pub use repair::repair_identity;
 pub use report::TimedReport;
 pub use store_control::{StoreControl, StoreMember, StoreStatus};

@@ -40,8 +40,8 @@ pub enum PublishError {
 /// Publishes this machine's certificate and address, and follows the access list.
 ///
 /// After `fleetctl cluster init` this creates the cluster's records, and deletes the CA's private
-/// key from `directory`. After `fleetctl cluster restore` on a new machine, this replaces the
-/// machine's certificate.
+/// key from `directory`. If an interrupted restore has left the machine with a certificate of another
+/// CA than that in the store, this replaces it.
 ///
 /// The address is published only while the machine is registered: a copy of a member must not replace
 /// that member's.
@@ -178,7 +178,7 @@ async fn publish(
 }
 
 /// Whether the CA in the records is neither this machine's nor one that replaces it.
-fn is_foreign(authority: &AuthorityRecord, identity: &MachineIdentity) -> bool {
+pub(super) fn is_foreign(authority: &AuthorityRecord, identity: &MachineIdentity) -> bool {
     let lineages = [&authority.certificate, &identity.ca].map(|it| Lineage::of_authority(it));
     let is_later = matches!(lineages, [Ok(recorded), Ok(own)] if recorded.succeeds(own));
     !is_later && !identity.ca.starts_with(&authority.certificate)

@@ -11,6 +11,8 @@ use model::MachineId;
 use store::NewCluster;
 use tokio::sync::watch;
 
+use super::ClusterHandle;
+
 /// The replicated store, as the cluster API shows and controls it.
 ///
 /// The messages of the errors are sent to the client.
@@ -42,9 +44,13 @@ pub trait StoreControl: Send + Sync {
     /// Reads what a backup contains, and changes nothing.
     fn inspect(&self, backup: Body) -> BoxFuture<'_, anyhow::Result<BackupSummary>>;
 
-    /// Replaces all records with those of a backup. `new_ca` is the CA's certificate if it was replaced:
-    /// see [`keep_present_authority`](super::keep_present_authority).
-    fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>>;
+    /// Replaces all records with those of a backup. This machine stays a member, and a replaced CA does
+    /// not return.
+    fn restore<'a>(
+        &'a self,
+        backup: Body,
+        cluster: &'a ClusterHandle,
+    ) -> BoxFuture<'a, anyhow::Result<()>>;
 
     /// Continues with this machine's copy as a new cluster.
     fn recover(&self) -> BoxFuture<'_, anyhow::Result<()>>;

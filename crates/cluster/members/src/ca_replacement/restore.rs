@@ -3,18 +3,15 @@
 //! Its key may have leaked, and no other member would accept this machine with it.
 
 use std::path::Path;
-use std::time::Duration;
 
 use anyhow::Context;
 use identity::Lineage;
 use model::ca_replacement::Phase;
-use records::{Channel, IdentityRecords, Registry};
+use records::IdentityRecords;
 use store::Store;
 
 use super::phases::encrypt_credentials_again;
-
-/// Maximum time for a request to the copy in memory.
-const TIMEOUT: Duration = Duration::from_secs(60);
+use crate::backup_records::BackupRecords;
 
 /// Rewrites a backup from before the end of a replacement of the CA, so that it has the CA, members and
 /// users of the `present` store. Other backups stay as they are. `ca` is the certificate that this machine
@@ -29,7 +26,7 @@ pub async fn keep_present_authority(
     backup: &Path,
     scratch: &Path,
 ) -> anyhow::Result<()> {
-    let restored = Records::of_backup(backup, &scratch.join("restored")).await?;
+    let restored = BackupRecords::read(backup).await?;
     if !is_outdated(&restored.identity, Lineage::of_authority(ca)?).await? {
         return Ok(());
     }
@@ -38,7 +35,7 @@ pub async fn keep_present_authority(
         "the backup has a replaced CA, and the present one is out of reach: use a later backup, or restore this \
          one on a new cluster",
     )?;
-    let present = Records::of_backup(&file, &scratch.join("present")).await?;
+    let present = BackupRecords::read(&file).await?;
     restored
         .identity
         .copy_identity_from(&present.identity)
@@ -47,31 +44,6 @@ pub async fn keep_present_authority(
     restored.store.backup(backup).await?;
     tracing::warn!("the backup has a replaced CA: keeping the present CA, members and users");
     Ok(())
-}
-
-/// The records of a backup, in memory.
-struct Records {
-    store: Store,
-    identity: IdentityRecords,
-}
-
-impl Records {
-    async fn of_backup(backup: &Path, dir: &Path) -> anyhow::Result<Self> {
-        store::restore(backup, dir).await?;
-        let copy = store::copy_records(dir).await?;
-        let store = Store::on(&copy.context("the backup is empty")?).await?;
-        let channel = Channel::Custom(store.service());
-        let registry = Registry::from_channel(channel, "/", TIMEOUT).await?;
-        let identity = registry.hidden_identity_records();
-        Ok(Records { store, identity })
-    }
-}
-
-impl Drop for Records {
-    fn drop(&mut self) {
-        let store = self.store.clone();
-        tokio::spawn(async move { store.close().await });
-    }
 }
 
 async fn is_outdated(restored: &IdentityRecords, present: Lineage) -> anyhow::Result<bool> {

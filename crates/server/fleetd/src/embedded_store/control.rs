@@ -8,7 +8,9 @@ use api_types::v2::{BackupSummary, DiskState, StoreRole};
 use axum::body::Body;
 use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
-use members::{StoreControl, StoreMember, StoreStatus, keep_present_authority};
+use members::{
+    ClusterHandle, StoreControl, StoreMember, StoreStatus, add_this_machine, keep_present_authority,
+};
 use model::MachineId;
 use store::{DiskTest, MemberStatus, NewCluster, Role, Store};
 use tempfile::{NamedTempFile, TempDir, TempPath};
@@ -133,7 +135,11 @@ impl StoreControl for Control {
         self.store.has_leader_at(id.as_str(), address)
     }
 
-    fn restore(&self, backup: Body, new_ca: Option<String>) -> BoxFuture<'_, anyhow::Result<()>> {
+    fn restore<'a>(
+        &'a self,
+        backup: Body,
+        cluster: &'a ClusterHandle,
+    ) -> BoxFuture<'a, anyhow::Result<()>> {
         Box::pin(async move {
             let directory = self.dir.parent().unwrap_or(&self.dir);
             let path = receive(backup, directory).await?;
@@ -145,21 +151,42 @@ impl StoreControl for Control {
                     }
                     other => other.into(),
                 })?;
-            if let Some(ca) = new_ca {
+            let list = cluster.access_list.subscribe();
+            if list.borrow().ca_replacement.is_some() {
                 let scratch = TempDir::with_prefix_in("upload-", directory)?;
+                let ca = cluster.identity.get().ca.clone();
                 keep_present_authority(&self.store, &ca, &path, scratch.path()).await?;
             }
+            // a backup may be too large to change in memory; the next start then issues the certificate
+            let new_identity = add_this_machine(cluster, &path)
+                .await
+                .unwrap_or_else(|error| {
+                    tracing::warn!("cannot add this machine to the backup: {error:#}");
+                    None
+                });
             // otherwise they would go on with the present records; they join again by themselves
             self.store
                 .remove_others()
                 .await
                 .map_err(|status| refusal(status.message()))?;
-            self.replace(store::restore(&path, &self.dir)).await
+            self.replace(async {
+                let previous = store::restore(&path, &self.dir).await?;
+                // only now: the members of the previous store would refuse the new certificate
+                if let Some(identity) = new_identity {
+                    identity.save(cluster).await.context(
+                        "the records are restored, but this machine's new certificate is not saved; \
+                         remove the cause and repeat the command",
+                    )?;
+                    tracing::warn!("this machine has a new certificate, from the CA in the restored store");
+                }
+                Ok(previous)
+            })
+            .await
         })
     }
 
     fn recover(&self) -> BoxFuture<'_, anyhow::Result<()>> {
-        Box::pin(self.replace(store::recover(&self.dir)))
+        Box::pin(self.replace(async { Ok(store::recover(&self.dir).await?) }))
     }
 
     fn find_new_cluster(&self) -> BoxFuture<'_, Option<NewCluster>> {
@@ -175,7 +202,7 @@ impl Control {
     /// Closes the store, puts another one in its place, and lets fleetd start again.
     async fn replace(
         &self,
-        replace: impl Future<Output = Result<Option<PathBuf>, store::Error>>,
+        replace: impl Future<Output = anyhow::Result<Option<PathBuf>>>,
     ) -> anyhow::Result<()> {
         // the directory is usable even if the store has failed
         _ = self.store.close().await;

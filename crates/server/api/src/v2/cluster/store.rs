@@ -43,14 +43,8 @@ pub(crate) async fn restore(
     body: Body,
 ) -> Result<NoContent, ApiError> {
     let cluster = api.cluster()?;
-    let has_new_ca = cluster
-        .access_list
-        .subscribe()
-        .borrow()
-        .ca_replacement
-        .is_some();
     store(cluster)?
-        .restore(body, has_new_ca.then(|| cluster.identity.get().ca.clone()))
+        .restore(body, cluster)
         .await
         .map_err(|error| failed("restoring a backup", &error))?;
     Ok(NoContent)

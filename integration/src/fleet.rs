@@ -43,13 +43,19 @@ impl Version {
         number: "1.4.0",
         commit: "180f30ee",
     };
+    /// The sixth release.
+    pub const V1_5: Version = Version {
+        number: "1.5.0",
+        commit: "20c50c4a",
+    };
     /// All releases, oldest first.
-    pub const RELEASED: [Version; 5] = [
+    pub const RELEASED: [Version; 6] = [
         Version::V1_0,
         Version::V1_1,
         Version::V1_2,
         Version::V1_3,
         Version::V1_4,
+        Version::V1_5,
     ];
     /// The latest release.
     pub const PREVIOUS: Version = Version::RELEASED[Version::RELEASED.len() - 1];

@@ -125,11 +125,15 @@ mod tests {
             "reason": "Copy"}}}}"#;
 
     #[test]
-    fn the_notes_of_1_4_are_read_whole() {
-        let stored = include_str!("../../../server/fleetd/tests/releases/1.4.0/volumes.json");
-        let entries: Entries = serde_json::from_str(stored).unwrap();
-        let stored: serde_json::Value = serde_json::from_str(stored).unwrap();
-        assert_eq!(serde_json::to_value(entries).unwrap(), stored);
+    fn the_notes_of_earlier_releases_are_read_whole() {
+        for stored in [
+            include_str!("../../../server/fleetd/tests/releases/1.4.0/volumes.json"),
+            include_str!("../../../server/fleetd/tests/releases/1.5.0/volumes.json"),
+        ] {
+            let entries: Entries = serde_json::from_str(stored).unwrap();
+            let stored: serde_json::Value = serde_json::from_str(stored).unwrap();
+            assert_eq!(serde_json::to_value(entries).unwrap(), stored);
+        }
     }
 
     #[tokio::test]

@@ -2,6 +2,7 @@
 //! the files.
 
 mod protocol_5;
+mod protocol_6;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,6 +14,8 @@ use identity::{UserFile, tls};
 use members::ThisMember;
 use model::content::Content;
 use records::{AccessList, DEFAULT_PREFIX};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use store::{DEFAULT_QUOTA_BYTES, Options, Store};
 use tokio::time::{sleep, timeout};
 
@@ -118,7 +121,29 @@ const V1_4: Release = Release {
     ..V1_3
 };
 
-const RELEASES: [Release; 5] = [V1_0, V1_1, V1_2, V1_3, V1_4];
+/// The network is closed, `wiki.service` has returned to data that was set aside, and the machine lacks
+/// the program of `report.service`.
+const V1_5: Release = Release {
+    version: "1.5.0",
+    machine: "29f8b59b17abb176816e550cb70d4a39",
+    boot: "42df254d-3672-4bba-b8d7-801f27719fc5/88285",
+    submitted: [1_798_805_330, 1_798_805_319],
+    new_units: &[
+        ("alert@.service", "inactive", ""),
+        ("blog.service", "launched", "blog"),
+        ("job.service", "launched", ""),
+        ("report.service", "launched", ""),
+        ("site.service", "launched", ""),
+        ("skipped.service", "launched", ""),
+        ("staging--notes@.service", "inactive", "staging--notes"),
+        ("staging--notes@1.service", "launched", "staging--notes"),
+        ("staging--notes@2.service", "launched", "staging--notes"),
+        ("wiki.service", "launched", "wiki"),
+    ],
+    ..V1_4
+};
+
+const RELEASES: [Release; 6] = [V1_0, V1_1, V1_2, V1_3, V1_4, V1_5];
 
 /// The units with their desired states and their sets.
 const UNITS: [(&str, &str, &str); 8] = [
@@ -161,7 +186,7 @@ async fn a_backup_of_each_release_is_restored() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_with_files_is_restored() {
-    for release in [V1_2, V1_3, V1_4] {
+    for release in [V1_2, V1_3, V1_4, V1_5] {
         let dir = tempfile::tempdir().unwrap();
         let (path, store_dir) = (dir.path().join("backup"), dir.path().join("store"));
         unpack(&release.file("files.backup.gz"), &path);
@@ -178,6 +203,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     let store = open(release, store_dir).await;
     if release.version == V1_4.version {
         protocol_5::check_records(&store).await;
+    }
+    if release.version == V1_5.version {
+        protocol_6::check_records(&store).await;
     }
     let mut machine = TestMachine::new(release.machine, release.boot);
     machine.key_prefix = DEFAULT_PREFIX;
@@ -245,6 +273,9 @@ async fn check_content(release: &Release, store_dir: &Path) {
     if release.version == V1_4.version {
         protocol_5::check_answers(&machine).await;
     }
+    if release.version == V1_5.version {
+        protocol_6::check_answers(&machine).await;
+    }
     check_user(release, &machine).await;
     store.close().await.unwrap();
 }
@@ -294,6 +325,14 @@ impl Release {
     fn file(&self, name: &str) -> PathBuf {
         let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/releases");
         releases.join(self.version).join(name)
+    }
+
+    /// Reads a JSON file as a `T`, which must keep all that the file has.
+    fn check_read_whole<T: Serialize + DeserializeOwned>(&self, name: &str) {
+        let text = std::fs::read(self.file(name)).unwrap();
+        let read: T = serde_json::from_slice(&text).unwrap();
+        let stored: serde_json::Value = serde_json::from_slice(&text).unwrap();
+        assert_eq!(serde_json::json!(read), stored, "{name}");
     }
 }
 

@@ -1,8 +1,6 @@
 //! What 1.4.0 has added to the stored data: lineages, operations, the network and the vault.
 
 use records::{DEFAULT_PREFIX, RecordKind};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use store::Store;
 
@@ -65,12 +63,7 @@ pub(super) async fn check_answers(machine: &TestMachine) {
 
 #[test]
 fn the_files_that_start_the_network_at_boot_are_read_whole() {
-    fn check<T: Serialize + DeserializeOwned>(name: &str) {
-        let text = std::fs::read(V1_4.file("network").join(name)).unwrap();
-        let read: T = serde_json::from_slice(&text).unwrap();
-        assert_eq!(json!(read), serde_json::from_slice::<Value>(&text).unwrap());
-    }
-    check::<network_plan::Mesh>("mesh.json");
-    check::<model::requirements::Exposure>("ports.json");
-    check::<model::address::IpNetwork>("range.json");
+    V1_4.check_read_whole::<network_plan::Mesh>("network/mesh.json");
+    V1_4.check_read_whole::<model::requirements::Exposure>("network/ports.json");
+    V1_4.check_read_whole::<model::address::IpNetwork>("network/range.json");
 }

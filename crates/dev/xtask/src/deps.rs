@@ -50,6 +50,9 @@ pub(crate) const MAIN_STORIES: Packages = &[
     "pebble",
 ];
 
+/// What `cargo xtask chaos --everyday` runs.
+pub(crate) const EVERYDAY: Packages = &["caddy", "postgresql", "python3-psycopg2", "redis-server"];
+
 /// What the other short stories add.
 pub(crate) const SHORT_STORIES: Packages = &[
     "docker.io",

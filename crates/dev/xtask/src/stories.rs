@@ -122,7 +122,13 @@ pub(crate) fn run_main() -> Result<()> {
 
 /// Installs what [`run_main`] and the demo use.
 pub(crate) fn prepare_main() -> Result<()> {
-    deps::ensure(&[deps::LAB, deps::SHOP, deps::MAIN_STORIES, deps::BROWSER])
+    deps::ensure(&[
+        deps::LAB,
+        deps::SHOP,
+        deps::MAIN_STORIES,
+        deps::BROWSER,
+        deps::EVERYDAY,
+    ])
 }
 
 /// Installs and builds what the short stories use. While stories run, that would slow them down.

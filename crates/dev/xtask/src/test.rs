@@ -40,6 +40,7 @@ const SHORT_CHAOS: chaos::Options = chaos::Options {
     seed: Some(3),
     etcd: false,
     volumes: false,
+    everyday: None,
 };
 
 /// The number of clusters to simulate for ten minutes each.
@@ -83,7 +84,11 @@ fn run_main_checks(quick: bool) -> Result<()> {
     } else {
         // the tests of the crates and the stories run apart: both depend on the product's time limits
         both(simulation, || {
-            all_passed([both(run_demo_and_chaos, tests), stories::run_main()])
+            all_passed([
+                both(run_demo_and_chaos, tests),
+                stories::run_main(),
+                step("an ordinary day", chaos::everyday::run_short),
+            ])
         })?;
     }
     println!("== all checks passed after {:.0?}", start.elapsed());

@@ -6,16 +6,17 @@ use anyhow::{Context, Result};
 use integration::Lab;
 
 /// A running program, which is killed when this is dropped.
-pub(super) struct Script(Child);
+pub(crate) struct Script(Child);
 
 impl Script {
-    pub(super) fn start(
+    pub(crate) fn start(
         lab: &Lab,
         text: &str,
         arguments: &[&str],
         output: Stdio,
     ) -> Result<Script> {
-        let mut python = lab.command("python3");
+        // another Python in the path lacks the modules of Debian's packages
+        let mut python = lab.command("/usr/bin/python3");
         python.args(["-c", text]).args(arguments).stdout(output);
         python.spawn().map(Script).context("starting python3")
     }

@@ -7,6 +7,14 @@ const README: &str = include_str!("../../../../../README.md");
 
 /// Enables the network and the front, and applies the directory `site`.
 pub(super) fn deploy(cluster: &Cluster) -> Result<()> {
+    enable_network_and_front(cluster)?;
+    cluster.write_unit("site/web@.service", &unit_file()?)?;
+    cluster.write_unit("site/index.html", "Hello\n")?;
+    cluster.fleetctl("apply site").map(drop)
+}
+
+/// Does what `--closed --front` does for a new cluster.
+pub(crate) fn enable_network_and_front(cluster: &Cluster) -> Result<()> {
     cluster.ensure_certificates()?;
     // 1.4.0 has only an open network
     let can_close = cluster
@@ -14,10 +22,7 @@ pub(super) fn deploy(cluster: &Cluster) -> Result<()> {
         .contains("--closed");
     let closed = if can_close { "--closed" } else { "" };
     cluster.fleetctl(&format!("cluster network enable --yes {closed}"))?;
-    cluster.fleetctl(super::ENABLE_FRONT)?;
-    cluster.write_unit("site/web@.service", &unit_file()?)?;
-    cluster.write_unit("site/index.html", "Hello\n")?;
-    cluster.fleetctl("apply site").map(drop)
+    cluster.fleetctl(super::ENABLE_FRONT).map(drop)
 }
 
 fn unit_file() -> Result<String> {

@@ -14,8 +14,12 @@
 //! | `invariants` | compares the states before and after a fault |
 //! | `probe` | checks that the cluster still starts and removes units |
 //! | `volumes` | the run with `--volumes`, which has its own faults and checks |
+//! | `everyday` | the run with `--everyday`, which compares a cluster with a plain server |
+//! | `evidence` | prints notes with their time, and saves journals |
 
 mod converge;
+pub(crate) mod everyday;
+mod evidence;
 mod fault;
 mod inject;
 mod interrupt;
@@ -62,6 +66,8 @@ pub(crate) struct Options {
     /// Check that the data of volumes outlives overlapping faults and commands
     #[arg(long)]
     pub(crate) volumes: bool,
+    #[command(flatten)]
+    pub(crate) everyday: Option<everyday::Options>,
 }
 
 /// Builds fleet, boots a cluster, injects faults, prints a report and removes the cluster.
@@ -72,6 +78,10 @@ pub(crate) struct Options {
 /// # Errors
 /// A fault violated the invariant, or a step failed.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    if let Some(everyday) = options.everyday.as_ref().filter(|it| it.everyday) {
+        let seed = options.seed.map_or_else(random_seed, Ok)?;
+        return everyday::run(everyday, seed, Duration::from_secs(60 * options.minutes));
+    }
     deps::ensure_lab()?;
     build::build_fleet(build::default_profile())?;
     run_built(options)

@@ -77,6 +77,8 @@ pub(super) enum Part {
     Chaos,
     /// Random faults and commands, with volumes
     VolumeChaos,
+    /// Half an hour of ordinary events, on a cluster and on a plain server
+    Everyday,
     /// The packages, installed on four Debian releases
     Packages,
 }
@@ -149,6 +151,10 @@ impl Part {
             }
             Part::Chaos => all_passed([false, true].map(|etcd| self.run_chaos(etcd))),
             Part::VolumeChaos => self.run_chaos(false),
+            Part::Everyday => {
+                programs::build()?;
+                chaos::everyday::run_long()
+            }
             Part::Packages => package::run(&package::WITH_TESTS),
         }
     }
@@ -179,6 +185,7 @@ impl Part {
             seed: None,
             etcd,
             volumes: self == Part::VolumeChaos,
+            everyday: None,
         })
     }
 }

@@ -16,11 +16,12 @@ mod sequence;
 mod workload;
 
 use std::fs;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, Fleet, Lab, Machine};
 
+use super::evidence::{note, output_of, save_machines};
 use super::interrupt::Interrupt;
 use crate::{build, deps};
 use check::Tally;
@@ -30,12 +31,6 @@ use workload::Unit;
 const MACHINES: usize = 3;
 
 const DISK_GIGABYTES: u32 = 4;
-
-/// What is kept of each machine after a violation.
-const EVIDENCE: &str = "exec 2>&1; cat /etc/machine-id
-    for it in 'cluster status' 'volume list' 'events --lines 1000'; do timeout 20 fleetctl $it; done
-    ls -l /var/lib/.fleet/* /var/lib/fleet-volumes/*/ /var/lib/fleet-volumes/*/snapshots
-    journalctl --no-pager --output=short-iso-precise --since=-20min";
 
 /// Plays the sequences of `first_seed` and the following seeds. A cluster that does not recover is
 /// replaced.
@@ -138,34 +133,9 @@ fn operate(machine: &Machine, arguments: &str) -> String {
     output
 }
 
-fn output_of(machine: &Machine, script: &str) -> String {
-    match machine.run(["sh", "-c", script]) {
-        Ok(output) => String::from_utf8_lossy(&output.stdout).into_owned(),
-        Err(error) => format!("{error:#}"),
-    }
-}
-
-/// Prints a text with the time in UTC, which the journals have too.
-fn note(text: &str) {
-    let now = SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_secs();
-    let text = text.replace('\n', "\n             ");
-    println!(
-        "{:02}:{:02}:{:02} {text}",
-        now / 3600 % 24,
-        now / 60 % 60,
-        now % 60
-    );
-}
-
 fn save_evidence(cluster: &Cluster, units: &[Unit], seed: u64) -> Result<()> {
     let folder = build::target_dir().join(format!("chaos-volumes-{seed}"));
-    fs::create_dir_all(&folder)?;
-    for machine in cluster.lab.machines() {
-        fs::write(folder.join(machine.name()), output_of(machine, EVIDENCE))?;
-    }
+    save_machines(cluster.lab.machines(), &folder, 20)?;
     for unit in units {
         fs::write(folder.join(unit.name), unit.log()?)?;
     }

@@ -1,0 +1,98 @@
+//! The application on the README's cluster: default settings, a closed network and the front.
+
+use std::fs;
+
+use anyhow::{Result, ensure};
+use integration::{Backing, Cluster, Lab, Machine};
+
+use super::application::{
+    FAILING_UNIT, FIRST_VERSION, POSTGRES, POSTGRES_PROGRAM, REDIS, SITE_PROGRAM, UNIT_FILES,
+};
+use super::side::Side;
+use super::upgrade::Programs;
+use crate::bench::site;
+
+pub(super) struct ClusterSide {
+    cluster: Cluster,
+    programs: Programs,
+}
+
+impl ClusterSide {
+    pub(super) fn boot(machines: usize, programs: Programs) -> Result<ClusterSide> {
+        let lab = Lab::unique("everyday")?;
+        let cluster = Cluster::boot(lab, machines, Backing::EmbeddedStore, programs.first())?;
+        Ok(ClusterSide { cluster, programs })
+    }
+}
+
+impl Side for ClusterSide {
+    fn name(&self) -> &'static str {
+        "cluster"
+    }
+
+    fn lab(&self) -> &Lab {
+        &self.cluster.lab
+    }
+
+    fn has_flotilla(&self) -> bool {
+        true
+    }
+
+    fn deploy(&self) -> Result<()> {
+        let cluster = &self.cluster;
+        site::enable_network_and_front(cluster)?;
+        fs::create_dir(cluster.fleetctl_machine()?.shared_storage().join("backups"))?;
+        cluster.fleetctl("volume target /mnt/shared/backups")?;
+        let files = [
+            ("site.py", SITE_PROGRAM),
+            ("version", FIRST_VERSION),
+            ("postgres.sh", POSTGRES_PROGRAM),
+        ];
+        for (name, text) in UNIT_FILES.into_iter().chain(files) {
+            cluster.write_unit(&format!("site/{name}"), text)?;
+        }
+        cluster.fleetctl("apply site").map(drop)
+    }
+
+    fn release(&self, version: &str) -> Result<bool> {
+        self.cluster.write_unit("site/version", version)?;
+        let output = self.cluster.try_fleetctl("apply site 2>&1")?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        ensure!(
+            output.status.success() || text.to_lowercase().contains("rolled back"),
+            "the release has neither succeeded nor been rolled back: {text}"
+        );
+        Ok(output.status.success())
+    }
+
+    fn back_up(&self) -> Result<()> {
+        [POSTGRES, REDIS].iter().try_for_each(|unit| {
+            let line = format!("volume backup {unit}");
+            self.cluster.fleetctl(&line).map(drop)
+        })
+    }
+
+    fn deploy_failing_application(&self) -> Result<()> {
+        self.cluster
+            .write_unit("other/other.service", FAILING_UNIT)?;
+        let output = self.cluster.try_fleetctl("apply other")?;
+        ensure!(!output.status.success(), "the deployment has succeeded");
+        // a rollback may have removed the unit
+        self.cluster.try_fleetctl("destroy other.service").map(drop)
+    }
+
+    fn upgrade(&self, machine: &Machine) -> Result<()> {
+        self.programs.install(machine)
+    }
+
+    fn wait_until_complete(&self) -> Result<()> {
+        let machines = self.lab().machines().len();
+        self.cluster.wait_for_members(machines)?;
+        if machines >= 3 {
+            self.cluster.wait_for_votes()?;
+            self.cluster.wait_for_replicas(POSTGRES)?;
+            self.cluster.wait_for_replicas(REDIS)?;
+        }
+        Ok(())
+    }
+}

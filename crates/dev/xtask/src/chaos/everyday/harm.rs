@@ -1,0 +1,170 @@
+//! The harm of an event, its comparison between the sides, and the table of a run.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use super::application::{POSTGRES, REDIS};
+use super::event::Kind;
+
+/// The name of a figure, and how to read it.
+type Criterion = (&'static str, fn(&Figures) -> usize);
+
+/// The figures in which the cluster must not exceed the plain server. The others are only printed.
+const CRITERIA: &[Criterion] = &[
+    ("lost writes", |it| it.lost),
+    ("restarts", |it| it.restarts),
+];
+
+/// A service of the application. The three instances of the site count together.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Service {
+    Site,
+    Postgres,
+    Redis,
+}
+
+impl Service {
+    pub(super) const ALL: [Service; 3] = [Service::Site, Service::Postgres, Service::Redis];
+
+    pub(super) fn of_unit(unit: &str) -> Service {
+        match unit {
+            POSTGRES => Service::Postgres,
+            REDIS => Service::Redis,
+            _ => Service::Site,
+        }
+    }
+}
+
+impl fmt::Display for Service {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(["site", "postgres", "redis"][*self as usize])
+    }
+}
+
+#[derive(Debug, Default, Clone, Copy)]
+pub(super) struct Figures {
+    /// Confirmed writes that the database lacks.
+    pub(super) lost: usize,
+    /// Requests and writes that have failed.
+    pub(super) failed: usize,
+    /// The longest time between two successes.
+    pub(super) pause: Duration,
+    pub(super) restarts: usize,
+    /// Copies that were started and removed again while the original kept running.
+    pub(super) extra_copies: usize,
+}
+
+impl Figures {
+    fn add(&mut self, other: &Figures) {
+        self.lost += other.lost;
+        self.failed += other.failed;
+        self.pause = self.pause.max(other.pause);
+        self.restarts += other.restarts;
+        self.extra_copies += other.extra_copies;
+    }
+}
+
+/// What one event has done to each service of one side.
+#[derive(Debug, Default)]
+pub(super) struct Harm([Figures; 3]);
+
+impl Harm {
+    pub(super) fn of(&mut self, service: Service) -> &mut Figures {
+        &mut self.0[service as usize]
+    }
+
+    /// Describes each figure in which this harm exceeds that of the plain server.
+    pub(super) fn beyond(&self, plain: &Harm) -> Vec<String> {
+        let mut excesses = Vec::new();
+        for service in Service::ALL {
+            for (name, figure) in CRITERIA {
+                let [own, plain] = [self, plain].map(|harm| figure(&harm.0[service as usize]));
+                if own > plain {
+                    excesses.push(format!(
+                        "{name} of {service}: {own}, on the plain server {plain}"
+                    ));
+                }
+            }
+        }
+        excesses
+    }
+}
+
+impl fmt::Display for Harm {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let services = Service::ALL.map(|service| {
+            let it = &self.0[service as usize];
+            let counts = [
+                (it.lost, "lost"),
+                (it.failed, "failed"),
+                (it.restarts, "restarted"),
+                (it.extra_copies, "extra"),
+            ];
+            let counts = counts.iter().filter(|(count, _)| *count > 0);
+            let counts = String::from_iter(counts.map(|(count, name)| format!(", {count} {name}")));
+            format!("{service} {:.1} s{counts}", it.pause.as_secs_f32())
+        });
+        f.write_str(&services.join("; "))
+    }
+}
+
+/// For each kind, the number of events and the sums of the cluster and of the plain server.
+#[derive(Default)]
+pub(super) struct Table(BTreeMap<Kind, (usize, [Figures; 2])>);
+
+impl Table {
+    pub(super) fn add(&mut self, kind: Kind, harms: [&Harm; 2]) {
+        let (count, sums) = self.0.entry(kind).or_default();
+        *count += 1;
+        for (sum, harm) in sums.iter_mut().zip(harms) {
+            harm.0.iter().for_each(|figures| sum.add(figures));
+        }
+    }
+
+    pub(super) fn has(&self, kind: Kind) -> bool {
+        self.0.contains_key(&kind)
+    }
+}
+
+impl fmt::Display for Table {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "  event                count  writes lost  requests failed  longest pause, s   restarts  extra copies"
+        )?;
+        for (kind, (count, sums)) in &self.0 {
+            let pair = |cell: fn(&Figures) -> String| sums.each_ref().map(cell).join(" / ");
+            writeln!(
+                f,
+                "  {:21}{count:5}{:>13}{:>17}{:>18}{:>11}{:>14}",
+                kind.name(),
+                pair(|it| it.lost.to_string()),
+                pair(|it| it.failed.to_string()),
+                pair(|it| format!("{:.1}", it.pause.as_secs_f32())),
+                pair(|it| it.restarts.to_string()),
+                pair(|it| it.extra_copies.to_string()),
+            )?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Harm, Service};
+
+    #[test]
+    fn a_restart_of_one_service_does_not_excuse_that_of_another() {
+        let (mut cluster, mut plain) = (Harm::default(), Harm::default());
+        plain.of(Service::Site).restarts = 3;
+        cluster.of(Service::Site).restarts = 1;
+        cluster.of(Service::Site).extra_copies = 1;
+        assert!(cluster.beyond(&plain).is_empty());
+        cluster.of(Service::Redis).restarts = 1;
+        assert_eq!(
+            cluster.beyond(&plain),
+            ["restarts of redis: 1, on the plain server 0"]
+        );
+    }
+}

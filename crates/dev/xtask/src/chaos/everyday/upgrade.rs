@@ -1,0 +1,78 @@
+//! The programs that the cluster runs before and after its upgrade.
+
+use std::collections::BTreeSet;
+use std::sync::{Mutex, PoisonError};
+
+use anyhow::{Result, ensure};
+use integration::{Fleet, Machine, Version};
+
+use crate::chaos::evidence::note;
+
+/// Changes fleetd's own units and the drop-ins of fenced units, and prints their names. The next
+/// fleetd writes them again and reloads systemd, as it does for the files of an earlier release.
+const OUTDATE_UNITS: &str = r#"
+    cd /run/systemd/system
+    for file in $(grep -ls '^# written by fleetd' fleet*) \
+        $(grep -rls '^# written by fleetd because of Fence=' . /etc/systemd/system); do
+        echo '# of an earlier release' >>"$file"
+        echo "$file"
+    done"#;
+
+pub(super) struct Programs {
+    /// The release that the cluster begins with, if it begins with an upgrade.
+    pub(super) previous: Option<Fleet>,
+    last: Fleet,
+    /// The names of the machines that have got `last` in place of `previous`.
+    upgraded: Mutex<BTreeSet<String>>,
+}
+
+impl Programs {
+    /// Programs that follow the latest release.
+    pub(super) fn present(fleet: Fleet) -> Programs {
+        Programs::new(Some(Version::PREVIOUS), fleet)
+    }
+
+    pub(super) fn released(version: Version) -> Result<Programs> {
+        let earlier = Version::RELEASED
+            .into_iter()
+            .take_while(|it| *it != version);
+        Ok(Programs::new(earlier.last(), Fleet::released(version)?))
+    }
+
+    /// Leaves out a previous release that is not built.
+    fn new(previous: Option<Version>, last: Fleet) -> Programs {
+        Programs {
+            previous: previous.and_then(|version| Fleet::released(version).ok()),
+            last,
+            upgraded: Mutex::default(),
+        }
+    }
+
+    /// The programs that the cluster boots with.
+    pub(super) fn first(&self) -> &Fleet {
+        self.previous.as_ref().unwrap_or(&self.last)
+    }
+
+    /// Installs the last programs and restarts fleetd, as the package does.
+    pub(super) fn install(&self, machine: &Machine) -> Result<()> {
+        let name = machine.name();
+        let mut upgraded = self.upgraded.lock().unwrap_or_else(PoisonError::into_inner);
+        match &self.previous {
+            Some(previous) if upgraded.insert(name.to_owned()) => {
+                let folder = previous.programs().display();
+                note(&format!("{name}: upgrade from {folder}"));
+            }
+            _ => {
+                let files = machine.read(["sh", "-ec", OUTDATE_UNITS])?.lines().count();
+                ensure!(
+                    files > 0,
+                    "found no units that fleetd has written on {name}"
+                );
+                note(&format!(
+                    "{name}: no change of release; the same programs, with {files} outdated units"
+                ));
+            }
+        }
+        machine.replace_fleet(&self.last.clone().conf(format!("metadata=name={name}")))
+    }
+}

@@ -59,7 +59,7 @@ impl Side for ClusterSide {
         let output = self.cluster.try_fleetctl("apply site 2>&1")?;
         let text = String::from_utf8_lossy(&output.stdout);
         ensure!(
-            output.status.success() || text.to_lowercase().contains("rolled back"),
+            output.status.success() || text.contains("web@.service restored"),
             "the release has neither succeeded nor been rolled back: {text}"
         );
         Ok(output.status.success())

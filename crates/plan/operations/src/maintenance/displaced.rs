@@ -26,7 +26,9 @@ pub(super) struct Returns {
     leading_since: Option<Duration>,
     /// The machines that have registered again, and got their first schedule from this leader.
     restarted: BTreeSet<MachineId>,
-    /// Whether this leader has seen the cluster start.
+    /// The machines that this leader has seen at work.
+    present: BTreeSet<MachineId>,
+    /// Whether this leader has seen the cluster start, and no shutdown since.
     has_seen_start: bool,
 }
 
@@ -41,6 +43,13 @@ impl Returns {
         let leading_since = *self.leading_since.get_or_insert(now);
         let mut step = Edit::default();
         for machine in changed_machines(cluster, changes) {
+            if is_present(cluster, machine) {
+                self.present.insert(machine.clone());
+            } else if has_left(cluster, machine) && self.present.remove(machine) {
+                // a reboot soon after the start is a reboot like any other
+                self.has_seen_start = false;
+                self.restarted.clear();
+            }
             if has_restarted(cluster, machine) {
                 self.restarted.insert(machine.clone());
             }

@@ -25,6 +25,8 @@ pub(super) type Running = BTreeMap<String, String>;
 /// One invocation of a service. Times are since the epoch.
 struct Run {
     unit: String,
+    /// None if the journal lacks its start.
+    machine: Option<String>,
     start: Duration,
     end: Option<Duration>,
 }
@@ -87,9 +89,12 @@ impl Restarts {
         }
         for (invocation, unit) in running {
             let (start, end) = (until, None);
-            self.runs
-                .entry(invocation)
-                .or_insert(Run { unit, start, end });
+            self.runs.entry(invocation).or_insert(Run {
+                unit,
+                machine: None,
+                start,
+                end,
+            });
         }
         self.count(all_off, harm);
         self.runs.retain(|_, run| run.end.is_none());
@@ -113,6 +118,7 @@ impl Restarts {
             if field("MESSAGE_ID") == STARTED {
                 self.runs.entry(invocation).or_insert(Run {
                     unit: field("UNIT").to_owned(),
+                    machine: Some(machine.name().to_owned()),
                     start: time,
                     end: None,
                 });
@@ -125,11 +131,13 @@ impl Restarts {
         Ok(())
     }
 
-    /// Every service runs again after an event, so the end of a run is a restart, with two exceptions:
+    /// Every service runs again after an event, so the end of a run is a restart, with three exceptions:
     ///
     /// - An extra copy has started after another run of its unit, and has ended before that run.
     /// - While all machines shut down, a unit may move to a machine that shuts down later. That move
     ///   and the start after the boot are one restart.
+    /// - After the boot, an instance of the site may stand in on another machine until its own is back.
+    ///   That is an extra copy too: the plain server has no instance before it has booted.
     fn count(&self, all_off: Option<Duration>, harm: &mut Harm) {
         for run in self.runs.values() {
             let Some(end) = run.end else { continue };
@@ -138,8 +146,15 @@ impl Restarts {
                     && other.start < run.start
                     && other.end.is_none_or(|it| it > end)
             };
-            let figures = harm.of(Service::of_unit(&run.unit));
-            if self.runs.values().any(outlasts) {
+            let relieves = |other: &Run| {
+                other.unit == run.unit && other.end.is_none() && other.machine != run.machine
+            };
+            let service = Service::of_unit(&run.unit);
+            let stands_in = service == Service::Site
+                && all_off.is_some_and(|off| run.start > off)
+                && self.runs.values().any(relieves);
+            let figures = harm.of(service);
+            if stands_in || self.runs.values().any(outlasts) {
                 figures.extra_copies += 1;
             } else if !all_off.is_some_and(|off| run.start > self.since && end <= off) {
                 figures.restarts += 1;
@@ -154,11 +169,13 @@ mod tests {
 
     use super::{Harm, Restarts, Run, Service};
 
-    /// The restarts and extra copies for runs of one unit, in an event that begins at second 10.
+    /// The restarts and extra copies for runs of one unit, in an event that begins at second 10. Runs
+    /// that start at even seconds are on one machine, the others on another.
     fn count(runs: &[(u64, Option<u64>)], all_off: Option<u64>) -> (usize, usize) {
         let runs = runs.iter().map(|&(start, end)| {
             let run = Run {
                 unit: "web@1.service".to_owned(),
+                machine: Some(format!("m{}", start % 2)),
                 start: Duration::from_secs(start),
                 end: end.map(Duration::from_secs),
             };
@@ -194,6 +211,14 @@ mod tests {
         assert_eq!(
             count(&[(1, Some(11)), (22, Some(23)), (30, None)], Some(20)),
             (2, 0)
+        );
+    }
+
+    #[test]
+    fn a_stand_in_for_a_late_machine_is_an_extra_copy() {
+        assert_eq!(
+            count(&[(1, Some(11)), (22, Some(30)), (31, None)], Some(20)),
+            (1, 1)
         );
     }
 }

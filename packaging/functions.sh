@@ -53,6 +53,8 @@ apply_installation() {
 
 # Stops fleetd, but not the machine's units. Its usual stop would hand them over to other machines.
 stop_fleetd_only() {
+    # without this file, fleet:lease.service ends instead of taking the place of fleetd
+    rm -f /run/fleet/lease.json
     # The name servers are fleetd's program, too. Units then ask the machine's name servers.
     [ ! -d /run/fleet/names ] || systemctl stop fleet-names.socket fleet-resolver.socket \
         fleet-names.service fleet-resolver.service fleet-resolved-link.service \
@@ -71,5 +73,6 @@ stop_fleetd_only() {
     units=$(ls /run/fleet/launched 2>/dev/null | tr '\n' ' ')
     [ -n "$units" ] || return 0
     say "these units of the cluster keep running on this machine: $units"
+    say "fenced units are the exception: they stop, or stay paused if they have a replicated volume."
     say "the cluster's other machines start them, too. To stop them here, use \"systemctl stop\"."
 }

@@ -41,6 +41,8 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
     loop {
         let mut problems = find(client, &[], Some(set), Some(Recheck::All)).await;
         problems.retain(|problem| problem.severity <= Severity::Risk || is_awaited(problem));
+        // an earlier failover says nothing about this deployment
+        problems.retain(|problem| problem.kind != ProblemKind::Data);
         if problems
             .iter()
             .all(|problem| problem.severity != Severity::Pending)

@@ -55,6 +55,13 @@ struct Timeouts {
     attempt: Duration,
 }
 
+async fn server_at(channel: Channel) -> Result<Server, Error> {
+    let client = Client::from_channel(channel, None)
+        .await
+        .map_err(|source| Error::etcd("connecting to the store", source))?;
+    Ok(Server::new(client, None))
+}
+
 impl Etcd {
     /// Prepares connections to the servers in `options`. Each is connected to when it is first
     /// needed, so that an unreachable server shows in the first call.
@@ -76,10 +83,26 @@ impl Etcd {
     /// None are known: nothing is sent yet.
     #[boxed::future]
     pub async fn from_channel(channel: Channel, request_timeout: Duration) -> Result<Self, Error> {
-        let client = Client::from_channel(channel, None)
-            .await
-            .map_err(|source| Error::etcd("connecting to the store", source))?;
-        Ok(Etcd::new(vec![Server::new(client, None)], request_timeout))
+        Ok(Etcd::new(vec![server_at(channel).await?], request_timeout))
+    }
+
+    /// Uses existing channels to servers in other processes. There must be at least one.
+    ///
+    /// # Errors
+    /// None are known: nothing is sent yet.
+    #[boxed::future]
+    pub async fn from_channels(
+        channels: Vec<Channel>,
+        request_timeout: Duration,
+    ) -> Result<Self, Error> {
+        let mut servers = Vec::new();
+        for channel in channels {
+            servers.push(server_at(channel).await?);
+        }
+        Ok(Etcd {
+            is_external: true,
+            ..Etcd::new(servers, request_timeout)
+        })
     }
 
     /// `servers` must not be empty.

@@ -7,6 +7,7 @@ use etcd_client::{
     Certificate, Channel, Client, ConnectOptions, Error as EtcdError, Identity, TlsOptions,
 };
 use hyper_util::client::legacy::connect::HttpConnector;
+use serde::{Deserialize, Serialize};
 use tonic::transport::Endpoint;
 
 use crate::Error;
@@ -23,7 +24,7 @@ const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How to connect to etcd: the `etcd_*` options of fleet.conf.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Options {
     /// Client URLs of the servers. `http://` is added where the scheme is missing.
     pub endpoints: Vec<String>,

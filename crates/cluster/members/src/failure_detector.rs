@@ -5,16 +5,21 @@
 //! machine's lease. Otherwise the lease lasts its full time.
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use futures_util::future::join_all;
 use model::{Cluster, MachineId};
 use records::{RecordKind, Registry};
+use tokio::time::sleep;
 
 use super::ClusterHandle;
 use super::probe::Reachability;
 
 /// The number of other members that are asked.
 const WITNESSES: usize = 2;
+
+/// The time until a silent machine that has answered is probed again.
+const PROBE_PAUSE: Duration = Duration::from_millis(500);
 
 /// Ends the leases of dead machines while this machine leads the store. Never returns.
 #[boxed::future]
@@ -28,11 +33,7 @@ pub async fn detect_failures(handle: ClusterHandle, registry: Registry) -> Infal
             biased;
             // a member has answered, another one is silent too, or this machine does not lead any more
             Ok(()) = silent.changed() => continue,
-            found = find_dead_machine(&handle, &registry, &names) => {
-                if let Some((machine, cluster)) = found {
-                    end_lease(&registry, &machine, &cluster).await;
-                }
-            }
+            () = watch_suspect(&handle, &registry, &names) => {}
         }
         if silent.changed().await.is_err() {
             return std::future::pending().await;
@@ -40,27 +41,38 @@ pub async fn detect_failures(handle: ClusterHandle, registry: Registry) -> Infal
     }
 }
 
-/// Returns the silent machine that no member reaches, and the records from before the probes.
-async fn find_dead_machine(
-    handle: &ClusterHandle,
-    registry: &Registry,
-    silent: &[String],
-) -> Option<(MachineId, Cluster)> {
+/// Probes the silent machine until it has lost its lease. Its lease may last for minutes if it answers,
+/// because its fleetd restarts.
+async fn watch_suspect(handle: &ClusterHandle, registry: &Registry, silent: &[String]) {
+    while let Some((suspect, cluster)) = find_suspect(registry, silent).await {
+        if is_unreachable(handle, &suspect, &cluster).await {
+            return end_lease(registry, &suspect, &cluster).await;
+        }
+        sleep(PROBE_PAUSE).await;
+    }
+}
+
+/// Returns the machine to probe, and the records from before the probes.
+async fn find_suspect(registry: &Registry, silent: &[String]) -> Option<(MachineId, Cluster)> {
     if silent.is_empty() {
         return None;
     }
     let kinds = [RecordKind::Machines, RecordKind::Claims];
     let cluster = registry.snapshot(&kinds).await.ok()?;
-    let suspect = suspect(&cluster, silent)?.clone();
-    let witnesses = handle.witnesses(&suspect, &cluster);
+    Some((suspect(&cluster, silent)?.clone(), cluster))
+}
+
+async fn is_unreachable(handle: &ClusterHandle, suspect: &MachineId, cluster: &Cluster) -> bool {
+    let witnesses = handle.witnesses(suspect, cluster);
     let mut probes = Vec::new();
     for witness in witnesses.iter().take(1 + WITNESSES) {
-        probes.push(handle.probe_from(witness, &suspect, &cluster));
+        probes.push(handle.probe_from(witness, suspect, cluster));
     }
     let answers = join_all(probes).await;
-    let (&own, witnesses) = answers.split_first()?;
-    tracing::debug!(machine = %suspect, ?own, ?witnesses, "probed a silent member");
-    is_dead(own, witnesses).then_some((suspect, cluster))
+    answers.split_first().is_some_and(|(&own, witnesses)| {
+        tracing::debug!(machine = %suspect, ?own, ?witnesses, "probed a silent member");
+        is_dead(own, witnesses)
+    })
 }
 
 /// The machine to probe. If several are silent, the network may have failed: their leases must end

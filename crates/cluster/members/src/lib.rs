@@ -37,6 +37,7 @@
 //! | `repair` | repairs the machine's identity with what the cluster knows |
 //! | `this_member` | reads the machine's identity and opens the port |
 //! | `refresh` | gets the access list from other members if this machine's is outdated |
+//! | `remote_stores` | reaches the stores of other members while fleetd is down |
 //! | `store_control` | what the cluster API needs from the replicated store |
 //! | `fencing` | switches lost machines off with a fence agent |
 
@@ -68,6 +69,7 @@ mod probe;
 mod publish;
 mod refresh;
 mod reissue;
+mod remote_stores;
 mod repair;
 mod report;
 mod search;
@@ -95,12 +97,14 @@ pub use path_test::open_test_port;
 pub use port::ClusterPort;
 pub use publish::{PublishError, follow_identity_records};
 pub use reissue::{NewIdentity, add_this_machine};
+pub use remote_stores::remote_stores;
 pub use repair::repair_identity;
 pub use report::TimedReport;
 pub use store_control::{StoreControl, StoreMember, StoreStatus};
 pub use this_member::{OpenError, ThisMember};
 pub use vault::{Enter, Vault};
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -164,6 +168,13 @@ impl ClusterHandle {
             .into_iter()
             .flatten()
             .next()
+    }
+
+    /// Whether the machine of another member answers within `limit`, even if its fleetd is down.
+    pub async fn answers(&self, id: &MachineId, limit: Duration) -> bool {
+        let no_unit_addresses = BTreeSet::new();
+        let probe = probe::probe(id, &no_unit_addresses, &self.connector);
+        tokio::time::timeout(limit, probe).await == Ok(probe::Reachability::Reachable)
     }
 
     /// Whether the fleetd of another member accepts a connection within `limit`, at its published

@@ -59,7 +59,7 @@ fn unit_addresses(records: &Cluster) -> BTreeSet<IpAddr> {
 }
 
 /// Probes a member at all its known addresses.
-async fn probe(
+pub(super) async fn probe(
     machine: &MachineId,
     unit_addresses: &BTreeSet<IpAddr>,
     connector: &MemberConnector,

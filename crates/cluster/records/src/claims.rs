@@ -75,6 +75,34 @@ impl Membership {
             .await
     }
 
+    /// Claims a unit again that was paused on this machine, even if it has been assigned elsewhere
+    /// meanwhile. Returns false if another machine or boot has the claim.
+    ///
+    /// # Errors
+    /// As [`claim`](Self::claim).
+    #[boxed::future]
+    pub async fn reclaim(
+        &self,
+        unit: &UnitName,
+        stop_timeout: Duration,
+    ) -> Result<bool, MemberError> {
+        let keyspace = &self.registry.keyspace;
+        let (claim, read) = (
+            Claim::new(&self.machine, stop_timeout),
+            keyspace.get::<Claim>(unit),
+        );
+        let is_unclaimed = compare::absent(keyspace.key::<Claim>(unit));
+        let txn = Txn::new()
+            .when([self.is_registered(), is_unclaimed])
+            .and_then([keyspace.put(unit, &claim), read.clone()])
+            .or_else([read]);
+        let response = self.registry.etcd.txn(CLAIMING, txn).await?;
+        let found = txn_records(&response);
+        let record = found.first().ok_or_else(|| self.not_member())?;
+        let claim = keyspace.decode::<Claim>(record);
+        Ok(claim.is_some_and(|claim| self.holds(&claim.value)))
+    }
+
     /// Claims `claimed`, which is `unit` itself or the service of its address.
     async fn claim_for(
         &self,

@@ -35,7 +35,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::unit_states::WriteSequence;
-use crate::{JoinError, Membership, RecordKind, Registry, compare, records};
+use crate::{InheritedLease, JoinError, Membership, RecordKind, Registry, compare, records};
 
 const JOINING: &str = "registering the machine";
 
@@ -145,6 +145,41 @@ impl Registry {
                 return Ok(membership);
             }
         }
+    }
+
+    /// Renews the lease that an earlier process of this boot has left, and writes nothing. Returns none if
+    /// there is no such lease, or the machine was leaving.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn inherit_lease(
+        &self,
+        id: &MachineId,
+        boot_id: &str,
+    ) -> Result<Option<InheritedLease>, Error> {
+        let response = self.etcd.get(JOINING, self.machine_key(id)).await?;
+        let Some(record) = response.kvs().first() else {
+            return Ok(None);
+        };
+        let stored = self.keyspace.decode::<Machine>(record);
+        let machine = stored.map(|stored| stored.into_machine(id.clone()));
+        let Some(machine) = machine.filter(|own| own.boot_id == boot_id && !own.leaving) else {
+            return Ok(None);
+        };
+        let requested = Instant::now();
+        if !self.etcd.renew_lease(record.lease()).await? {
+            return Ok(None);
+        }
+        let lease = Lease {
+            id: record.lease(),
+            ttl_seconds: self.etcd.lease_info(record.lease()).await?.granted,
+            requested,
+        };
+        Ok((lease.ttl_seconds > 0).then(|| InheritedLease {
+            membership: self.new_membership(&machine, lease, record.create_revision()),
+            revision: record.mod_revision(),
+        }))
     }
 
     async fn registration_owner(&self, id: &MachineId) -> Result<Option<Owner>, Error> {
@@ -330,8 +365,11 @@ impl Registry {
         if record.lease() != lease.id || record.value() != written {
             return None;
         }
-        let generation = record.create_revision();
-        Some(Membership {
+        Some(self.new_membership(machine, lease, record.create_revision()))
+    }
+
+    fn new_membership(&self, machine: &Machine, lease: Lease, generation: i64) -> Membership {
+        Membership {
             registry: self.clone(),
             machine: Machine {
                 generation,
@@ -343,7 +381,7 @@ impl Registry {
             inherited_states: BTreeSet::new(),
             renewed: Arc::new(watch::Sender::new(lease.requested)),
             write_sequence: Arc::default(),
-        })
+        }
     }
 
     fn is_unchanged(&self, owner: &Owner) -> Compare {

@@ -44,6 +44,7 @@ mod fencing;
 mod front_table;
 mod holders;
 mod identity;
+mod inherited_lease;
 mod join;
 mod leadership;
 mod membership;
@@ -87,6 +88,7 @@ pub use identity::{
     CredentialValue, CredentialWrite, IdentityRecords, JoinCheck, JoinPermit, MemberRecord,
     NewAuthority, Renewal, SignIn, SignInKind, UserLimit, UserRecord, VaultEntry, VaultWatch,
 };
+pub use inherited_lease::InheritedLease;
 pub use leadership::{LeaderWatch, Leadership};
 pub use membership::Membership;
 pub use metadata::MetadataChange;
@@ -143,6 +145,20 @@ impl Registry {
         request_timeout: Duration,
     ) -> Result<Self, Error> {
         let etcd = Etcd::from_channel(channel, request_timeout).await?;
+        Ok(Self::new(etcd, prefix))
+    }
+
+    /// Uses existing channels to the stores of other machines. There must be at least one.
+    ///
+    /// # Errors
+    /// None are known: nothing is sent yet.
+    #[boxed::future]
+    pub async fn from_channels(
+        channels: Vec<Channel>,
+        prefix: &str,
+        request_timeout: Duration,
+    ) -> Result<Self, Error> {
+        let etcd = Etcd::from_channels(channels, request_timeout).await?;
         Ok(Self::new(etcd, prefix))
     }
 

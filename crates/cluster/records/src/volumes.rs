@@ -35,7 +35,8 @@ impl Registry {
         watch
     }
 
-    /// Reads the record of a volume, the registration of its holder, and the replicas of these machines.
+    /// Reads the record of a volume, the registration of its holder, and the registrations and replicas of
+    /// these machines.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -50,7 +51,8 @@ impl Registry {
             |&machine: &&MachineId| self.key_range::<Replica>(&(machine.clone(), name.clone()));
         let mut ranges: Vec<Range> = replicas.iter().map(replica).collect();
         ranges.push(self.key_range::<VolumeRecord>(name));
-        ranges.push(self.key_range::<records::Machine>(holder));
+        let machines = replicas.iter().copied().chain([holder]);
+        ranges.extend(machines.map(|machine| self.key_range::<records::Machine>(machine)));
         let (revision, found) = self.read_ranges("reading a volume", 0, &ranges).await?;
         Ok(self.to_cluster(revision, &found))
     }
@@ -153,11 +155,32 @@ impl Membership {
         let unchanged = compare::written_at(keyspace.key::<VolumeRecord>(name), record.revision);
         self.write_as_member(
             "writing a volume",
-            Some(unchanged),
+            vec![unchanged],
             keyspace.put(name, record),
             event,
         )
         .await
+    }
+
+    /// Like [`put_volume`](Self::put_volume), but only while the previous `holder` is not registered. A
+    /// holder that has registered again and finds itself in the record can thus rely on that.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn take_over_volume(
+        &self,
+        name: &VolumeName,
+        record: &VolumeRecord,
+        holder: &MachineId,
+        event: Option<Event>,
+    ) -> Result<bool, Error> {
+        let keyspace = &self.registry.keyspace;
+        let unchanged = compare::written_at(keyspace.key::<VolumeRecord>(name), record.revision);
+        let conditions = vec![unchanged, self.registry.is_unregistered(holder)];
+        let write = keyspace.put(name, record);
+        self.write_as_member("taking a volume over", conditions, write, event)
+            .await
     }
 
     /// Publishes or withdraws this machine's replica of a volume.
@@ -178,7 +201,7 @@ impl Membership {
             Some(replica) => keyspace.put_on_lease(&id, replica, self.lease),
             None => keyspace.delete::<Replica>(&id),
         };
-        self.write_as_member("publishing a replica", None, write, None)
+        self.write_as_member("publishing a replica", Vec::new(), write, None)
             .await
     }
 
@@ -194,18 +217,18 @@ impl Membership {
         event: Option<Event>,
     ) -> Result<bool, Error> {
         let write = self.registry.keyspace.put(unit, record);
-        self.write_as_member("recording a backup", None, write, event)
+        self.write_as_member("recording a backup", Vec::new(), write, event)
             .await
     }
 
     async fn write_as_member(
         &self,
         operation: &'static str,
-        condition: Option<Compare>,
+        mut conditions: Vec<Compare>,
         write: TxnOp,
         event: Option<Event>,
     ) -> Result<bool, Error> {
-        let conditions = Vec::from_iter(condition.into_iter().chain([self.is_registered()]));
+        conditions.push(self.is_registered());
         let events = self.event_batch(Vec::from_iter(event));
         let events = events.map(|batch| batch.put(&self.registry));
         let writes = Vec::from_iter(events.into_iter().chain([write]));

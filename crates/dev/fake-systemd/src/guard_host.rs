@@ -50,6 +50,17 @@ impl Host for GuardHost {
         Some(Duration::ZERO)
     }
 
+    /// Nothing is paused, because only the units of a volume can be.
+    async fn pause(&self, _: &Resource) {}
+
+    async fn keep_paused(&self, _: &Resource) -> bool {
+        false
+    }
+
+    async fn resume(&self, _: &Resource) -> bool {
+        true
+    }
+
     async fn stop(&self, resource: &Resource) {
         let job = self.with_unit(resource, |manager, name| {
             manager.enqueue(name, JobType::Stop).ok()?;

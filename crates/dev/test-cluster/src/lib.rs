@@ -79,6 +79,15 @@ impl TestCluster {
                 machine.min_epoch = epoch.parse().unwrap();
                 self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
             }
+            ["rejoin", id, facts @ ..] => self.rejoin(id, facts),
+            ["fleetd-down", id] => {
+                let (restarting, machine) = (true, self.cluster.machines[*id].clone());
+                let machine = Machine {
+                    restarting,
+                    ..machine
+                };
+                self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
+            }
             ["lose", id] => self.apply(RecordChange::Machine(machine_id(id), None)),
             ["metadata", id, pair] => self.metadata(id, pair),
             ["unit", name, state, options @ ..] => self.unit(name, state, options),
@@ -281,6 +290,17 @@ impl TestCluster {
             ..Machine::new(id.clone())
         };
         self.apply(RecordChange::Machine(id, Some(machine)));
+    }
+
+    /// A machine registers again without a reboot.
+    fn rejoin(&mut self, id: &str, facts: &[&str]) {
+        self.machine(id, &[]);
+        let machine = Machine {
+            rejoined: true,
+            early_expiry: facts != ["with-agent-ttl"],
+            ..self.cluster.machines[id].clone()
+        };
+        self.apply(RecordChange::Machine(machine_id(id), Some(machine)));
     }
 
     /// An operator forgets a lost machine.

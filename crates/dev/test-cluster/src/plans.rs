@@ -1,7 +1,7 @@
 //! The lines that ask the scheduler, and print its answers.
 
 use model::{Change, EvictionReason, MachineId, RecordChange, closest_machine, pending_reason};
-use scheduler::{Explainer, Plan, Rebalance, plan, rebalance, recover};
+use scheduler::{Explainer, Plan, Rebalance, plan, rebalance, recall, recover};
 use unitfile::UnitName;
 
 use crate::{TestCluster, unit};
@@ -23,6 +23,13 @@ impl TestCluster {
     }
 
     pub(crate) fn plan(&mut self) -> String {
+        let recalled = Plan {
+            changes: recall(&self.cluster, &self.context),
+            ..Plan::default()
+        };
+        for change in recalled.changes.iter().flat_map(Change::record_changes) {
+            self.apply(change);
+        }
         let planned = self
             .planner
             .plan(&self.cluster, &model::ChangeSet::All, &self.context);
@@ -32,7 +39,11 @@ impl TestCluster {
             again.is_empty() || !planned.waits.is_empty(),
             "planning the outcome again: {again:?}"
         );
-        let changes = planned.changes.iter().map(print_change);
+        let changes = recalled
+            .changes
+            .iter()
+            .chain(&planned.changes)
+            .map(print_change);
         let pending = planned.pending.iter().map(|unit| self.print_pending(unit));
         let mass_failure = planned
             .mass_failure
@@ -221,6 +232,7 @@ fn print_change(change: &Change) -> String {
 fn print_reason(reason: &EvictionReason) -> String {
     match reason {
         EvictionReason::NotDesired => "not desired".into(),
+        EvictionReason::PredecessorReturned => "previous machine is back".into(),
         EvictionReason::MachineLost => "machine lost".into(),
         EvictionReason::Refused(refusal) => refusal.to_string(),
     }

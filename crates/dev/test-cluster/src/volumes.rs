@@ -24,6 +24,23 @@ impl TestCluster {
                 let replicas = machines.iter().map(|it| machine_id(it)).collect();
                 VolumeChange::Volume(name, record.map(|it| VolumeRecord { replicas, ..it }))
             }
+            ["departed", ref machines @ ..] => {
+                let departed = machines.iter().map(|id| machine_id(id)).collect();
+                VolumeChange::Volume(
+                    name,
+                    record.map(|record| VolumeRecord { departed, ..record }),
+                )
+            }
+            ["complete-on", machine] => {
+                let last_snapshot = records.replicas[&name][machine].state();
+                VolumeChange::Volume(
+                    name,
+                    record.map(|record| VolumeRecord {
+                        last_snapshot,
+                        ..record
+                    }),
+                )
+            }
             ["fails-on", machine] => {
                 let mut record = record.unwrap();
                 let failure = CopyFailure {

@@ -131,6 +131,27 @@ impl AddressFiles {
         self.write(&grant.address.ip().to_string(), grant)
     }
 
+    /// Postpones the end of a grant that has not ended. A process may call this beside fleetd.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn extend(&self, ip: IpAddr, until: Duration) -> io::Result<()> {
+        let is_due = |grant: &Grant| grant.is_valid(boot_time()) && grant.until < until;
+        // read the grant under the lock, so that a revoked one does not return
+        let Some(_lock) = self.lock(FlockArg::LockExclusiveNonblock)? else {
+            return Err(io::ErrorKind::WouldBlock.into());
+        };
+        let Some(grant) = self.read_grant(ip).filter(is_due) else {
+            return Ok(());
+        };
+        let extended = format!("{ip}.extended");
+        self.write(&extended, &Grant { until, ..grant })?;
+        fs::rename(
+            self.directory.join(extended),
+            self.directory.join(ip.to_string()),
+        )
+    }
+
     /// Revokes a grant. Returns false if the service is adding an address just now: try again.
     ///
     /// # Errors
@@ -173,9 +194,14 @@ impl AddressFiles {
         !self.report(ip).added || netlink::addresses().is_ok_and(is_absent)
     }
 
+    /// The addresses that have a grant. It may have ended, or not have begun.
+    pub fn granted(&self) -> impl Iterator<Item = IpAddr> {
+        self.list("")
+    }
+
     /// The addresses that the units of this machine need.
     pub(crate) fn needed(&self) -> Vec<UnitAddress> {
-        let grants = self.list("").filter_map(|ip| self.read_grant(ip));
+        let grants = self.granted().filter_map(|ip| self.read_grant(ip));
         grants.map(|grant| grant.address).collect()
     }
 

@@ -18,7 +18,7 @@ use unitfile::UnitName;
 use crate::failure::with_causes;
 
 /// Every machine that is connected to the store has noticed a rollback after this time.
-const ROLLBACK_NOTICED_AFTER: Duration = Duration::from_secs(15);
+pub const ROLLBACK_NOTICED_AFTER: Duration = Duration::from_secs(15);
 
 /// The claims that this machine has, by their names in the records.
 #[derive(Debug)]
@@ -140,7 +140,7 @@ impl Claims {
         };
         match outcome.map_err(unanswered)? {
             ClaimOutcome::Held(token) => {
-                self.state.lock().held.entry(name.clone()).or_default();
+                self.remember(name);
                 Ok(token)
             }
             ClaimOutcome::HeldBy(machine) => {
@@ -167,6 +167,11 @@ impl Claims {
     pub(crate) fn confirm(&self, claim: &Claim, tenure: Tenure) {
         let used = Some((claim.clone(), tenure));
         self.state.lock().held.insert(claim.name.clone(), used);
+    }
+
+    /// Notes that the records have a claim of this machine.
+    pub(crate) fn remember(&self, name: &UnitName) {
+        self.state.lock().held.entry(name.clone()).or_default();
     }
 
     /// Returns whether the machine has had the claim.

@@ -10,7 +10,7 @@ mod fetches;
 mod status;
 mod tasks;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
@@ -50,6 +50,7 @@ pub(crate) struct Driver {
     wake_at: Option<Duration>,
     next_status_check: Instant,
     volume_access: watch::Receiver<BTreeMap<VolumeName, Access>>,
+    paused: watch::Receiver<BTreeSet<guard::Resource>>,
 }
 
 /// A reason to plan again.
@@ -80,6 +81,7 @@ impl Driver {
             wake_at: None,
             next_status_check: Instant::now(),
             volume_access: agent.volumes.access.subscribe(),
+            paused: agent.fence.paused(),
         };
         for (name, found) in agent.files.scan()? {
             driver.observe(Observation::Found(name, found));
@@ -122,6 +124,7 @@ impl Driver {
             result = self.tasks.next_result() => News::Result(result),
             () = sleep_until(wake_at) => News::Time,
             Ok(()) = self.volume_access.changed() => News::Time,
+            Ok(()) = self.paused.changed() => News::Time,
         }
     }
 
@@ -159,7 +162,7 @@ impl Driver {
         }
         if let Observation::Unit(name, event) = &observation {
             if matches!(event, UnitEvent::Checked { result: Err(_), .. })
-                && self.agent.files.is_frozen(name)
+                && (self.agent.files.is_frozen(name) || self.agent.fence.was_paused(name))
             {
                 return;
             }

@@ -8,12 +8,14 @@
 //! |---|---|
 //! | `claims` | acquires and releases the claims of fenced units |
 //! | `lease` | publishes the end of the lease, and keeps the guard running |
+//! | `pauses` | decides whether paused units continue |
 //! | `volumes` | what the keeper of a volume asks for |
 //! | `commands` | ends the commands of `fleetctl exec` before their unit or volume leaves |
 
 mod claims;
 mod commands;
 mod lease;
+mod pauses;
 mod volumes;
 
 use std::collections::BTreeSet;
@@ -22,6 +24,7 @@ use std::sync::Arc;
 use guard::{GuardFiles, Resource};
 use parking_lot::Mutex;
 use systemd::Systemd;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use unitfile::UnitName;
 
@@ -38,6 +41,8 @@ pub struct Fence {
     guard: GuardFiles,
     pub(crate) commands: Commands,
     state: Mutex<FenceState>,
+    /// What the guard has paused, as last seen.
+    paused: watch::Sender<BTreeSet<Resource>>,
     /// Held during each change of claims, so that these changes follow each other.
     change: tokio::sync::Mutex<()>,
 }
@@ -55,7 +60,7 @@ struct FenceState {
     files_loaded: bool,
     /// The unit file of the guard has changed, and the guard has not been restarted.
     is_guard_outdated: bool,
-    /// The tasks that publish the lease and keep the guard running. They outlast the agent's run,
+    /// The tasks that publish the lease, keep the guard running and end pauses. They outlast the agent's run,
     /// because a machine that is leaving still needs its lease.
     tasks: JoinSet<()>,
 }
@@ -78,8 +83,14 @@ impl Fence {
             guard,
             commands: Commands::default(),
             state: Mutex::new(state),
+            paused: watch::Sender::default(),
             change: tokio::sync::Mutex::default(),
         })
+    }
+
+    /// Returns the files through which a process instructs the guard.
+    pub fn guard_files(&self) -> &GuardFiles {
+        &self.guard
     }
 
     /// Returns the resources whose grants have ended since the previous call.

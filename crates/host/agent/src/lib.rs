@@ -67,6 +67,7 @@ mod volumes;
 
 pub use agent::{Agent, AgentError};
 pub use agent_plan::{LeaveLimits, VolumeUser};
+pub use claims::ROLLBACK_NOTICED_AFTER;
 pub use containers::Containers;
 pub use content_source::{ContentSource, FetchResult};
 pub use counters::Counters;

@@ -71,6 +71,7 @@ impl StartStop {
         requested_at: SystemTime,
     ) {
         let names = &stop.version.spec.names;
+        self.agent.fence.await_end_of_pause(&names.record).await;
         let queued = match queued {
             Some(queued) => queued,
             None => self.queue_stop(&stop).await,

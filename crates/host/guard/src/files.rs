@@ -5,11 +5,14 @@
 //! | `.fleet-fence/lease` | the end of the lease |
 //! | `UNIT.d/fleet-fence.env` | the machine has claimed the unit; systemd runs no command of it without this *token* |
 //! | `.fleet-fence/NAME.volume` | the machine has opened the volume in this directory |
-//! | `.fleet-fence/RESOURCE.revoked` | the lease has ended at this time, and the guard has not finished |
+//! | `.fleet-fence/RESOURCE.paused` | its processes must stand still from this time on |
+//! | `.fleet-fence/NAME.volume.stopped` | a list of the processes that have got SIGSTOP in this pause |
+//! | `.fleet-fence/RESOURCE.confirmed` | until this time, no other machine can take it, and a pause may end |
+//! | `.fleet-fence/RESOURCE.revoked` | the machine has lost it at this time, and the guard has not finished |
 //! | `.fleet-fence/RESOURCE.reserved` | until this time, no other machine can have taken a revoked resource |
 //!
-//! The files in `.fleet-fence` are symbolic links, which can be written even when `/run` is full. Times
-//! are microseconds of [`uptime`](systemd::Systemd::uptime).
+//! Apart from that list, the files in `.fleet-fence` are symbolic links, which can be written even
+//! when `/run` is full. Times are microseconds of [`uptime`](systemd::Systemd::uptime).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
@@ -29,15 +32,18 @@ pub const TOKEN_NAME: &str = "fleet-fence.env";
 
 const LEASE: &str = "lease";
 const VOLUME_SUFFIX: &str = ".volume";
+const PAUSED_SUFFIX: &str = ".paused";
+const STOPPED_SUFFIX: &str = ".stopped";
+const CONFIRMED_SUFFIX: &str = ".confirmed";
 const REVOKED_SUFFIX: &str = ".revoked";
 
 /// Something that a machine may use only while its lease lasts.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Resource {
-    /// A replicated volume, by its [file name](VolumeName::file_name).
-    Volume(String),
     /// A fenced unit, with its health check and the commands of `fleetctl exec`.
     Unit(UnitName),
+    /// A replicated volume, by its [file name](VolumeName::file_name).
+    Volume(String),
 }
 
 impl Resource {
@@ -78,18 +84,29 @@ impl GuardFiles {
         self.runtime_units.join(".fleet-fence")
     }
 
-    /// Sets the end of the lease. If the previous end has passed, all resources are revoked first: the
+    /// Sets the end of the lease. If the previous end has passed, all resources expire first: the
     /// guard may not have noticed, as after a suspension of the machine.
     pub fn renew_lease(&self, end: Duration, now: Duration) -> io::Result<()> {
         if let Some(ended) = self.lease_end().filter(|previous| *previous <= now)
             && self.earlier_timer().is_none()
         {
-            for resource in self.resources() {
-                self.revoke(&resource, ended)?;
+            for resource in self.unconfirmed(now) {
+                self.expire(&resource, ended)?;
             }
         }
         fs::create_dir_all(self.directory())?;
-        os::file::replace_link(&self.directory().join(LEASE), end.as_micros().to_string())
+        write_time(&self.directory().join(LEASE), end)
+    }
+
+    /// Postpones the end of a lease that has not ended. A process may call this beside fleetd.
+    pub fn extend_lease(&self, end: Duration, now: Duration) -> io::Result<()> {
+        let present = self.lease_end();
+        if !present.is_some_and(|present| now < present && present < end) {
+            return Ok(());
+        }
+        let extended = self.directory().join("extended");
+        write_time(&extended, end)?;
+        fs::rename(extended, self.directory().join(LEASE))
     }
 
     pub(crate) fn lease_end(&self) -> Option<Duration> {
@@ -108,7 +125,14 @@ impl GuardFiles {
             .collect()
     }
 
-    /// Whether the machine may use a resource.
+    /// Lists the resources that depend on the lease. Units come before their volumes, so that no
+    /// running unit finds its volume read-only.
+    pub(crate) fn unconfirmed(&self, now: Duration) -> impl Iterator<Item = Resource> {
+        let all = self.resources().into_iter();
+        all.filter(move |resource| !self.is_confirmed(resource, now))
+    }
+
+    /// Whether the machine has a resource. It may be paused.
     pub fn is_granted(&self, resource: &Resource) -> bool {
         // check the revocation first, because the guard removes it after the grant
         !self.is_revoked(resource) && self.grant(resource).symlink_metadata().is_ok()
@@ -131,17 +155,79 @@ impl GuardFiles {
         }
     }
 
-    /// Makes the guard end a resource. An earlier revocation keeps its time.
-    pub fn revoke(&self, resource: &Resource, time: Duration) -> io::Result<()> {
-        fs::create_dir_all(self.directory())?;
-        match symlink(time.as_micros().to_string(), self.revocation(resource)) {
-            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
-            Err(error) => Err(error),
-            Ok(()) => {
-                let end = time + self.stop_time(resource);
-                os::file::replace_link(&self.reservation(resource), end.as_micros().to_string())
+    /// Pauses a resource whose lease has ended, or revokes it if it cannot be paused.
+    pub(crate) fn expire(&self, resource: &Resource, time: Duration) -> io::Result<()> {
+        if self.can_pause(resource) && !self.is_revoked(resource) {
+            self.set_mark(resource, PAUSED_SUFFIX, time).map(drop)
+        } else {
+            self.revoke(resource, time)
+        }
+    }
+
+    /// Pauses all replicated volumes and their units, although the lease lasts.
+    pub fn pause_writers(&self, now: Duration) -> io::Result<()> {
+        for resource in self.resources() {
+            if self.can_pause(&resource) {
+                os::file::remove(self.mark(&resource, CONFIRMED_SUFFIX))?;
+                self.expire(&resource, now)?;
             }
         }
+        Ok(())
+    }
+
+    /// A pause is safe only with a replicated volume, whose record shows whether another machine has
+    /// taken over in the meantime.
+    fn can_pause(&self, resource: &Resource) -> bool {
+        matches!(resource, Resource::Volume(_)) || !self.volumes_of(resource).is_empty()
+    }
+
+    /// Whether the processes of a resource must stand still.
+    pub fn is_paused(&self, resource: &Resource) -> bool {
+        self.mark(resource, PAUSED_SUFFIX).is_symlink()
+    }
+
+    /// Lists the paused resources, each with the beginning of its pause.
+    pub fn paused(&self) -> BTreeMap<Resource, Duration> {
+        self.marked(PAUSED_SUFFIX)
+    }
+
+    /// Tells the guard that no other machine can take a resource before `until`. That ends its pause.
+    /// A confirmation that is written late thus has no effect.
+    pub fn confirm(&self, resource: &Resource, until: Duration) -> io::Result<()> {
+        write_time(&self.mark(resource, CONFIRMED_SUFFIX), until)
+    }
+
+    /// Whether the latest [confirmation](Self::confirm) of a resource lasts.
+    pub fn is_confirmed(&self, resource: &Resource, now: Duration) -> bool {
+        read_time(&self.mark(resource, CONFIRMED_SUFFIX)).is_some_and(|until| now < until)
+    }
+
+    pub(crate) fn end_pause(&self, resource: &Resource) -> io::Result<()> {
+        os::file::remove(self.mark(resource, PAUSED_SUFFIX))
+    }
+
+    /// Notes a process that gets SIGSTOP in the pause of a volume, so that a restarted guard knows it too.
+    pub(crate) fn note_stopped(&self, volume: &Resource, pid: i32) -> io::Result<()> {
+        let path = self.mark(volume, STOPPED_SUFFIX);
+        let mut file = fs::File::options().create(true).append(true).open(path)?;
+        io::Write::write_all(&mut file, format!("{pid}\n").as_bytes())
+    }
+
+    pub(crate) fn stopped(&self, volume: &Resource) -> BTreeSet<i32> {
+        let text = fs::read_to_string(self.mark(volume, STOPPED_SUFFIX)).unwrap_or_default();
+        text.lines().filter_map(|pid| pid.parse().ok()).collect()
+    }
+
+    pub(crate) fn forget_stopped(&self, volume: &Resource) -> io::Result<()> {
+        os::file::remove(self.mark(volume, STOPPED_SUFFIX))
+    }
+
+    /// Makes the guard end a resource. An earlier revocation keeps its time.
+    pub fn revoke(&self, resource: &Resource, time: Duration) -> io::Result<()> {
+        if self.set_mark(resource, REVOKED_SUFFIX, time)? {
+            write_time(&self.reservation(resource), time + self.stop_time(resource))?;
+        }
+        Ok(())
     }
 
     /// Whether other machines are still waiting out the stop time of a revoked resource. They do so
@@ -157,40 +243,69 @@ impl GuardFiles {
 
     /// Whether the guard has yet to finish with a resource. It must not be granted meanwhile.
     pub fn is_revoked(&self, resource: &Resource) -> bool {
-        self.revocation(resource).is_symlink()
+        self.mark(resource, REVOKED_SUFFIX).is_symlink()
     }
 
     /// Lists the revoked resources, each with the time of its revocation.
     pub(crate) fn revoked(&self) -> BTreeMap<Resource, Duration> {
-        let read = |name: String| {
-            let resource = Resource::parse(&name)?;
-            read_time(&self.revocation(&resource)).map(|time| (resource, time))
-        };
-        names_before(REVOKED_SUFFIX, self.directory())
-            .filter_map(read)
-            .collect()
+        self.marked(REVOKED_SUFFIX)
     }
 
     pub(crate) fn finish(&self, resource: &Resource) -> io::Result<()> {
         self.remove_grant(resource)?;
-        os::file::remove(self.revocation(resource))
+        for suffix in [CONFIRMED_SUFFIX, PAUSED_SUFFIX, REVOKED_SUFFIX] {
+            os::file::remove(self.mark(resource, suffix))?;
+        }
+        Ok(())
     }
 
-    fn revocation(&self, resource: &Resource) -> PathBuf {
-        self.directory().join(format!("{resource}{REVOKED_SUFFIX}"))
+    fn mark(&self, resource: &Resource, suffix: &str) -> PathBuf {
+        self.directory().join(format!("{resource}{suffix}"))
+    }
+
+    /// Writes a mark unless it exists. Returns whether it is new.
+    fn set_mark(&self, resource: &Resource, suffix: &str, time: Duration) -> io::Result<bool> {
+        fs::create_dir_all(self.directory())?;
+        match symlink(time.as_micros().to_string(), self.mark(resource, suffix)) {
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
+            written => written.map(|()| true),
+        }
+    }
+
+    fn marked(&self, suffix: &str) -> BTreeMap<Resource, Duration> {
+        let read = |name: String| {
+            let resource = Resource::parse(&name)?;
+            read_time(&self.mark(&resource, suffix)).map(|time| (resource, time))
+        };
+        names_before(suffix, self.directory())
+            .filter_map(read)
+            .collect()
     }
 
     /// For how long the processes of a resource may outlast the lease; zero if that is unknown.
     pub(crate) fn stop_time(&self, resource: &Resource) -> Duration {
-        let Resource::Unit(name) = resource else {
+        if matches!(resource, Resource::Volume(_)) {
             return REPLICATED_STOP_TIME;
+        }
+        let seconds = self.settings(resource, "StopSec=").pop();
+        Duration::from_secs(seconds.and_then(|text| text.parse().ok()).unwrap_or(0))
+    }
+
+    /// Lists the replicated volumes of a unit.
+    pub fn volumes_of(&self, unit: &Resource) -> Vec<Resource> {
+        let names = self.settings(unit, "Volume=").into_iter();
+        names.map(Resource::Volume).collect()
+    }
+
+    /// Reads the values of an option in the drop-in of a unit. A volume has none.
+    fn settings(&self, resource: &Resource, option: &str) -> Vec<String> {
+        let Resource::Unit(name) = resource else {
+            return Vec::new();
         };
         let drop_in = self.drop_ins.join(format!("{name}.d/{DROP_IN_NAME}"));
         let text = fs::read_to_string(drop_in).unwrap_or_default();
-        let seconds = text
-            .lines()
-            .find_map(|line| line.strip_prefix("StopSec=")?.parse().ok());
-        Duration::from_secs(seconds.unwrap_or(0))
+        let values = text.lines().filter_map(|line| line.strip_prefix(option));
+        values.map(str::to_owned).collect()
     }
 }
 
@@ -203,4 +318,8 @@ pub(crate) fn names_before(suffix: &str, directory: PathBuf) -> impl Iterator<It
 fn read_time(link: &Path) -> Option<Duration> {
     let microseconds = fs::read_link(link).ok()?.to_str()?.parse().ok()?;
     Some(Duration::from_micros(microseconds))
+}
+
+fn write_time(link: &Path, time: Duration) -> io::Result<()> {
+    os::file::replace_link(link, time.as_micros().to_string())
 }

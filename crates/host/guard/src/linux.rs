@@ -1,9 +1,11 @@
 //! The guard on a real machine.
 
+mod pause;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ use systemd::Bus;
 use tokio::task::{JoinHandle, spawn_blocking};
 use unitfile::UnitName;
 
-use crate::writers::{send, writers};
+use self::pause::Pauses;
+use crate::writers::{is_stopped, send, writers};
 use crate::{GuardFiles, Host, Resource};
 
 /// How long the guard waits for an answer of systemd.
@@ -35,13 +38,19 @@ pub async fn serve(files: GuardFiles) -> io::Result<()> {
         Bus::System
     };
     sd_notify::notify(&[sd_notify::NotifyState::Ready])?;
-    crate::watch(files.clone(), Arc::new(Linux { files, bus })).await;
+    let host = Linux {
+        files: files.clone(),
+        bus,
+        pauses: Pauses::default(),
+    };
+    crate::watch(files, Arc::new(host)).await;
     Ok(())
 }
 
 struct Linux {
     files: GuardFiles,
     bus: Bus,
+    pauses: Pauses,
 }
 
 impl Linux {
@@ -57,15 +66,7 @@ impl Linux {
 
     /// The processes of a unit and of the services that run in its context, by service.
     fn services(&self, unit: &UnitName) -> BTreeMap<String, Vec<Pid>> {
-        systemd::processes_of(self.bus, |service| {
-            let command = || Some(service.strip_prefix("fleet-exec-")?.split_once('-')?.1);
-            [
-                Some(service),
-                service.strip_prefix("fleet-health-"),
-                command(),
-            ]
-            .contains(&Some(unit.as_str()))
-        })
+        systemd::processes_of(self.bus, |service| belongs_to(unit, service))
     }
 
     /// Removes a unit's token, and waits until systemd has answered a request. systemd may have
@@ -82,24 +83,61 @@ impl Linux {
         fs::read_link(self.files.grant(volume)).ok()
     }
 
-    /// Kills the writers of a volume as they are found, apart from the processes of some units.
-    fn kill_writers(&self, volume: &Resource, spared: Vec<String>) -> Option<JoinHandle<()>> {
-        let (directory, bus) = (self.directory(volume)?, self.bus);
+    /// Sends a signal to the writers of a volume as they are found, apart from the processes of some
+    /// units. Returns these writers.
+    fn signal_writers(
+        &self,
+        volume: &Resource,
+        signal: Signal,
+        spared: impl IntoIterator<Item = Resource>,
+    ) -> JoinHandle<Vec<Pid>> {
+        let (directory, bus) = (self.directory(volume), self.bus);
+        let spared = Vec::from_iter(spared.into_iter().map(|unit| unit.to_string()));
         let is_spared = move |pid: &Pid| {
             let units =
                 systemd::processes_of(bus, |service| spared.iter().any(|unit| unit == service));
             units.values().any(|pids| pids.contains(pid))
         };
-        Some(spawn_blocking(move || {
+        let verb = match signal {
+            Signal::SIGSTOP => "paused",
+            _ => "killed",
+        };
+        let (files, volume) = (self.files.clone(), volume.clone());
+        spawn_blocking(move || {
+            let Some(directory) = directory else {
+                return Vec::new();
+            };
+            let signal_and_log = |pid| {
+                if signal == Signal::SIGSTOP {
+                    if is_stopped(pid) {
+                        return Some(pid);
+                    }
+                    // ignore a failure: the process must not write in any case
+                    let _ = files.note_stopped(&volume, pid.as_raw());
+                }
+                let (process, directory) = (send(signal, pid)?, directory.display());
+                log(format!("{verb} {process}, which writes to {directory}"));
+                Some(pid)
+            };
             let writers = writers(&directory).filter(|pid| !is_spared(pid));
-            for killed in writers.filter_map(|pid| send(Signal::SIGKILL, pid)) {
-                log(format!(
-                    "killed {killed}, which writes to {} without a lease",
-                    directory.display()
-                ));
-            }
-        }))
+            writers.filter_map(signal_and_log).collect()
+        })
     }
+}
+
+/// Whether a service is a unit, or runs in its context.
+fn belongs_to(unit: &UnitName, service: &str) -> bool {
+    let command = || Some(service.strip_prefix("fleet-exec-")?.split_once('-')?.1);
+    let health_check = service.strip_prefix("fleet-health-");
+    [Some(service), health_check, command()].contains(&Some(unit.as_str()))
+}
+
+/// Makes a subvolume read-only, or writable. Unlike an option of the mount, this also holds in the
+/// namespaces of containers. Files that are open stay writable.
+async fn set_read_only(directory: &Path, is_read_only: bool) -> io::Result<()> {
+    let value = is_read_only.to_string();
+    let mut set = command!("btrfs", "property", "set", "-ts", directory, "ro", value);
+    set.run(NO_LIMIT).await.map(drop)
 }
 
 #[async_trait]
@@ -118,18 +156,38 @@ impl Host for Linux {
         Some(Duration::from_micros(start) + suspended)
     }
 
+    async fn pause(&self, resource: &Resource) {
+        match resource {
+            Resource::Unit(unit) => self.pause_unit(unit),
+            Resource::Volume(_) => self.pause_volume(resource).await,
+        }
+    }
+
+    async fn keep_paused(&self, resource: &Resource) -> bool {
+        match resource {
+            Resource::Unit(unit) => self.keep_unit_paused(unit),
+            Resource::Volume(_) => {
+                self.keep_volume_paused(resource).await;
+                true
+            }
+        }
+    }
+
+    async fn resume(&self, resource: &Resource) -> bool {
+        let resumed = match resource {
+            Resource::Unit(unit) => self.resume_unit(unit),
+            Resource::Volume(_) => self.resume_volume(resource).await,
+        };
+        resumed
+            .inspect_err(|error| log(format!("cannot resume {resource}: {error}")))
+            .is_ok()
+    }
+
     async fn stop(&self, resource: &Resource) {
         let Resource::Unit(unit) = resource else {
             // Kill all writers at once, except the revoked units, which get time to stop. The
             // search starts now because it must end within that time.
-            self.kill_writers(
-                resource,
-                self.files
-                    .revoked()
-                    .keys()
-                    .map(Resource::to_string)
-                    .collect(),
-            );
+            self.signal_writers(resource, Signal::SIGKILL, self.files.revoked().into_keys());
             return tokio::time::sleep(self.files.stop_time(resource)).await;
         };
         log(format!(
@@ -160,14 +218,9 @@ impl Host for Linux {
     async fn lock_out(&self, resource: &Resource) {
         let result = match self.directory(resource) {
             Some(directory) => {
-                log(format!(
-                    "making {} read-only: the machine's lease has ended",
-                    directory.display()
-                ));
-                // Make the subvolume read-only. Unlike an option of the mount, this also holds in
-                // the namespaces of containers. Files that are open stay writable.
-                let mut seal = command!("btrfs", "property", "set", "-ts", directory, "ro", "true");
-                seal.run(NO_LIMIT).await.map(drop)
+                let path = directory.display();
+                log(format!("closing {path}: this machine has lost the volume"));
+                set_read_only(&directory, true).await
             }
             None => self.lock_out_unit(resource).await,
         };
@@ -178,21 +231,23 @@ impl Host for Linux {
 
     async fn kill(&self, resource: &Resource) {
         let Resource::Unit(unit) = resource else {
-            if let Some(task) = self.kill_writers(resource, Vec::new()) {
-                // ignore a failure: the next round tries again
-                let _ = task.await;
-            }
-            return;
+            let stopped = self.stopped_processes(resource);
+            // ignore a failure: the next round tries again
+            let _ = self.signal_writers(resource, Signal::SIGKILL, []).await;
+            return self.continue_processes(resource, stopped);
         };
         let pids = self.services(unit).into_values().flatten();
         let killed = Vec::from_iter(pids.filter_map(|pid| send(Signal::SIGKILL, pid)));
-        if !killed.is_empty() {
-            log(format!(
-                "{resource} exceeds its stop timeout without a lease, {:?}: killed {}",
-                self.files.stop_time(resource),
-                killed.join(", ")
-            ));
+        if killed.is_empty() {
+            return;
         }
+        let reason = if self.files.is_paused(resource) {
+            "cannot continue after its pause".to_owned()
+        } else {
+            let stop_time = self.files.stop_time(resource);
+            format!("exceeds its stop timeout without a lease, {stop_time:?}")
+        };
+        log(format!("{resource} {reason}: killed {}", killed.join(", ")));
     }
 }
 

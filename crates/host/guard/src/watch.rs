@@ -4,22 +4,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use agent_plan::guard::{Revoked, Step, decide};
+use agent_plan::guard::{Pause, Paused, Revoked, Step, decide, decide_pause};
 use async_trait::async_trait;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::{GuardFiles, Resource};
 
-/// The longest pause between two rounds. The guard cannot sleep until the lease ends: fleetd may
+/// The longest time between two rounds. The guard cannot sleep until the lease ends: fleetd may
 /// end it early, and a sleep does not count the time of a suspension.
-const IDLE_PAUSE: Duration = Duration::from_millis(500);
+const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The pause between two looks at a revoked resource.
-const SHORT_PAUSE: Duration = Duration::from_millis(50);
+/// The time between two looks at a paused or revoked resource.
+const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 
-/// The machine on which the guard runs. [`has_processes`](Self::has_processes) and
-/// [`kill`](Self::kill) must not wait for systemd.
+/// The machine on which the guard runs. Only [`stop`](Self::stop), [`lock_out`](Self::lock_out) and
+/// [`systemd_start`](Self::systemd_start) may wait for systemd.
 #[async_trait]
 pub trait Host: Send + Sync {
     /// See [`systemd::Systemd::uptime`].
@@ -27,6 +27,15 @@ pub trait Host: Send + Sync {
 
     /// The uptime at which systemd has started; none if it does not answer soon.
     async fn systemd_start(&self) -> Option<Duration>;
+
+    /// Makes the processes of a resource stand still, and a volume read-only.
+    async fn pause(&self, resource: &Resource);
+
+    /// Keeps up a pause. Returns false if the resource is a unit that could not be paused, or has ended.
+    async fn keep_paused(&self, resource: &Resource) -> bool;
+
+    /// Undoes [`pause`](Self::pause). Returns whether that has succeeded.
+    async fn resume(&self, resource: &Resource) -> bool;
 
     /// Stops the processes of a resource cleanly. Returns when that has succeeded or failed.
     async fn stop(&self, resource: &Resource);
@@ -57,49 +66,90 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
         let lease_end = files.lease_end().max(earlier_end).unwrap_or(now);
         let mut revoked = files.revoked();
         if lease_end <= now {
-            for resource in files.resources() {
-                // ignore a failed write: the resource must end in any case
-                let _ = files.revoke(&resource, lease_end);
-                revoked.entry(resource).or_insert(lease_end);
+            for resource in files.unconfirmed(now) {
+                // without its mark, the resource must end all the same
+                if files.expire(&resource, lease_end).is_err() || files.is_revoked(&resource) {
+                    revoked.entry(resource).or_insert(lease_end);
+                }
             }
-            if revoked.is_empty() && tasks.is_empty() {
+            if files.resources().is_empty() && tasks.is_empty() {
                 return;
             }
         }
-        for (resource, since) in revoked {
+        for (resource, since) in files.paused().into_iter().chain(revoked) {
             if in_progress.insert(resource.clone()) {
-                let stop_time = files.stop_time(&resource);
-                tasks.spawn(end(resource, since, stop_time, Arc::clone(&host)));
+                tasks.spawn(withhold(files.clone(), resource, since, Arc::clone(&host)));
             }
         }
         tokio::select! {
-            () = sleep(lease_end.saturating_sub(now).clamp(SHORT_PAUSE, IDLE_PAUSE)) => {}
+            () = sleep(lease_end.saturating_sub(now).clamp(SHORT_INTERVAL, IDLE_INTERVAL)) => {}
             Some(ended) = tasks.join_next() => {
                 let resource = ended.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic()));
-                // ignore a failure: the next round tries again
-                let _ = files.finish(&resource);
                 in_progress.remove(&resource);
             }
         }
     }
 }
 
-/// Stops and closes a revoked resource. Returns it once it has no processes and no new process can
-/// use it.
-async fn end(
+/// Keeps the machine from using a paused or revoked resource. Returns it when it has continued or ended.
+///
+/// Failures to change its marks are ignored: the next round tries again.
+async fn withhold(
+    files: GuardFiles,
     resource: Resource,
     since: Duration,
-    stop_time: Duration,
     host: Arc<dyn Host>,
 ) -> Resource {
-    let (mut stop, mut lock_out) = (host.stop(&resource), host.lock_out(&resource));
+    if files.is_paused(&resource) {
+        if hold(&files, &resource, &*host).await == Pause::Resume {
+            let _ = files.end_pause(&resource);
+            return resource;
+        }
+        let _ = files.revoke(&resource, since);
+        // kill first, because the processes must not run again
+        host.kill(&resource).await;
+        if matches!(resource, Resource::Unit(_)) {
+            // its stop commands must not stand still
+            host.resume(&resource).await;
+        }
+        let _ = files.end_pause(&resource);
+    }
+    end(&resource, since, files.stop_time(&resource), &*host).await;
+    let _ = files.finish(&resource);
+    resource
+}
+
+/// Pauses a resource until its processes have continued, or must be killed.
+async fn hold(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause {
+    host.pause(resource).await;
+    loop {
+        let is_still = host.keep_paused(resource).await;
+        let pause = decide_pause(Paused {
+            is_revoked: files.is_revoked(resource),
+            is_confirmed: files.is_confirmed(resource, host.uptime()),
+            is_still,
+        });
+        match pause {
+            Pause::Hold => {}
+            // a part of the processes may run, and the confirmation may end before the next attempt
+            Pause::Resume if !host.resume(resource).await => host.pause(resource).await,
+            Pause::Resume | Pause::Kill => return pause,
+        }
+        sleep(SHORT_INTERVAL).await;
+    }
+}
+
+/// Stops and closes a revoked resource. Returns once it has no processes and no new process can
+/// use it.
+async fn end(resource: &Resource, since: Duration, stop_time: Duration, host: &dyn Host) {
+    let (mut stop, mut lock_out) = (host.stop(resource), host.lock_out(resource));
     let (mut is_stopping, mut is_closed) = (true, false);
     loop {
         let elapsed = host.uptime().saturating_sub(since);
         // do not search for processes between the deadline and the kill, because a search can take
         // long
         let is_worth_a_search = is_closed || (!is_stopping && elapsed < stop_time);
-        let has_processes = !is_worth_a_search || host.has_processes(&resource).await;
+        let has_processes = !is_worth_a_search || host.has_processes(resource).await;
         let step = decide(Revoked {
             elapsed,
             stop_time,
@@ -108,13 +158,13 @@ async fn end(
             has_processes,
         });
         if step == Step::Finish {
-            return resource.clone();
+            return;
         }
         let kill_and_pause = async {
             if step == Step::Close {
-                host.kill(&resource).await;
+                host.kill(resource).await;
             }
-            sleep(SHORT_PAUSE).await;
+            sleep(SHORT_INTERVAL).await;
         };
         tokio::select! {
             biased;

@@ -5,11 +5,12 @@
 //! places in file systems, so it also finds a container that has the directory at another path.
 
 use std::cell::LazyCell;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use model::volume::OtherWriter;
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
@@ -18,6 +19,28 @@ const WRITABLE: u32 = 0o200;
 
 /// Finds the processes that write to a directory or below it, apart from PID 1.
 pub fn writers(directory: &Path) -> impl Iterator<Item = Pid> + use<> {
+    find(directory).map(|(pid, _)| pid)
+}
+
+/// Describes the processes that write to a directory, apart from those of the excluded services.
+pub fn other_writers(directory: &Path, is_excluded: impl Fn(&str) -> bool) -> Vec<OtherWriter> {
+    let describe = |(pid, only_appends): (Pid, bool)| {
+        let groups = read(format!("/proc/{pid}/cgroup").as_ref());
+        let mut names = groups.split(['/', '\n']);
+        let service = names.find(|name| name.ends_with(".service") || name.ends_with(".scope"));
+        let service = service.map_or("no service", |name| name.trim_start_matches('_'));
+        (!is_excluded(service)).then(|| OtherWriter {
+            pid: pid.as_raw(),
+            program: program(pid),
+            service: service.replace(char::is_control, "?"),
+            only_appends,
+        })
+    };
+    find(directory).filter_map(describe).collect()
+}
+
+/// Finds the writers, each with whether it only appends.
+fn find(directory: &Path) -> impl Iterator<Item = (Pid, bool)> + use<> {
     let own_mounts = Mounts::read("/proc/self".as_ref());
     let place = fs::canonicalize(directory)
         .ok()
@@ -38,36 +61,79 @@ pub fn writers(directory: &Path) -> impl Iterator<Item = Pid> + use<> {
         let mounts = LazyCell::new(|| Mounts::read(&process));
         // fall back to our own mounts: after chroot(2), a process does not list the mount that
         // contains its root
-        let locate = |file: PathBuf| mounts.locate(&file).or_else(|| own_mounts.locate(&file));
-        let mut places = written_files(&process).into_iter().filter_map(locate);
-        places
-            .any(|file| file.starts_with(place))
-            .then(|| Pid::from_raw(pid))
+        let locate = |file: &Path| mounts.locate(file).or_else(|| own_mounts.locate(file));
+        let mut files = written_files(&process);
+        files.retain(|file, _| locate(file).is_some_and(|file| file.starts_with(place)));
+        let only_appends = || {
+            let mut infos = files.values().flatten();
+            infos.all(|info| info.as_deref().is_some_and(can_only_append))
+        };
+        (!files.is_empty()).then(|| (Pid::from_raw(pid), only_appends()))
     })
 }
 
 /// Sends a signal to a process. Returns its PID and name for a log, unless it has ended.
 pub fn send(signal: Signal, pid: Pid) -> Option<String> {
-    let name = read(format!("/proc/{pid}/comm").as_ref());
+    let name = program(pid);
     kill(pid, signal).ok()?;
-    Some(format!("{pid} ({})", name.trim_end().escape_debug()))
+    Some(format!("{pid} ({name})"))
 }
 
-fn written_files(process: &Path) -> BTreeSet<PathBuf> {
+fn program(pid: Pid) -> String {
+    let name = read(format!("/proc/{pid}/comm").as_ref());
+    name.trim_end().escape_debug().to_string()
+}
+
+/// Whether a file in `/proc/PID/fdinfo` shows `O_APPEND`, or its descriptor has just been closed.
+fn can_only_append(info: &Path) -> bool {
+    let text = read(info);
+    let flags = text.lines().find_map(|line| line.strip_prefix("flags:"));
+    let flags = flags.and_then(|octal| i32::from_str_radix(octal.trim(), 8).ok());
+    flags.is_none_or(|flags| flags & nix::libc::O_APPEND != 0)
+}
+
+/// Whether a process runs or sleeps. One that waits for a disk takes its signals before it continues.
+pub(crate) fn is_running(pid: Pid) -> bool {
+    status(pid, "State:").is_some_and(|state| state.starts_with(['R', 'S']))
+}
+
+/// Whether a signal has stopped a process.
+pub(crate) fn is_stopped(pid: Pid) -> bool {
+    status(pid, "State:").is_some_and(|state| state.starts_with('T'))
+}
+
+pub(crate) fn parent(pid: Pid) -> Option<Pid> {
+    status(pid, "PPid:")?.parse().ok().map(Pid::from_raw)
+}
+
+fn status(pid: Pid, field: &str) -> Option<String> {
+    let status = read(format!("/proc/{pid}/status").as_ref());
+    let value = status.lines().find_map(|line| line.strip_prefix(field))?;
+    Some(value.trim().to_owned())
+}
+
+/// Returns the files that a process can write to, each with the `fdinfo` of its descriptors and `None` for
+/// its mappings.
+fn written_files(process: &Path) -> BTreeMap<PathBuf, Vec<Option<PathBuf>>> {
     let open = os::file::entries(process.join("fd")).filter_map(|link| {
         // skip sockets and pipes, which have no path
         let file = fs::read_link(link.path())
             .ok()
             .filter(|file| file.is_absolute())?;
-        (link.metadata().ok()?.mode() & WRITABLE != 0).then_some(file)
+        let info = || Some(process.join("fdinfo").join(link.file_name()));
+        (link.metadata().ok()?.mode() & WRITABLE != 0).then(|| (file, info()))
     });
     let maps = read(&process.join("maps"));
     let mapped = maps.lines().filter_map(|line| {
         let access = line.split(' ').nth(1)?;
         let path = &line[line.find('/')?..];
-        (access.contains('w') && access.ends_with('s')).then(|| path.into())
+        (access.contains('w') && access.ends_with('s')).then(|| (path.into(), None))
     });
-    open.chain(mapped).collect()
+    let mut files = BTreeMap::<_, Vec<_>>::new();
+    for (file, info) in open.chain(mapped) {
+        files.entry(file).or_default().push(info);
+    }
+    files
 }
 
 /// The mount points of a process, each with its *place*: its device, followed by its path on that device.
@@ -122,6 +188,25 @@ mod tests {
         assert_eq!(Vec::from_iter(writers(&directory)), [Pid::this()]);
         drop(written);
         assert_eq!(Vec::from_iter(writers(&directory)), []);
+        Ok(())
+    }
+
+    #[test]
+    fn a_process_only_appends_if_all_its_files_in_the_directory_are_logs() -> std::io::Result<()> {
+        let directory = tempfile::tempdir()?;
+        let only_appends = || {
+            let writers = other_writers(directory.path(), |_| false);
+            Vec::from_iter(writers.iter().map(|writer| writer.only_appends))
+        };
+        let mut log = fs::File::options();
+        let _log = log
+            .create(true)
+            .append(true)
+            .open(directory.path().join("log"))?;
+        let _elsewhere = tempfile::NamedTempFile::new()?;
+        assert_eq!(only_appends(), [true]);
+        let _rows = fs::File::create(directory.path().join("rows"))?;
+        assert_eq!(only_appends(), [false]);
         Ok(())
     }
 

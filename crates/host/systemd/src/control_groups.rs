@@ -56,6 +56,11 @@ pub fn processes_of(bus: Bus, is_selected: impl Fn(&str) -> bool) -> BTreeMap<St
     found
 }
 
+/// Returns the control groups of the selected units with their names; none without cgroup v2.
+pub fn groups_of(bus: Bus, is_selected: impl Fn(&str) -> bool) -> Vec<(String, PathBuf)> {
+    root(bus).map_or_else(Vec::new, |root| of_units(&root, is_selected))
+}
+
 /// Returns the usage of the selected units that have processes, by name.
 pub(crate) fn usage(
     root: &Path,

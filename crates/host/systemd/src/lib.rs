@@ -67,7 +67,7 @@ mod tools;
 
 pub use change_queue::{ChangeQueue, ChangedUnits};
 pub use connection::Bus;
-pub use control_groups::{ResourceUsage, processes_of};
+pub use control_groups::{ResourceUsage, groups_of, processes_of};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use error::SystemdError;

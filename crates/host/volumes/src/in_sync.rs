@@ -1,4 +1,4 @@
-//! Records which replicas keep up with this machine. [`LagMeter`] decides.
+//! Records which replicas keep up with this machine, and which have returned. [`LagMeter`] decides.
 //!
 //! This is not the keeper's work, because a step of the keeper may take long while units write.
 
@@ -12,6 +12,7 @@ use model::volume::{VolumeMode, VolumeName, VolumeRecord};
 use tokio::time::{Instant, sleep};
 use tokio_util::task::AbortOnDropHandle;
 use volume_plan::LagMeter;
+use volume_plan::departure::still_departed;
 
 use crate::{Volumes, unix_time};
 
@@ -46,13 +47,12 @@ impl Volumes {
     async fn watch_lag(self, name: VolumeName, max_loss: Duration) {
         let (mut meter, mut looked_at) = (LagMeter::default(), Instant::now());
         loop {
-            // look more often while no replica is in sync, so that new replicas count as soon as
-            // they are complete
+            // look more often while a replica is awaited, so that it counts as soon as it can
             let is_new = self.record(&name).is_some_and(|record| {
-                !record.replicas.is_empty()
-                    && record
-                        .in_sync
-                        .is_none_or(|in_sync| in_sync.machines.is_empty())
+                let has_none = record
+                    .in_sync
+                    .is_none_or(|in_sync| in_sync.machines.is_empty());
+                !record.replicas.is_empty() && (has_none || !record.departed.is_empty())
             });
             sleep(LagMeter::interval(if is_new {
                 Duration::ZERO
@@ -83,20 +83,28 @@ impl Volumes {
             self.fence.guards_volume(name),
             "the volume is closed for writing, so its replicas cannot fall behind"
         );
-        let (membership, records) = (self.membership()?, self.read_volume(name).await?.volumes);
+        let (membership, cluster) = (self.membership()?, self.read_volume(name).await?);
+        let records = &cluster.volumes;
         let elapsed = std::mem::replace(looked_at, Instant::now()).elapsed();
         let in_sync = meter.look(
-            &records,
+            records,
             name,
             (max_loss, self.registry.epoch()),
             (elapsed, unix_time()),
         );
         if let Some(record) = records.managed(name)
             && record.machine == self.machine
-            && record.in_sync != in_sync
+            && let departed = still_departed(record, &cluster)
+            && (&record.in_sync, &record.departed) != (&in_sync, &departed)
         {
+            if departed != record.departed {
+                self.readmitted_at
+                    .lock()
+                    .insert(name.clone(), record.revision);
+            }
             let next = VolumeRecord {
                 in_sync,
+                departed,
                 ..record.clone()
             };
             anyhow::ensure!(

@@ -10,11 +10,12 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use anyhow::Result;
-use model::volume::{Access, CopyFailure, VolumeName, VolumeRecord};
+use model::MachineId;
+use model::volume::{Access, CopyFailure, OldKind, VolumeName, VolumeRecord};
 use records::Backoff;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
-use volume_plan::{Directory, Plan, Pull, Situation, Step, Succession};
+use volume_plan::{Directory, Plan, Pull, Reason, Situation, Step, Succession};
 
 use self::peers::Peers;
 use self::pulling::Pulling;
@@ -47,6 +48,8 @@ pub(crate) struct Keeper {
     is_broken: bool,
     /// Whether the latest change of the files was [`Step::Open`].
     has_opened: bool,
+    /// Whether a process has kept appending to the directory since it was closed.
+    has_spared_writers: bool,
 }
 
 /// A step that has failed.
@@ -69,6 +72,7 @@ impl Keeper {
             failure: None,
             is_broken: false,
             has_opened: false,
+            has_spared_writers: false,
         }
     }
 
@@ -125,6 +129,9 @@ impl Keeper {
         let Plan { access, step } = self.plan(record.as_ref());
         self.failure
             .take_if(|failure| Some(&failure.step) != step.as_ref());
+        if matches!(access, Some(Access::Revoked(_))) {
+            self.volumes.fence.give_up_if_paused(&self.name);
+        }
         // plan again after a change of access, because a unit may have started just before it
         if self.volumes.set_access(
             &self.name,
@@ -222,7 +229,7 @@ impl Keeper {
         if *step == Step::Open {
             self.put_under_guard().await?;
         } else if step.ends_writing(&self.volumes.ledger.get(&self.name).custody) {
-            self.close().await?;
+            self.close(step).await?;
         }
         let (volumes, name) = (&self.volumes, &self.name);
         if matches!(step, Step::Pull(_) | Step::Pack(_)) {
@@ -245,10 +252,18 @@ impl Keeper {
             Step::Write(ref next) => {
                 let claim = history.custody.claim;
                 let event = events::of_claim(volumes, name, record, claim, self.pulling.replica());
-                return self.write(next, event).await;
+                let is_failover = claim.is_some_and(|claim| claim.reason == Reason::Failover);
+                return match record.filter(|record| is_failover && !record.lost) {
+                    Some(previous) => self.take_over(next, &previous.machine, event).await,
+                    None => self.write(next, event).await,
+                };
             }
             Step::Note(_) => None,
             Step::Install(claim) => Some(Change::Install(claim)),
+            // keep it for good: it has writes that came after the copy
+            Step::SetAside(_) if self.has_spared_writers => {
+                Some(Change::SetAside(OldKind::Replaced))
+            }
             Step::SetAside(kind) => Some(Change::SetAside(kind)),
             Step::Discard => Some(Change::Discard),
             Step::Pack(size) => Some(Change::Pack(size)),
@@ -263,6 +278,7 @@ impl Keeper {
             tracing::info!(volume = %name, ?change, "changing a volume");
             Task::Change(volume, change, history).run().await?;
             (self.is_broken, self.has_opened) = (false, *step == Step::Open);
+            self.has_spared_writers = false;
         }
         let noted = volumes.ledger.update(name, |entry| {
             entry.custody = entry.custody.after(step, record, unix_time());
@@ -290,6 +306,26 @@ impl Keeper {
             .membership()?
             .put_volume(&self.name, next, event)
             .await?;
+        self.await_record_after(next).await
+    }
+
+    /// Writes the record of a failover, unless the holder has returned.
+    async fn take_over(
+        &self,
+        next: &VolumeRecord,
+        holder: &MachineId,
+        event: Option<model::Event>,
+    ) -> Result<()> {
+        let membership = self.volumes.membership()?;
+        let written = membership.take_over_volume(&self.name, next, holder, event);
+        anyhow::ensure!(
+            written.await?,
+            "its holder is back, or its record has changed"
+        );
+        self.await_record_after(next).await
+    }
+
+    async fn await_record_after(&self, next: &VolumeRecord) -> Result<()> {
         let mut records = self.volumes.records.subscribe();
         let changed = records.wait_for(|records| {
             records

@@ -18,6 +18,9 @@
 //! | `keeper` | follows the plan for one managed volume |
 //! | `in_sync` | records which replicas keep up |
 //! | `replication` | waits for replicas, before a shutdown and after a restore |
+//! | `departure` | lets machines shut down in any order |
+//! | `other_writers` | names the processes outside of a volume's units that an operation affects |
+//! | `sender` | sends snapshots while fleetd is down |
 //! | `backup` | makes, finds, verifies, restores and deletes backups |
 //! | `check_requests` | asks for a check of the backups |
 //! | `requests` | restores, adopts and removes volumes for an operator |
@@ -29,6 +32,7 @@
 mod adopt;
 mod backup;
 mod check_requests;
+mod departure;
 mod deployments;
 mod files;
 mod images;
@@ -39,18 +43,22 @@ mod launch;
 mod ledger;
 mod machine;
 mod operation;
+mod other_writers;
 mod place;
 mod progress;
 mod protocol;
 mod replication;
 mod requests;
+mod sender;
 mod sessions;
 pub mod task;
 
 use os::time::{since_epoch, unix_time};
 
 pub use machine::{Options, Volumes};
-pub use protocol::Session;
+pub use protocol::{SESSION_PATH, Session};
+pub use sender::SnapshotSender;
+pub use volume_plan::Replication;
 
 /// The directory of fleetd's runtime files, to which `model::volume::permit_path` refers.
 const RUNTIME_DIRECTORY: &str = "/run/fleet";

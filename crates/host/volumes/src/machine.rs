@@ -22,7 +22,7 @@ use volume_plan::Demand;
 use crate::check_requests::CheckRequests;
 use crate::ledger::{Entries, Ledger};
 
-const LEDGER: &str = "/var/lib/fleet/volumes.json";
+pub(crate) const LEDGER: &str = "/var/lib/fleet/volumes.json";
 
 /// What the volumes of a machine need.
 pub struct Options {
@@ -66,6 +66,9 @@ pub struct Shared {
     /// Asks for another look at the disks.
     pub(crate) disks_changed: tokio::sync::Notify,
     pub(crate) backup_checks: CheckRequests,
+    /// For each volume, the revision of the record from which this machine has last tried to remove a
+    /// departed replica. The write may have succeeded although the watch does not show it.
+    pub(crate) readmitted_at: Mutex<BTreeMap<VolumeName, i64>>,
     locks: Mutex<BTreeMap<Lock, Arc<tokio::sync::Mutex<()>>>>,
 }
 
@@ -124,6 +127,7 @@ impl Volumes {
             is_loaded: watch::Sender::default(),
             disks_changed: tokio::sync::Notify::new(),
             backup_checks: CheckRequests::default(),
+            readmitted_at: Mutex::default(),
             locks: Mutex::default(),
         }))
     }
@@ -335,6 +339,7 @@ impl Shared {
             records: self.records.subscribe(),
             entries: self.ledger.entries.subscribe(),
             memberships: self.memberships.clone(),
+            paused: self.fence.paused(),
         }
     }
 }
@@ -349,6 +354,7 @@ pub(crate) struct Changes {
     records: watch::Receiver<VolumeRecords>,
     entries: watch::Receiver<Entries>,
     memberships: watch::Receiver<Option<Membership>>,
+    paused: watch::Receiver<BTreeSet<guard::Resource>>,
 }
 
 impl Changes {
@@ -365,6 +371,7 @@ impl Changes {
             _ = self.records.changed() => {}
             _ = self.entries.changed() => {}
             Ok(()) = self.memberships.changed() => {}
+            Ok(()) = self.paused.changed() => {}
         }
     }
 }

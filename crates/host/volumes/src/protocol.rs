@@ -9,6 +9,9 @@ use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::{Deserialize, Serialize};
 use volume_plan::Pass;
 
+/// The path of the request that opens a session.
+pub const SESSION_PATH: &str = "/fleet/v2/volumes/session";
+
 /// What a machine asks of another one.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub enum Session {
@@ -34,6 +37,8 @@ pub enum Session {
     SyncBackups,
     /// To look for the latest backup of a unit. The answer is `null` or an error, in JSON.
     FindBackup(unitfile::UnitName),
+    /// To list the processes that write to a volume outside of its units, in JSON.
+    Writers(VolumeName),
 }
 
 impl Session {
@@ -41,9 +46,7 @@ impl Session {
     pub(crate) fn request(&self) -> serde_json::Result<Builder> {
         let session = serde_json::to_string(self)?;
         let session = utf8_percent_encode(&session, NON_ALPHANUMERIC);
-        Ok(Request::post(format!(
-            "/fleet/v2/volumes/session?session={session}"
-        )))
+        Ok(Request::post(format!("{SESSION_PATH}?session={session}")))
     }
 }
 

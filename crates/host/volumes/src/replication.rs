@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use futures_util::future::join_all;
-use model::volume::{State, VolumeName, VolumeRecord, VolumeRecords};
+use model::volume::{Closing, State, VolumeName, VolumeRecord, VolumeRecords};
 use tokio::time::{Instant, sleep, timeout};
 use volume_plan::Replication;
 
@@ -55,8 +55,8 @@ impl std::fmt::Display for Replaced {
 }
 
 impl Volumes {
-    /// Gives the last writes of the replicated volumes to other machines. If the units `are_down`, the
-    /// volumes move.
+    /// Gives the last writes of the replicated volumes to other machines, unless these have left first. If
+    /// the units `are_down`, the volumes move.
     #[boxed::future]
     pub async fn hand_over(&self, are_down: bool) {
         if are_down {
@@ -75,9 +75,12 @@ impl Volumes {
                 self.while_held(&name, |record| record.transfer.is_none()),
             )
             .await;
-            timeout(LAST_WRITES_TIMEOUT, self.send_last_writes(&name))
-                .await
-                .context("the replicas are too slow")??;
+            timeout(
+                LAST_WRITES_TIMEOUT,
+                self.send_last_writes(&name, may_be_written),
+            )
+            .await
+            .context("the replicas are too slow")??;
             // report running units only now, because the snapshot above still limits the loss
             ensure!(!may_be_written, "its units are not known to have stopped");
             let _ = timeout(
@@ -89,7 +92,7 @@ impl Volumes {
         };
         tokio::select! {
             biased;
-            () = self.while_held(&name, |_| true) => {}
+            () = self.while_held(&name, |record| !self.has_no_successor(&name, record)) => {}
             result = wait => if let Err(error) = result {
                 tracing::warn!(volume = %name, %error, "leaving before a replica has the last writes");
                 self.record_unsent_writes(&name, &error).await;
@@ -111,7 +114,7 @@ impl Volumes {
     }
 
     /// Waits for as long as this machine holds a volume whose record meets a condition.
-    async fn while_held(&self, name: &VolumeName, condition: fn(&VolumeRecord) -> bool) {
+    async fn while_held(&self, name: &VolumeName, condition: impl Fn(&VolumeRecord) -> bool) {
         let has_ended = |records: &VolumeRecords| {
             !records
                 .managed(name)
@@ -120,7 +123,7 @@ impl Volumes {
         let _ = self.records.subscribe().wait_for(has_ended).await;
     }
 
-    async fn send_last_writes(&self, name: &VolumeName) -> Result<()> {
+    async fn send_last_writes(&self, name: &VolumeName, may_be_written: bool) -> Result<()> {
         let held = self
             .ledger
             .get(name)
@@ -133,15 +136,36 @@ impl Volumes {
         for report in task.run().await? {
             match report {
                 Report::Found(snapshot) => last = Some(snapshot),
-                action => {
-                    tracing::warn!(volume = %name, ?action, "processes still write to a volume")
+                Report::Writers(writers) => {
+                    self.record_other_writers(name, &writers, Closing::Image)
+                        .await;
                 }
+                _ => {}
             }
         }
-        let last = last.context("no snapshot was taken")?;
+        let last = held.at(last.context("no snapshot was taken")?.snapshot);
+        if !may_be_written {
+            self.record_last_snapshot(name, last).await;
+        }
         tracing::info!(volume = %name, "waiting until a replica has the last writes");
-        self.await_replicas(name, held.at(last.snapshot), 1, Duration::ZERO)
-            .await
+        self.await_replicas(name, last, 1, Duration::ZERO).await
+    }
+
+    /// Lets a successor know that it lacks nothing. If this fails, its failover counts as one that may
+    /// have lost writes.
+    async fn record_last_snapshot(&self, name: &VolumeName, last: State) {
+        while let Some(record) = self.held_replicated().remove(name)
+            && let Some(membership) = self.membership().ok().filter(|own| !own.is_overdue())
+        {
+            let next = VolumeRecord {
+                last_snapshot: Some(last),
+                ..record
+            };
+            match membership.put_volume(name, &next, None).await {
+                Ok(false) => sleep(POLL_INTERVAL).await,
+                Ok(true) | Err(_) => return,
+            }
+        }
     }
 
     /// How many replicas of a volume are online; 0 if its holder is down.

@@ -216,6 +216,10 @@ impl Volumes {
                 )
                 .await
             }
+            VolumeAction::Acknowledge { volume } => {
+                self.forget_lost_writes(&volume.parse()?, None).await?;
+                Ok(String::new())
+            }
             VolumeAction::Remove { volume, old } => self.remove(&volume.parse()?, old).await,
         }
     }
@@ -298,10 +302,9 @@ impl Volumes {
         let _request = self.lock([Lock::Request(name.clone())]).await;
         let volume = self.ledger.volume(name);
         if only_old {
-            return Task::Upkeep(volume, Upkeep::RemoveOld)
-                .run()
-                .await
-                .map(|_| String::new());
+            Task::Upkeep(volume, Upkeep::RemoveOld).run().await?;
+            self.forget_lost_writes(name, Some(&self.machine)).await?;
+            return Ok(String::new());
         }
         // wait for its units to go: a unit that was destroyed a moment ago may still be stopping
         let mut users = self.link.users.subscribe();
@@ -325,6 +328,30 @@ impl Volumes {
         Task::Upkeep(volume, Upkeep::Remove).run().await?;
         self.ledger.update_all(|all| drop(all.remove(name))).await?;
         Ok(String::new())
+    }
+
+    /// Records that an operator has dealt with the failovers from one earlier holder, or from all.
+    async fn forget_lost_writes(
+        &self,
+        name: &VolumeName,
+        holder: Option<&MachineId>,
+    ) -> Result<()> {
+        loop {
+            let records = self
+                .registry
+                .snapshot(&[RecordKind::Volumes])
+                .await?
+                .volumes;
+            let Some(record) = records.managed(name) else {
+                return Ok(());
+            };
+            let mut next = record.clone();
+            next.lost_writes
+                .retain(|id, _| holder.is_some_and(|holder| holder != id));
+            if next == *record || self.membership()?.put_volume(name, &next, None).await? {
+                return Ok(());
+            }
+        }
     }
 
     /// Takes a volume out of the records of a machine that is offline. Its files stay there.

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
 use axum::body::Body;
-use futures_util::{StreamExt, stream};
+use futures_util::{Stream, StreamExt, stream};
 use model::MachineId;
 use model::volume::VolumeName;
 use tokio::io::{AsyncBufReadExt, AsyncWrite, AsyncWriteExt, BufReader};
@@ -104,6 +104,9 @@ impl Volumes {
             Session::FindBackup(unit) => {
                 return Ok(serde_json::to_vec(&self.find_latest(&unit).await?)?.into());
             }
+            Session::Writers(name) => {
+                return Ok(serde_json::to_vec(&self.find_other_writers(&name).await?)?.into());
+            }
             Session::Read {
                 volume: name,
                 generation,
@@ -135,14 +138,7 @@ impl Volumes {
                 )
             }
         };
-        let mut running = task.serve().await?;
-        let to_task = running.input.take().context("no pipe")?;
-        let feeding = AbortOnDropHandle::new(tokio::spawn(pass_on(input, to_task)));
-        let chunks = stream::try_unfold((running, feeding), |(mut running, feeding)| async move {
-            let chunk = running.output.fill_buf().await?.to_vec();
-            running.output.consume(chunk.len());
-            io::Result::Ok((!chunk.is_empty()).then_some((chunk, (running, feeding))))
-        });
+        let chunks = task.exchange(input).await?;
         let is_given_up = async move {
             match held {
                 Some((mut changes, may_send)) => changes.until(|| !may_send()).await,
@@ -150,6 +146,24 @@ impl Volumes {
             }
         };
         Ok(Body::from_stream(chunks.take_until(is_given_up)))
+    }
+}
+
+impl Task {
+    /// Starts a task that serves a session. Passes `input` to it, and returns its output.
+    pub(crate) async fn exchange(
+        &self,
+        input: Body,
+    ) -> Result<impl Stream<Item = io::Result<Vec<u8>>> + use<>> {
+        let mut running = self.serve().await?;
+        let to_task = running.input.take().context("no pipe")?;
+        let feeding = AbortOnDropHandle::new(tokio::spawn(pass_on(input, to_task)));
+        let chunks = stream::try_unfold((running, feeding), |(mut running, feeding)| async move {
+            let chunk = running.output.fill_buf().await?.to_vec();
+            running.output.consume(chunk.len());
+            io::Result::Ok((!chunk.is_empty()).then_some((chunk, (running, feeding))))
+        });
+        Ok(chunks)
     }
 }
 

@@ -43,7 +43,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use model::MachineId;
-use model::volume::{OldDirectory, OldKind, Replica, State};
+use model::volume::{Closing, OldDirectory, OldKind, OtherWriter, Replica, State};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use volume_plan::{Claim, Pass, Pull, Source};
@@ -66,10 +66,14 @@ pub(crate) enum Task {
     Change(Volume, Change, Box<History>),
     /// Looks after a volume, beside these changes.
     Upkeep(Volume, Upkeep),
-    /// Ends all writing to a volume.
-    Close(Volume),
+    /// Reports the processes that write to a volume outside of these units.
+    ListWriters(Volume, Vec<unitfile::UnitName>),
+    /// Ends the writing to a volume.
+    Close(Volume, Closing),
     /// Ends the writers of a volume, and reports a snapshot with all writes of this generation.
     LastSnapshot(Volume, State),
+    /// Reports such a snapshot, and leaves the writers alone.
+    Snapshot(Volume, State),
     /// Uses a repository.
     Restic(Box<Repository>, ResticTask),
     /// Serves a session: lets a machine read this generation of a volume.
@@ -144,6 +148,8 @@ pub(crate) enum Report {
     CaughtUp,
     /// A directory is ready for a claim.
     Prepared(Source),
+    /// These processes write to a volume outside of its units.
+    Writers(Vec<OtherWriter>),
     /// The ID of a snapshot of restic.
     Stored(String),
     /// What a repository has.
@@ -194,7 +200,9 @@ impl Task {
             Task::Upkeep(volume, upkeep) => {
                 directory::carry_out_upkeep(&Place::find(&volume)?, upkeep)
             }
-            Task::Close(volume) => writing::close(&Place::find(&volume)?),
+            Task::ListWriters(volume, units) => writing::list(&Place::find(&volume)?, &units),
+            Task::Close(volume, closing) => writing::close(&Place::find(&volume)?, closing),
+            Task::Snapshot(volume, held) => send::take_last_snapshot(&volume, held),
             Task::LastSnapshot(volume, held) => {
                 writing::quiesce(&Place::find(&volume)?)?;
                 send::take_last_snapshot(&volume, held)

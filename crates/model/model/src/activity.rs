@@ -17,6 +17,10 @@ pub const CLEAN_EXIT: &str = "exited without an error, and is restarted because 
 /// The SubState of a service while `ExecStartPost=` runs.
 const START_POST: &str = "start-post";
 
+/// Why a unit is [paused](Activity::Paused).
+pub const PAUSE_REASON: &str =
+    "its machine has lost contact with the cluster, and must confirm that it still has the volume";
+
 const NEVER_ELAPSES: &str =
     "the timer will never elapse again; give it a time that recurs, or stop it";
 
@@ -31,6 +35,8 @@ pub enum Activity {
     Starting,
     /// The unit is active, and passes its health check if it has one.
     Running,
+    /// The processes of the unit stand still, because another machine could have taken its volume.
+    Paused,
     /// The unit is active, and fails its health check.
     Unhealthy,
     /// The unit has crashed or was unhealthy, and is not running again yet.
@@ -212,6 +218,9 @@ impl Observation<'_> {
 impl UnitState {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
+        if self.paused {
+            return Activity::Paused;
+        }
         if self.withdrawn {
             return Activity::Stopping;
         }
@@ -257,6 +266,9 @@ impl UnitState {
     /// Explains why a unit that has not failed does not do its work. Empty if there is nothing to
     /// explain.
     pub fn explanation(&self) -> String {
+        if self.paused {
+            return PAUSE_REASON.to_owned();
+        }
         if self.will_not_elapse {
             return NEVER_ELAPSES.to_owned();
         }
@@ -316,7 +328,7 @@ impl Activity {
     pub fn readiness(self) -> Readiness {
         match self {
             Activity::Running => Readiness::Ready,
-            Activity::Waiting | Activity::Starting => Readiness::Starting,
+            Activity::Waiting | Activity::Starting | Activity::Paused => Readiness::Starting,
             Activity::Loaded | Activity::Finished | Activity::Skipped | Activity::Stopping => {
                 Readiness::Idle
             }
@@ -364,7 +376,11 @@ impl Activity {
     pub fn is_transitional(self) -> bool {
         matches!(
             self,
-            Activity::Waiting | Activity::Starting | Activity::Restarting | Activity::Stopping
+            Activity::Waiting
+                | Activity::Starting
+                | Activity::Paused
+                | Activity::Restarting
+                | Activity::Stopping
         )
     }
 }

@@ -145,6 +145,8 @@ pub enum EvictionReason {
     NotDesired,
     /// The machine is lost.
     MachineLost,
+    /// The machine for which it has taken the unit is back, and still has the unit.
+    PredecessorReturned,
     /// The machine may no longer run the unit.
     Refused(Refusal),
 }
@@ -154,6 +156,7 @@ impl fmt::Display for EvictionReason {
         match self {
             EvictionReason::NotDesired => f.write_str("no longer desired on this machine"),
             EvictionReason::MachineLost => f.write_str("machine lost"),
+            EvictionReason::PredecessorReturned => f.write_str("its previous machine is back"),
             EvictionReason::Refused(Refusal::MoveRequested) => f.write_str("move requested"),
             EvictionReason::Refused(Refusal::FailedRepeatedly(1)) => f.write_str("unit failed"),
             EvictionReason::Refused(Refusal::FailedRepeatedly(failures)) => {

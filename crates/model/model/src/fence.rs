@@ -33,8 +33,7 @@ pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 /// short lease, it stays below two seconds: claims count whole seconds.
 const STOP_OVERHEAD: Duration = Duration::from_millis(1900);
 
-/// How long a unit with `VolumeMode=replicate` may take to stop when the lease has ended. It is killed
-/// after that: the next machine continues without its last writes in any case.
+/// How long the guard may take to pause a unit with `VolumeMode=replicate` when the lease has ended.
 pub const REPLICATED_STOP_TIME: Duration = Duration::from_secs(1);
 
 /// The longest stop timeout that is accepted, in seconds: 30 years.

@@ -116,6 +116,13 @@ pub struct Machine {
     /// stopped may start elsewhere at once.
     #[serde(default, skip_serializing_if = "is_default")]
     pub leaving: bool,
+    /// Whether its fleetd is down, and another process renews the lease. Its units keep running, but it
+    /// can start no others.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub restarting: bool,
+    /// Whether the machine has been a member before in this boot. It still runs the units that it had.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub rejoined: bool,
     /// The memory and CPU that the machine has.
     #[serde(flatten)]
     pub capacity: Resources,
@@ -195,6 +202,8 @@ impl Machine {
             hardware_id: String::new(),
             generation: 0,
             leaving: false,
+            restarting: false,
+            rejoined: false,
             capacity: Resources::default(),
             min_epoch: 0,
             protocols: Protocols::SUPPORTED,

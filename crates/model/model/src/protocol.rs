@@ -11,6 +11,7 @@
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
 //! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network; the table of the front |
+//! | 7 | 1.6.0 | replicas that have left before their holder; the writes that a failover may have lost |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 
@@ -32,7 +33,7 @@ impl Protocols {
     /// The protocols of this release.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
-        latest: SET_ASIDE,
+        latest: DEPARTED_REPLICAS,
     };
 
     /// The protocols of fleetd 1.0.0, which registers none.
@@ -161,6 +162,13 @@ pub const FRONT_TABLE: u32 = 6;
 
 /// The protocol whose servers judge every change. Earlier ones leave some guards to fleetctl.
 pub const JUDGMENT: u32 = 6;
+
+/// The protocol that has added [departed replicas](crate::volume::VolumeRecord::departed). An earlier
+/// holder would never let them count again.
+pub const DEPARTED_REPLICAS: u32 = 7;
+
+/// The protocol that has added the record of [lost writes](crate::volume::VolumeRecord::lost_writes).
+pub const LOST_WRITES: u32 = 7;
 
 impl Cluster {
     /// Returns a registered machine that does not support what `protocol` has added.

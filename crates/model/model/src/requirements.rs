@@ -185,6 +185,13 @@ impl Requirements {
         self.volumes.as_deref().filter(|it| it.mode.is_managed())
     }
 
+    /// The unit's volumes if it has `VolumeMode=replicate`.
+    pub fn replicated_volumes(&self) -> &[VolumeName] {
+        let replicated = self.managed_volumes();
+        let replicated = replicated.filter(|volumes| volumes.mode.size().is_some());
+        replicated.map_or(&[], |volumes| &volumes.names)
+    }
+
     /// The volumes whose data the unit loses sight of when it moves. A global unit never moves.
     pub fn local_volumes(&self) -> &[VolumeName] {
         match &self.volumes {

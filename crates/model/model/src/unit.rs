@@ -199,6 +199,10 @@ pub struct UnitState {
     /// (`StopDelaySec=`).
     #[serde(default, skip_serializing_if = "is_default")]
     pub withdrawn: bool,
+    /// Whether the unit's processes stand still, until the machine knows that no other machine has taken
+    /// its replicated volume.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub paused: bool,
     /// Why the agent could not carry out the assignment, in one line; empty if it could.
     #[serde(default)]
     pub problem: String,
@@ -278,6 +282,7 @@ impl UnitState {
             rejected_hash: None,
             crash: String::new(),
             withdrawn: false,
+            paused: false,
             start_failed: false,
             health: None,
             will_not_elapse: false,

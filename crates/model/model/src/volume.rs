@@ -14,6 +14,7 @@ mod records;
 mod refusal;
 mod size;
 mod ties;
+mod writers;
 
 use std::time::Duration;
 
@@ -29,6 +30,7 @@ pub use records::{
 pub use refusal::VolumeRefusal;
 pub use size::{Shortfall, shortfalls, shortfalls_of};
 pub use ties::{Tied, Ties};
+pub use writers::{Closing, OtherWriter};
 
 /// How long the directory that a move has left behind is kept.
 pub const KEEP_MOVED: Duration = Duration::from_secs(7 * 24 * 3600);

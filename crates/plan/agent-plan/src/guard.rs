@@ -1,9 +1,47 @@
 //! What the guard does with a fenced unit or a replicated volume after the machine's lease has ended.
 //!
-//! The crate `guard` observes and acts. A lease that returns changes nothing here: another machine may
-//! have taken over meanwhile, so fleetd must ask the records before it uses the unit or volume again.
+//! A replicated volume and its units are *paused*, which can be undone. Any other fenced unit is
+//! *revoked*: it must end. The crate `guard` observes and acts.
+//!
+//! A lease that returns changes nothing here. Another machine may have taken over meanwhile, so fleetd
+//! asks the records, and then confirms or revokes what is paused.
 
 use std::time::Duration;
+
+/// What the guard sees of a paused unit or volume.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Paused {
+    /// Whether fleetd has found that another machine has it.
+    pub is_revoked: bool,
+    /// Whether fleetd has found that it still belongs to this machine.
+    pub is_confirmed: bool,
+    /// Whether its processes still stand still. If they have ended, systemd may start new ones.
+    pub is_still: bool,
+}
+
+/// What becomes of a pause.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Pause {
+    /// It lasts.
+    Hold,
+    /// The processes continue.
+    Resume,
+    /// The processes are killed, and the resource is revoked.
+    Kill,
+}
+
+/// Decides whether a pause lasts.
+pub fn decide_pause(paused: Paused) -> Pause {
+    if paused.is_revoked {
+        Pause::Kill
+    } else if paused.is_confirmed {
+        Pause::Resume
+    } else if paused.is_still {
+        Pause::Hold
+    } else {
+        Pause::Kill
+    }
+}
 
 /// What the guard sees of a unit or volume that the machine may no longer use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -115,6 +115,7 @@ impl Machine {
         let unit = self.state.units.get(name)?;
         let mut state = unit.report()?;
         state.will_not_elapse = self.will_not_elapse(unit);
+        state.paused = self.state.paused.contains(name) && state.active_state().is_up();
         self.state.claims.add_problem(name, &mut state);
         // there is nothing to say about a template, unless its file cannot be written
         (!name.is_template() || !state.problem.is_empty()).then_some(state)

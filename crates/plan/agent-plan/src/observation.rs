@@ -1,6 +1,6 @@
 //! What a machine learns about its units.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -29,6 +29,8 @@ pub enum Observation {
     Reloaded,
     /// The guard stops a fenced unit or has stopped it, because the machine's lease had expired.
     LeaseExpired(UnitName),
+    /// The units whose processes the guard has paused.
+    Paused(BTreeSet<UnitName>),
     /// The claims of this machine, by their names.
     Claims(BTreeMap<UnitName, Hold>),
     /// The machine has acquired this claim, or could not.

@@ -37,6 +37,11 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
         Observation::Dependency(name, status) => drop(state.dependencies.insert(name, status)),
         Observation::Reloaded => state.has_new_units = true,
         Observation::LeaseExpired(name) => lease_expired(state, name),
+        Observation::Paused(paused) => {
+            let changed = paused.symmetric_difference(&state.paused).cloned();
+            state.changed.extend(changed);
+            state.paused = paused;
+        }
         Observation::Claims(held) => {
             state.claims.held = held;
             state.claims.update_problems(&mut state.changed);

@@ -28,6 +28,8 @@ pub(crate) struct State {
     pub(crate) site_ports: SitePorts,
     /// What the units of each managed volume may do.
     pub(crate) volumes: BTreeMap<VolumeName, Access>,
+    /// The units whose processes the guard has paused.
+    pub(crate) paused: BTreeSet<UnitName>,
     /// Whether systemd may know units that it did not know at the latest plan.
     pub(crate) has_new_units: bool,
     /// The notes that the next plan writes.

@@ -10,10 +10,12 @@
 //! | `machines` | Do the store and Flotilla's own services work on each machine? |
 //! | `units` | Has each unit what it needs, and does it answer? |
 //! | `open_ports` | Does a unit listen in public without having said so? |
+//! | `lost_writes` | Has a failover lost writes? |
 //! | `failover` | Would each unit work again after the failure of its machine? |
 
 mod failover;
 mod lists;
+mod lost_writes;
 mod machines;
 mod open_ports;
 mod probes;
@@ -50,6 +52,7 @@ pub fn problems(
     let probes = Probes::around(cluster, is_selected);
     let mut problems = machines::problems(cluster);
     problems.extend(units::unmet_needs(cluster, is_selected));
+    problems.extend(lost_writes::problems(cluster));
     problems.extend(open_ports::problems(cluster));
     problems.extend(units::down_units(cluster));
     problems.extend(units::slow_starts(cluster, now));

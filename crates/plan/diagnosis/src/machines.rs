@@ -13,6 +13,17 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
         let message = "No machine schedules units: the cluster has no leader; see \"journalctl -u fleet\", and disable_engine in fleet.conf.";
         problems.push(ProblemKind::Store.fault(message.to_owned()));
     }
+    for id in cluster
+        .machines
+        .values()
+        .filter(|machine| machine.restarting)
+        .map(|machine| &machine.id)
+    {
+        problems.push(ProblemKind::Helper.fault(format!(
+            "fleetd is down on {}: the states of its units may be out of date, and the units move if it is not back within two minutes; see \"journalctl -u fleet\" there.",
+            machine(id)
+        )));
+    }
     if let Some(earlier) = cluster.machine_without(CONDITIONS) {
         let message = format!(
             "Programs, ports and backups are not checked: {} has an earlier release.",

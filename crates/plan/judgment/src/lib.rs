@@ -10,6 +10,7 @@
 //! | `effects` | the units that would move, found by the scheduler on a copy of the records |
 //! | `disruption`, `dependencies` | the units that systemd would then stop or start |
 //! | `data` | guards: data that stays behind, is at risk, or lacks room |
+//! | `closed_volumes` | guard: processes outside of a volume's units that write to it |
 //! | `neighbors` | guards: units that the request does not name, and their volumes, names and ports |
 //! | `contained` | the everyday changes that cannot have findings, and need no copy of the records |
 //!
@@ -19,6 +20,7 @@
 //! The crate is pure: no clock, no randomness, no I/O.
 
 mod change;
+mod closed_volumes;
 mod contained;
 mod data;
 mod dependencies;
@@ -33,6 +35,7 @@ use model::Cluster;
 use scheduler::PlanContext;
 
 pub use change::{Change, Edit, Source};
+pub use closed_volumes::ClosedVolume;
 pub use contained::is_contained;
 use effects::Effects;
 
@@ -50,8 +53,20 @@ const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 11] = [
     neighbors::touched_volumes,
 ];
 
-/// Returns what all guards find in a change.
-pub fn findings(cluster: &Cluster, change: &Change, context: &PlanContext) -> Vec<Finding> {
+/// What the records show about a change.
+#[derive(Debug)]
+pub struct Judgment {
+    /// What all guards find.
+    pub findings: Vec<Finding>,
+    /// The volumes that the change closes. Only their machines know which processes that affects.
+    pub closed_volumes: Vec<ClosedVolume>,
+}
+
+/// Judges a change.
+pub fn judge(cluster: &Cluster, change: &Change, context: &PlanContext) -> Judgment {
     let effects = Effects::of(cluster, change, context);
-    GUARDS.iter().flat_map(|guard| guard(&effects)).collect()
+    Judgment {
+        findings: GUARDS.iter().flat_map(|guard| guard(&effects)).collect(),
+        closed_volumes: closed_volumes::find(&effects),
+    }
 }

@@ -3,24 +3,26 @@
 //! | line | effect |
 //! |---|---|
 //! | `settle` | the leader places the units; their machines run them, and list their directories |
+//! | `writers: EDIT, EDIT` | prints what the edits say about a log and a database that another service has open |
 //! | `CALLER: EDIT, EDIT` | prints the verdict for `plain`, `strict`, or a user limited to `staging` |
 
 #![allow(clippy::unwrap_used)]
 
 use api_types::warning::WarningPolicy;
-use model::volume::{InventoryEntry, VolumeChange};
+use model::volume::{InventoryEntry, OtherWriter, VolumeChange};
 use model::{DesiredState, RecordChange};
 use test_cluster::{TestCluster, machine_id, option, unit};
 use unitfile::UnitFile;
 
 use crate::effects::options;
-use crate::{Change, Edit, findings, is_contained};
+use crate::{Change, Edit, is_contained, judge};
 
 #[test]
 fn verdicts_match_scenarios() {
     testkit::scenario::play("tests/scenarios", || {
         let mut test = TestCluster::default();
         move |line: &str| match line.split_once(": ") {
+            Some(("writers", edits)) => writers(&test, edits),
             Some((caller, edits)) => verdict(&test, caller, edits),
             None if line == "settle" => settle(&mut test),
             None => test.line(line),
@@ -60,7 +62,10 @@ fn verdict(test: &TestCluster, caller: &str, edits: &str) -> String {
         ..WarningPolicy::default()
     };
     let reaches = |unit: &str| caller != "staging" || unit.starts_with("staging--");
-    let verdict = policy.verdict(&findings(&test.cluster, &change, &test.context), &reaches);
+    let verdict = policy.verdict(
+        &judge(&test.cluster, &change, &test.context).findings,
+        &reaches,
+    );
     if is_contained(&test.cluster, &change) {
         assert_eq!(verdict, Ok(Vec::new()), "{edits} counts as contained");
         return "done, without a plan\n".to_owned();
@@ -71,6 +76,23 @@ fn verdict(test: &TestCluster, caller: &str, edits: &str) -> String {
         }
         Err(refusal) => format!("refused: {refusal}\n"),
     }
+}
+
+fn writers(test: &TestCluster, edits: &str) -> String {
+    let writers =
+        [("nginx", true), ("sqlite3", false)].map(|(program, only_appends)| OtherWriter {
+            pid: 7,
+            program: program.to_owned(),
+            service: "host.service".to_owned(),
+            only_appends,
+        });
+    let change = Change::of(edits.split(", ").map(edit));
+    let closed = judge(&test.cluster, &change, &test.context).closed_volumes;
+    let findings = Vec::from_iter(closed.iter().flat_map(|volume| volume.findings(&writers)));
+    let warnings = WarningPolicy::default()
+        .verdict(&findings, &|_| true)
+        .unwrap();
+    String::from_iter(warnings.iter().map(|warning| format!("{warning}\n"))) + "done\n"
 }
 
 fn edit(text: &str) -> Edit {

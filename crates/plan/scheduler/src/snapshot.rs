@@ -101,9 +101,14 @@ impl Snapshot {
         departure.retention(spec.requirements.as_deref(), self.departures.now)
     }
 
-    /// Whether a machine gets only the units that no stable one may run.
+    /// Whether a machine gets only the units that no stable one may run. So does one whose fleetd is down.
     pub(crate) fn is_unstable(&self, machine: MachineKey) -> bool {
-        self.unstable_machines.contains(&self.machines[machine].id)
+        let machine = &self.machines[machine];
+        self.unstable_machines.contains(&machine.id)
+            || machine
+                .member
+                .as_ref()
+                .is_some_and(|member| member.restarting)
     }
 
     /// Units whose `MachineOf=all:` concerns a unit.

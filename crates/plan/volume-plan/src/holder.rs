@@ -157,6 +157,14 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         }
         _ => {}
     }
+    if record.last_snapshot.is_some() && (demand.has_units || !situation.is_open) {
+        // the machine is back from its shutdown, and that snapshot is about to lack writes
+        let reopened = VolumeRecord {
+            last_snapshot: None,
+            ..record.clone()
+        };
+        return Plan::new(waiting("opening it for writing"), Step::Write(reopened));
+    }
     if custody.size.is_some() && !situation.is_open {
         return Plan::new(waiting("opening it for writing"), Step::Open);
     }
@@ -180,6 +188,7 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     };
     if size.is_none() {
         next.replicas.clear();
+        next.departed.clear();
         next.in_sync = None;
     } else if let Some(replicas) = situation.replicas {
         next.replicas.clone_from(replicas);

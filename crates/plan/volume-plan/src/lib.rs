@@ -22,6 +22,7 @@
 //! | `holder`, `other` | the next step of a machine with a generation, and without one |
 //! | `retention` | which states may be deleted |
 //! | `succession`, `loss`, `in_sync` | whether a replica may take over |
+//! | `departure` | which machines do not take over, because they have shut down before the holder |
 //! | `replication` | whether a shutdown or a restore must still wait for replicas |
 //! | `adoption` | with which state an operator continues |
 //! | `replicas`, `space` | where the replicas are; what fits, and when a volume grows |
@@ -30,6 +31,7 @@
 mod adoption;
 pub mod backups;
 mod custody;
+pub mod departure;
 mod holder;
 mod in_sync;
 mod loss;
@@ -52,7 +54,7 @@ pub use retention::{expired, must_set_aside, superseded};
 pub use situation::{Copied, Demand, Directory, Situation};
 pub use space::size_to_grow_to;
 pub use step::{Pass, Plan, Pull, Step};
-pub use succession::Succession;
+pub use succession::{HolderAbsence, Succession};
 
 use model::volume::{Access, State, VolumeRecord};
 
@@ -103,6 +105,15 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
             if claim.reason != Reason::Choice {
                 next.in_sync = record.and_then(|previous| in_sync::inherit(previous, &next));
             }
+            match (claim.reason, record) {
+                (Reason::Failover, Some(previous)) if !previous.is_complete(claim.base) => {
+                    let (holder, time) = (previous.machine.clone(), situation.now.as_secs());
+                    next.lost_writes.insert(holder, time);
+                }
+                // an operator has chosen the data
+                (Reason::Choice, _) if claim.source != Source::InPlace => next.lost_writes.clear(),
+                _ => {}
+            }
             if claim.source == Source::Restored {
                 // start without replicas: none has a snapshot of the restored data, and their
                 // machines may be gone for good
@@ -136,6 +147,8 @@ impl Situation<'_> {
             next.replicas
                 .extend(record.size.map(|_| record.machine.clone()));
             next.replicas.remove(self.machine);
+            next.departed = &record.departed & &next.replicas;
+            next.lost_writes = record.lost_writes.clone();
         }
         next
     }

@@ -33,6 +33,7 @@ impl Plan {
 
 /// Something to do with a volume. [`Custody::after`] has the note that follows each.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::large_enum_variant, reason = "a plan has one step at a time")]
 pub enum Step {
     /// Write this custody to the disk.
     Note(Custody),

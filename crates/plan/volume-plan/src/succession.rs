@@ -22,6 +22,30 @@ pub enum Succession {
     HolderOffline,
 }
 
+/// What a successor knows about the holder that it is about to replace.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct HolderAbsence {
+    /// For how long the successor has seen the holder down.
+    pub duration: Duration,
+    /// Whether the holder's machine has just answered on the network.
+    pub answers: bool,
+}
+
+impl HolderAbsence {
+    /// How long a successor waits in any case. The holder's guard needs a second to close the volume. The
+    /// rest lets a holder keep its volume through a short outage. That delays no failover, because the
+    /// claims of the holder's units last for three seconds.
+    pub const MIN: Duration = Duration::from_millis(2600);
+
+    /// How long a successor waits for a holder that answers, and is probably about to register again.
+    const MAX: Duration = Duration::from_secs(15);
+
+    /// Whether the successor may take over.
+    pub fn is_final(self) -> bool {
+        self.duration >= if self.answers { Self::MAX } else { Self::MIN }
+    }
+}
+
 impl Succession {
     /// The machine whose replica this one must copy before it takes over.
     pub fn newer_replica(&self) -> Option<&MachineId> {

@@ -5,15 +5,18 @@
 pub(crate) mod header;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use api_types::warning::{
     ALLOW_HEADER, Finding, Refusal, STRICT_HEADER, Warning, WarningKind, WarningPolicy,
 };
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use judgment::{Change, Edit};
+use futures_util::future::join_all;
+use judgment::{Change, ClosedVolume, Edit};
 use records::RecordKind;
 use scheduler::PlanContext;
+use tokio::time::timeout;
 
 use self::header::HeaderWarnings;
 use crate::error::ApiError;
@@ -22,6 +25,9 @@ use crate::rules::UnitRequest;
 use crate::{Api, clock, worker};
 
 const USER_AGENT: &str = "user-agent";
+
+/// How long a machine may take to list the writers of a volume.
+const WRITERS_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What the scheduler and the guards read.
 const KINDS: &[RecordKind] = &[
@@ -83,9 +89,12 @@ impl Judge {
                 brake_percent: self.api.mirror.brake_percent,
                 ..PlanContext::default()
             };
-            findings.extend(
-                worker::judge(move || judgment::findings(&cluster, &change, &context)).await?,
-            );
+            let judged =
+                worker::judge(move || judgment::judge(&cluster, &change, &context)).await?;
+            findings.extend(judged.findings);
+            let closed = judged.closed_volumes.iter();
+            let of_writers = join_all(closed.map(|volume| self.other_writers(volume))).await;
+            findings.extend(of_writers.into_iter().flatten());
         }
         let verdict = self
             .policy
@@ -94,6 +103,19 @@ impl Judge {
             Refusal::OutOfReach(_) => self.reach.refusal(refusal),
             Refusal::Forbidden(_) | Refusal::Strict(_) => ApiError::conflict(refusal),
         })
+    }
+
+    /// Asks the holder of a volume which processes its closing would affect. If the holder does not
+    /// answer, only the event of the closing names them.
+    async fn other_writers(&self, volume: &ClosedVolume) -> Vec<Finding> {
+        let Ok(volumes) = self.api.volumes() else {
+            return Vec::new();
+        };
+        let question = volumes.other_writers(&volume.machine, &volume.name);
+        match timeout(WRITERS_TIMEOUT, question).await {
+            Ok(Ok(writers)) => volume.findings(&writers),
+            Ok(Err(_)) | Err(_) => Vec::new(),
+        }
     }
 
     /// Admits a part of a command whose client has had the warnings for the whole. Only a limit can refuse it.

@@ -37,6 +37,8 @@ pub enum Command {
     /// End fenced units after the lease. Only systemd runs this command, with the directories of their
     /// tokens and of their drop-ins.
     GuardLease(PathBuf, PathBuf),
+    /// Keep the machine's lease while fleetd restarts. Only systemd runs this command.
+    KeepLease,
     /// Keep this machine in the cluster's network. Only systemd runs this command.
     RunNetwork,
     /// Run while the routes of the front in this directory are valid. Only systemd runs this command.
@@ -143,6 +145,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                     }
                     _ => Err(UsageError::Argument(program)),
                 },
+                "keep-lease" => Ok(Command::KeepLease),
                 "run-network" => Ok(Command::RunNetwork),
                 "guard-front" => arguments
                     .next()

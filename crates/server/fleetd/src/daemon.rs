@@ -93,8 +93,8 @@ pub struct ClusterParts {
 /// What happens to this machine's units when fleetd stops.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shutdown {
-    /// They keep running, and the next fleetd takes over. The machine stays a member until its
-    /// lease expires.
+    /// They keep running, and the next fleetd takes over. The machine stays a member while its
+    /// [lease](crate::lease) lasts.
     KeepUnits,
     /// They stop and move to other machines. The machine leaves the cluster.
     HandOver,
@@ -278,6 +278,16 @@ impl Daemon {
         let _ = memberships.wait_for(Option::is_some).await;
     }
 
+    /// Returns this machine's memberships, as they come and go.
+    pub(crate) fn memberships(&self) -> MembershipReceiver {
+        self.memberships.clone()
+    }
+
+    /// Returns the agent.
+    pub fn agent(&self) -> &Arc<Agent> {
+        &self.agent
+    }
+
     /// Returns this machine's membership, while it has one.
     pub fn membership(&self) -> Option<records::Membership> {
         self.memberships.borrow().clone()
@@ -317,13 +327,11 @@ impl Daemon {
         }
         self.components.engine.stop().await;
         self.components.agent.stop().await;
-        let may_leave = match limits {
-            Some(limits) => self.hand_over_units(limits).await,
-            None => false,
+        let may_leave = match (limits, &self.volumes) {
+            (Some(limits), Some(volumes)) => self.hand_over_with_volumes(limits, volumes).await,
+            (Some(limits), None) => self.hand_over_units(limits).await,
+            (None, _) => false,
         };
-        if let Some(volumes) = self.volumes.as_ref().filter(|_| limits.is_some()) {
-            volumes.hand_over(may_leave).await;
-        }
         self.components.membership.stop().await;
         if let Some(names) = self.names.as_ref().filter(|_| limits.is_some()) {
             front::leave(names, shutdown == Shutdown::MachineShutdown).await;
@@ -337,6 +345,23 @@ impl Daemon {
             .is_err()
         {
             tracing::debug!("closing API connections whose clients do not read");
+        }
+    }
+
+    /// Like [`hand_over_units`](Self::hand_over_units), and then hands the replicated volumes over.
+    async fn hand_over_with_volumes(&self, limits: LeaveLimits, volumes: &Volumes) -> bool {
+        let hand_over = async {
+            // announce early, because the majority may be gone soon
+            let (may_leave, ()) =
+                tokio::join!(self.hand_over_units(limits), volumes.announce_departure());
+            volumes.hand_over(may_leave).await;
+            // a holder may have removed the first announcement before it knew of the shutdown
+            volumes.announce_departure().await;
+            may_leave
+        };
+        tokio::select! {
+            may_leave = hand_over => may_leave,
+            never = volumes.finish_without_lease() => match never {},
         }
     }
 

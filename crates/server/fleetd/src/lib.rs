@@ -11,6 +11,7 @@ pub mod embedded_store;
 mod external_etcd;
 mod hardware;
 mod kept_out;
+pub mod lease;
 pub mod lock;
 pub mod log;
 pub mod machine;

@@ -51,6 +51,10 @@ fn main() -> ExitCode {
             };
             return run_service(c"fleet-fence", guard::serve(files));
         }
+        Ok(args::Command::KeepLease) => {
+            log::start(0);
+            return run_service(c"fleet-lease", fleetd::lease::serve());
+        }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
         }

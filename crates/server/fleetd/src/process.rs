@@ -1,8 +1,13 @@
 //! The life of the process: starts the daemon, handles signals, and stops the daemon as systemd
 //! intends.
 
+mod restart;
+mod stop;
+
+use std::convert::Infallible;
 use std::io::Write;
 use std::path::PathBuf;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,15 +15,18 @@ use address::AddressFiles;
 use agent::Directories;
 use anyhow::Context;
 use api::Listener;
+use futures_util::FutureExt;
+use futures_util::future::maybe_done;
 use identity::MachineIdentity;
 use members::{ClusterHandle, CurrentIdentity, StoreServices, ThisMember, memory, repair_identity};
 use model::{Machine, MachineId};
 use records::Registry;
-use systemd::{Bus, DbusSystemd, OwnJob, ShutdownInhibitor, Tools};
+use systemd::{Bus, DbusSystemd, ShutdownInhibitor, Tools};
 use tokio::sync::watch;
 use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
+use self::stop::{Servers, requested_shutdown, stop, wait_for_machine_shutdown};
 use crate::config::{self, Config, LoadedConfig};
 use crate::daemon::{ClusterParts, Daemon, Parts, Shutdown, TaskGroup};
 use crate::embedded_store::{EmbeddedStore, StoreError, cluster_options, missing_copy};
@@ -49,6 +57,14 @@ pub struct Process {
     pub paths: Paths,
 }
 
+/// The way to the records, and the tasks that begin with it.
+struct Connection {
+    registry: Registry,
+    store: Option<EmbeddedStore>,
+    early_renewal: AbortOnDropHandle<()>,
+    _mesh: Option<AbortOnDropHandle<Infallible>>,
+}
+
 impl Process {
     /// Runs the daemon until a signal or a shutdown of the machine stops it.
     ///
@@ -70,16 +86,12 @@ impl Process {
             .describe_machine(&config)
             .context("unable to determine local machine ID")?;
         let machine_id = machine.id.clone();
+        machine.rejoined = !self.is_first_start();
         let (identity, store_dir) = (&self.paths.identity, &config.store_dir);
         repair_identity(identity, store_dir, &machine_id)
             .await
             .context("using the machine's identity")?;
-        let member = ThisMember::open(
-            &self.paths.identity,
-            &machine_id,
-            config.cluster_listen,
-            config.cluster_port,
-        )?;
+        let member = self.open_member(&config, &machine_id).await?;
         let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
             choose_addresses(member, &config, &mut machine, &self.facts());
@@ -111,15 +123,16 @@ impl Process {
             .as_ref()
             .filter(|_| embedded_store)
             .map(ThisMember::search_members);
-        let _mesh = mesh::follow(&self.paths.directories, &machine_id, member.as_ref()).await;
-        let store = if embedded_store {
-            tokio::select! {
-                store = self.start_store(&config, &machine, member.as_ref()) => Some(store?),
-                failed = missing_copy::explain(&config.store_dir, &listeners) => match failed? {},
-                () = found_original(member.as_ref()) => return Ok(()),
-            }
-        } else {
-            None
+        let connection = self.connect(&config, &machine, member.as_ref(), embedded_store);
+        let Connection {
+            registry,
+            store,
+            early_renewal,
+            _mesh,
+        } = tokio::select! {
+            connected = connection => connected?,
+            failed = missing_copy::explain(&config.store_dir, &listeners), if embedded_store => match failed? {},
+            () = found_original(member.as_ref()), if embedded_store => return Ok(()),
         };
         // they end with the process: services resolve names until the last one has stopped
         let dns_tasks = TaskGroup::default();
@@ -127,18 +140,27 @@ impl Process {
             .start_daemon(
                 &config,
                 machine.clone(),
-                store.as_ref(),
+                (registry.clone(), store.as_ref()),
                 member.as_ref(),
                 &dns_tasks,
                 listeners,
             )
             .await?;
-        let servers = Servers { store, member };
+        let restart =
+            self.prepare_restart(&daemon, &config, (&machine, store.is_some()), early_renewal);
+        let mut servers = Servers {
+            store,
+            member,
+            restart,
+        };
         liveness.send_replace(Some(daemon.liveness_check()));
         tokio::select! {
             () = self.handle_changes(&mut signals, &mut network, &mut config, machine, &daemon, servers.member.as_ref()) => {
                 notify::stopping();
                 let shutdown = requested_shutdown(&systemd).await;
+                if shutdown == Shutdown::KeepUnits {
+                    servers.restart.begin(servers.store.as_ref(), &registry).await;
+                }
                 stop(daemon, servers, shutdown).await?;
             }
             error = store_end(servers.store.as_ref()) => {
@@ -178,6 +200,44 @@ impl Process {
         !self.paths.directories.marks.exists()
     }
 
+    /// Joins the network, connects to the records, and renews the lease of the previous fleetd.
+    #[boxed::future]
+    async fn connect(
+        &self,
+        config: &Config,
+        machine: &Machine,
+        member: Option<&ThisMember>,
+        embedded_store: bool,
+    ) -> anyhow::Result<Connection> {
+        let mesh = mesh::follow(&self.paths.directories, &machine.id, member);
+        let mut mesh = pin!(maybe_done(mesh));
+        // after a restart the network is up already, and the lease cannot wait for systemd
+        if self.is_first_start() {
+            mesh.as_mut().await;
+        }
+        let connect = async {
+            let store = if embedded_store {
+                Some(self.start_store(config, machine, member).await?)
+            } else {
+                None
+            };
+            let registry = registry_connection::connect(config, store.as_ref()).await?;
+            anyhow::Ok((
+                self.renew_inherited_lease(&registry, machine),
+                registry,
+                store,
+            ))
+        };
+        let ((early_renewal, registry, store), ()) =
+            tokio::try_join!(connect, mesh.as_mut().map(Ok))?;
+        Ok(Connection {
+            registry,
+            store,
+            early_renewal,
+            _mesh: mesh.take_output().flatten(),
+        })
+    }
+
     /// Opens the store. With an identity, it replicates the records with the other members.
     async fn start_store(
         &self,
@@ -212,7 +272,7 @@ impl Process {
         &self,
         config: &Config,
         machine: Machine,
-        store: Option<&EmbeddedStore>,
+        (registry, store): (Registry, Option<&EmbeddedStore>),
         member: Option<&ThisMember>,
         dns_tasks: &TaskGroup,
         listeners: Vec<Listener>,
@@ -222,7 +282,6 @@ impl Process {
         } else {
             Bus::System
         };
-        let registry = registry_connection::connect(config, store).await?;
         let cluster =
             member.map(|member| cluster_parts(config, &machine.id, &registry, store, member));
         let systemd = DbusSystemd::connect(bus)
@@ -401,67 +460,5 @@ async fn store_end(store: Option<&EmbeddedStore>) -> StoreError {
     match store {
         Some(store) => store.ended().await,
         None => std::future::pending().await,
-    }
-}
-
-/// What other machines use while the daemon stops.
-struct Servers {
-    store: Option<EmbeddedStore>,
-    member: Option<ThisMember>,
-}
-
-async fn stop(daemon: Daemon, servers: Servers, shutdown: Shutdown) -> Result<(), StoreError> {
-    // the text of fleet 1.0, which operators' alerts look for
-    tracing::info!(?shutdown, "Gracefully shutting down");
-    let leaves = shutdown != Shutdown::KeepUnits;
-    let leaving_store = servers.store.as_ref().filter(|_| leaves);
-    if let Some(store) = leaving_store {
-        store.store().announce_departure();
-    }
-    let extension =
-        leaves.then(|| AbortOnDropHandle::new(tokio::spawn(notify::extend_stop_timeout())));
-    daemon.stop(shutdown).await;
-    drop(extension);
-    if let Some(store) = leaving_store {
-        store.store().hand_over_vote().await;
-    }
-    let closed = match servers.store {
-        Some(store) => store.close().await,
-        None => Ok(()),
-    };
-    if let Some(member) = servers.member {
-        member.port.stop().await;
-    }
-    closed
-}
-
-/// Decides what happens to the units: a restart of fleetd keeps them, everything else hands them
-/// over.
-async fn requested_shutdown(systemd: &DbusSystemd) -> Shutdown {
-    match systemd.own_job().await {
-        Ok(Some(OwnJob::Restart)) => Shutdown::KeepUnits,
-        Ok(Some(OwnJob::Stop | OwnJob::Shutdown) | None) => Shutdown::HandOver,
-        Err(error) => {
-            // stopping the units needs systemd as well
-            let error: &dyn std::error::Error = &error;
-            tracing::warn!(
-                error,
-                "cannot determine why fleetd stops: units keep running"
-            );
-            Shutdown::KeepUnits
-        }
-    }
-}
-
-/// Waits after the units were handed over, until systemd stops fleetd. If the process ended
-/// earlier, systemd would restart it.
-///
-/// Returns as well when the shutdown was cancelled: the restarted fleetd then joins the cluster
-/// again.
-async fn wait_for_machine_shutdown(signals: &mut Signals, inhibitor: ShutdownInhibitor) {
-    let stop_signal = async { while signals.next().await != Signal::Stop {} };
-    tokio::select! {
-        () = stop_signal => {}
-        () = inhibitor.release() => tracing::info!("shutdown of the machine was cancelled: restarting"),
     }
 }

@@ -21,29 +21,33 @@ pub async fn connect(
     config: &Config,
     store: Option<&EmbeddedStore>,
 ) -> Result<Registry, records::Error> {
-    let request_timeout = match config.etcd_request_timeout {
-        Duration::ZERO => NO_LIMIT,
-        timeout => timeout,
-    };
+    let options = etcd_options(config);
     let Some(store) = store else {
-        let options = Options {
-            endpoints: config.etcd_servers.clone(),
-            username: config.etcd_username.clone(),
-            password: config.etcd_password.clone(),
-            ca_file: config.etcd_cafile.clone(),
-            cert_file: config.etcd_certfile.clone(),
-            key_file: config.etcd_keyfile.clone(),
-            request_timeout,
-        };
         return Registry::connect(&options, &config.etcd_key_prefix).await;
     };
     let channel = Channel::Custom(store.store().service());
     let registry = Registry::from_channel(
         channel,
         &config.etcd_key_prefix,
-        request_timeout.max(MIN_STORE_TIMEOUT),
+        options.request_timeout.max(MIN_STORE_TIMEOUT),
     )
     .await?;
     registry.observe_revision(store.initial_revision(), 0);
     Ok(registry)
+}
+
+/// Returns how to reach an external etcd.
+pub(crate) fn etcd_options(config: &Config) -> Options {
+    Options {
+        endpoints: config.etcd_servers.clone(),
+        username: config.etcd_username.clone(),
+        password: config.etcd_password.clone(),
+        ca_file: config.etcd_cafile.clone(),
+        cert_file: config.etcd_certfile.clone(),
+        key_file: config.etcd_keyfile.clone(),
+        request_timeout: match config.etcd_request_timeout {
+            Duration::ZERO => NO_LIMIT,
+            timeout => timeout,
+        },
+    }
 }

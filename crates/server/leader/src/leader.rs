@@ -119,6 +119,9 @@ impl Leader<'_> {
                 continue;
             }
             self.check_unresponsive().await;
+            if self.recall_units().await? {
+                continue;
+            }
             let plan = self.plan();
             self.commit(&plan).await?;
             self.condition_recorder
@@ -234,6 +237,22 @@ impl Leader<'_> {
         if is_needed {
             self.unresponsive = self.lease_monitor.unresponsive(self.mirror.leases()).await;
         }
+    }
+
+    /// Gives units back to machines that have returned. Returns whether there were any.
+    async fn recall_units(&mut self) -> Result<bool, EndReason> {
+        let plan = Plan {
+            changes: scheduler::recall(self.mirror.cluster(), &self.plan_context()),
+            ..Plan::default()
+        };
+        if plan.changes.is_empty() {
+            return Ok(false);
+        }
+        // the planner has not seen these changes yet
+        let unplanned = std::mem::take(&mut self.changes);
+        self.commit(&plan).await?;
+        self.changes.merge(unplanned);
+        Ok(true)
     }
 
     fn plan_context(&self) -> PlanContext {

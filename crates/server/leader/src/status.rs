@@ -132,7 +132,7 @@ impl ReconcileFailures {
             return;
         };
         match reason {
-            EvictionReason::NotDesired => {}
+            EvictionReason::NotDesired | EvictionReason::PredecessorReturned => {}
             EvictionReason::MachineLost => self.machine_lost += 1,
             EvictionReason::Refused(_) => self.machine_refused += 1,
         }

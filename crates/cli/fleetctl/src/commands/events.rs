@@ -59,9 +59,10 @@ machine-returned, machine-forgotten, machine-unstable, machine-stable, mass-fail
 mass-failure-over, drained, returning, reboot-started, reboot-finished, reboot-failed,
 leader-elected, rollout-started, rollout-finished, rollout-failed, rollout-restored,
 deployment-started, deployment-paused, deployment-finished, deployment-failed, started, exited,
-stopped, restarted, unhealthy, ready, skipped, failed, pending, address-added, address-lost,
-data-left-behind, volume-changed, volume-copy-failed, backed-up, backup-failed, adopted,
-machine-fenced, fence-failed, requested, cordoned, draining, uncordoned, ca-replacing, ca-replaced
+stopped, restarted, unhealthy, ready, paused, resumed, skipped, failed, pending, address-added,
+address-lost, data-left-behind, volume-changed, volume-copy-failed, other-writers, backed-up,
+backup-failed, adopted, machine-fenced, fence-failed, requested, cordoned, draining, uncordoned,
+ca-replacing, ca-replaced
 Dates: 2026-11-28, '2026-11-28 10:00', 2026-11-28T10:00:00Z (UTC by default)
 
 Examples:

@@ -1,5 +1,6 @@
 //! `fleetctl volume ...`: lists, backs up, restores and removes the data of units.
 
+mod acknowledge;
 mod adopt;
 mod backups;
 mod list;
@@ -33,6 +34,7 @@ enum VolumeCommand {
     Verify(backups::Verify),
     Restore(restore::Options),
     Adopt(adopt::Options),
+    Acknowledge(acknowledge::Options),
     Remove(remove::Options),
     RemoveBackups(backups::Remove),
     Target(target::Options),
@@ -62,6 +64,7 @@ pub(crate) async fn run(
         Some(VolumeCommand::Verify(options)) => backups::verify(client, options).await,
         Some(VolumeCommand::RemoveBackups(options)) => backups::remove(client, options).await,
         Some(VolumeCommand::Adopt(options)) => adopt::run(client, options).await,
+        Some(VolumeCommand::Acknowledge(options)) => acknowledge::run(client, options).await,
         Some(VolumeCommand::Remove(options)) => remove::run(client, options).await,
         Some(VolumeCommand::Target(options)) => target::run(client, global, options).await,
     }

@@ -49,8 +49,14 @@ impl Driver {
         plan.is_final
     }
 
-    /// Tells the planner which fenced units the guard has taken.
+    /// Tells the planner which fenced units the guard has paused or taken.
     fn observe_fence(&mut self) {
+        let paused = self.paused.borrow_and_update().clone();
+        let units = paused.into_iter().filter_map(|resource| match resource {
+            guard::Resource::Unit(name) => Some(name),
+            guard::Resource::Volume(_) => None,
+        });
+        self.observe(Observation::Paused(units.collect()));
         let fenced = self
             .machine
             .versions()

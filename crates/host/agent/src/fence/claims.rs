@@ -2,6 +2,7 @@
 
 use agent_plan::{Claim, Failure, Subject, Wait};
 use guard::Resource;
+use model::activity::PAUSE_REASON;
 use model::{Assignment, Requirements};
 use unitfile::UnitName;
 
@@ -19,6 +20,9 @@ impl Fence {
         let (name, Subject::Unit(version)) = (&claim.name, &claim.subject) else {
             return Err(Failure::permanent("only a unit can be fenced"));
         };
+        if self.guard.is_paused(&Resource::Unit(name.clone())) {
+            return Err(Failure::transient(PAUSE_REASON));
+        }
         let _change = self.change.lock().await;
         let (tenure, has_token) = (self.claims.tenure()?, self.files.has_token(name));
         let (is_in_use, resource) = (is_running && has_token, Resource::Unit(name.clone()));
@@ -38,7 +42,7 @@ impl Fence {
             {
                 // let the guard stop the unit, because restored records give the claim to another
                 // machine; the planner will order a stop as well
-                let _ = self.guard.revoke(&resource, self.systemd.uptime());
+                self.revoke(&resource);
             }
             new_token = Some(written?);
             if !has_token && !self.guard.is_reserved(&resource, self.systemd.uptime()) {
@@ -63,10 +67,7 @@ impl Fence {
 
     /// Fails if the guard has closed the replicated volume of a unit. Its keeper may not have noticed yet.
     fn require_open_volume(&self, requirements: &Requirements) -> Result<(), Failure> {
-        let replicated = requirements
-            .managed_volumes()
-            .filter(|volumes| volumes.mode.size().is_some());
-        let mut names = replicated.into_iter().flat_map(|volumes| &volumes.names);
+        let mut names = requirements.replicated_volumes().iter();
         match names.find(|name| !self.guards_volume(name)) {
             Some(name) => {
                 Err(Wait::Volume(name.clone(), "opening it for writing".to_owned()).into())

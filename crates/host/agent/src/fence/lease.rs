@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
+use super::pauses::follow_pauses;
 use super::{Fence, FenceState};
 use crate::failure::systemd_failure;
 
@@ -26,6 +27,7 @@ impl Fence {
         let mut tasks = JoinSet::new();
         tasks.spawn(publish_renewals(Arc::downgrade(self), memberships));
         tasks.spawn(keep_guard_running(Arc::downgrade(self)));
+        tasks.spawn(follow_pauses(Arc::downgrade(self)));
         self.state.lock().tasks = tasks;
     }
 
@@ -33,9 +35,12 @@ impl Fence {
     pub fn end_lease(&self) {
         let (mut state, now) = (self.state.lock(), self.systemd.uptime());
         state.has_left = true;
-        if self.needs_guard(&mut state)
-            && let Err(error) = self.guard.renew_lease(now, now)
-        {
+        if !self.needs_guard(&mut state) {
+            return;
+        }
+        // do not leave it to the end of the lease, which would pause the writers for good
+        state.resources.iter().for_each(|open| self.revoke(open));
+        if let Err(error) = self.guard.renew_lease(now, now) {
             tracing::warn!(%error, "cannot tell the guard that the lease ends");
         }
     }
@@ -60,6 +65,26 @@ impl Fence {
         write()?;
         self.state.lock().resources.insert(resource);
         self.start_guard().await
+    }
+
+    /// Makes the guard end a resource.
+    pub(super) fn revoke(&self, resource: &Resource) {
+        if let Err(error) = self.guard.revoke(resource, self.systemd.uptime()) {
+            tracing::warn!(%resource, %error, "cannot tell the guard to end a resource");
+        }
+    }
+
+    /// Lets a paused resource continue. The records must have given it to this machine during
+    /// `membership`.
+    pub(super) fn confirm(
+        &self,
+        resource: &Resource,
+        membership: &Membership,
+    ) -> Result<(), Failure> {
+        self.publish(&self.state.lock())?;
+        let until = self.systemd.uptime() + time_left(membership)?;
+        let confirmed = self.guard.confirm(resource, until);
+        confirmed.map_err(|error| self.write_failure(&error))
     }
 
     fn note_ended(&self, state: &mut FenceState) {
@@ -148,7 +173,7 @@ impl Fence {
     }
 }
 
-fn time_left(membership: &Membership) -> Result<Duration, Failure> {
+pub(super) fn time_left(membership: &Membership) -> Result<Duration, Failure> {
     let end = *membership.renewals().borrow() + membership.ttl;
     let left = end
         .checked_duration_since(Instant::now())

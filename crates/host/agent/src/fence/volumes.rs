@@ -10,8 +10,8 @@ use records::Membership;
 use super::Fence;
 
 impl Fence {
-    /// Lets the guard close the subvolume `directory` when the lease ends. The records must have named
-    /// this machine as the holder during `membership`.
+    /// Lets the guard watch over the subvolume `directory`, and ends its pause. The records must have
+    /// named this machine as the holder during `membership`.
     ///
     /// # Errors
     /// The lease has ended, or the guard does not run.
@@ -22,23 +22,43 @@ impl Fence {
         directory: &Path,
         membership: &Membership,
     ) -> io::Result<()> {
+        let volume = Resource::volume(name);
         let write = || {
+            if self.guard.is_paused(&volume) {
+                return self.confirm(&volume, membership);
+            }
             self.guard
                 .grant_volume(name, directory)
                 .map_err(|error| self.write_failure(&error))
         };
-        let granted = self.grant(Resource::volume(name), membership, write).await;
+        let granted = self.grant(volume.clone(), membership, write).await;
         granted.map_err(|failure| io::Error::other(failure.problem))
     }
 
-    /// Whether the lease has lasted since [`guard_volume`](Self::guard_volume).
+    /// Whether a volume is under the guard, and not paused.
     pub fn guards_volume(&self, name: &VolumeName) -> bool {
-        self.guard.is_granted(&Resource::volume(name))
+        self.is_open(&Resource::volume(name))
+    }
+
+    /// Whether the guard has paused the writers of a volume.
+    pub fn is_volume_paused(&self, name: &VolumeName) -> bool {
+        self.guard.is_paused(&Resource::volume(name))
+    }
+
+    /// Lets the guard kill the writers of a volume if they are paused. Returns whether they are.
+    pub fn give_up_if_paused(&self, name: &VolumeName) -> bool {
+        let is_paused = self.is_volume_paused(name);
+        if is_paused {
+            self.revoke(&Resource::volume(name));
+        }
+        is_paused
     }
 
     /// Ends the guard's watch over a volume that the machine no longer has open.
     pub fn forget_volume(&self, name: &VolumeName) {
-        if let Err(error) = self.guard.remove_grant(&Resource::volume(name)) {
+        if !self.give_up_if_paused(name)
+            && let Err(error) = self.guard.remove_grant(&Resource::volume(name))
+        {
             tracing::warn!(volume = %name, %error, "cannot tell the guard that a volume has left");
         }
     }

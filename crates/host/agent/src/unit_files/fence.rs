@@ -6,7 +6,8 @@
 
 use std::fs;
 
-use guard::{DROP_IN_NAME, GuardFiles, Resource, SERVICE, TOKEN_NAME, UNIT_FILE};
+use guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME, UNIT_FILE};
+use model::UnitSpec;
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use quadlet::Quadlet;
 use unitfile::{UnitFile, UnitName};
@@ -142,12 +143,55 @@ impl UnitFiles {
             format!("ExecStartPre=-podman {arguments} rm --force --ignore --time=0 {name}\n")
         });
         let cleanup = cleanup.unwrap_or_default();
+        let requirements = UnitSpec::new(name, file).requirements;
+        // without its volumes in the drop-in, the guard stops a unit instead of pausing it
+        let volumes = requirements
+            .replicated_volumes()
+            .iter()
+            .filter(|_| !uses_container_engine(file));
+        let volumes =
+            String::from_iter(volumes.map(|name| format!("Volume={}\n", name.file_name())));
         format!(
             "# written by fleetd because of Fence=yes: stops the unit when the machine's lease ends\n\
-             [Unit]\nWants={SERVICE}\nAfter={SERVICE}\n\
+             [Unit]\nWants={SERVICE}\nAfter={SERVICE} {LEASE_SERVICE}\n\
              [Service]\nEnvironmentFile={token}\nTimeoutStopSec={timeout}\n\
              TimeoutStopFailureMode=terminate\nKillMode={kill_mode}\nSendSIGKILL=yes\nFinalKillSignal=SIGKILL\n\
-             {cleanup}[X-Fleet-Fence]\nStopSec={total}\n"
+             {cleanup}[X-Fleet-Fence]\nStopSec={total}\n{volumes}"
         )
+    }
+}
+
+/// Whether a unit starts or stops a container that is outside of its control group, where the freezer
+/// cannot hold it. The container of a Quadlet is inside.
+fn uses_container_engine(file: &UnitFile) -> bool {
+    let commands = ["ExecStart", "ExecStop"]
+        .into_iter()
+        .flat_map(|option| file.values("Service", option));
+    let mut words = commands.flat_map(|command| command.split([' ', '\t', '\'', '"', ';', '&']));
+    let is_engine = |word: &str| {
+        let program = word
+            .rsplit(['/', '+', '!', '@', ':'])
+            .next()
+            .unwrap_or_default();
+        let program = program.trim_start_matches('-').trim_end_matches("-compose");
+        ["docker", "podman", "nerdctl"].contains(&program)
+    };
+    model::quadlet::QuadletName::of(file).is_none() && words.any(is_engine)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{UnitFile, uses_container_engine};
+
+    #[test]
+    fn a_container_engine_is_found_in_commands_and_scripts() {
+        let uses = |line: &str| {
+            let file = UnitFile::parse(format!("[Service]\n{line}\n").as_bytes());
+            file.is_ok_and(|file| uses_container_engine(&file))
+        };
+        assert!(uses("ExecStart=/usr/bin/docker run redis"));
+        assert!(uses("ExecStart=sh -c 'exec docker-compose up'"));
+        assert!(uses("ExecStop=-podman stop db"));
+        assert!(!uses("ExecStart=/usr/bin/docker-registry serve"));
     }
 }

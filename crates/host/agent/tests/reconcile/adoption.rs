@@ -44,6 +44,7 @@ async fn new_agent_adopts_units_and_changes_nothing() {
         problem: String::new(),
         crash: String::new(),
         withdrawn: false,
+        paused: false,
         start_failed: false,
         health: None,
         will_not_elapse: false,

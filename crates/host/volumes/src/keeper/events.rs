@@ -31,6 +31,9 @@ pub(super) fn of_claim(
         .filter(|holder| **holder != volumes.machine);
     let reason = match (claim?.source, claim?.reason, previous) {
         (_, Reason::Copy, Some(previous)) => format!("{HAS_MOVED} {}", previous.short()),
+        (_, Reason::Failover, _) if record?.is_complete(claim?.base) => {
+            "continues with its replica, which has all writes".to_owned()
+        }
         (Source::Replica { .. }, Reason::Failover | Reason::Choice, _) => {
             let lease = volumes.membership().ok()?.ttl;
             let age = replica.map(|replica| {
@@ -65,4 +68,8 @@ pub(crate) fn of_failure(volumes: &Volumes, name: &VolumeName, problem: &str) ->
         name,
         &format!("cannot be copied: {problem}"),
     )
+}
+
+pub(crate) fn of_other_writers(volumes: &Volumes, name: &VolumeName, reason: String) -> Event {
+    event(EventKind::OtherWriters, volumes, name, "").with_reason(reason)
 }

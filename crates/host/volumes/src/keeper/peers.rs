@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::fence::REPLICATED_STOP_TIME;
 use model::volume::{Ties, VolumeMode, VolumeName, VolumeRecord};
 use model::{Cluster, MachineId};
 use records::RecordKind;
 use tokio::time::Instant;
 use volume_plan::space::wanted_size;
-use volume_plan::{ReplicaNeeds, Succession, size_to_grow_to};
+use volume_plan::{HolderAbsence, ReplicaNeeds, Succession, size_to_grow_to};
 
 use crate::{Volumes, unix_time};
 
@@ -25,9 +24,8 @@ const SEARCH_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a replica may be absent or failing before another machine takes its place. A reboot is shorter.
 const PATIENCE: Duration = Duration::from_secs(120);
 
-/// The guard of a lost holder has closed the volume after this time. Its units wait longer for their
-/// claims, but other processes need no claim.
-const CLOSING_TIME: Duration = REPLICATED_STOP_TIME.saturating_add(Duration::from_millis(400));
+/// How long the machine of a lost holder may take to answer before a failover.
+const ANSWER_TIMEOUT: Duration = Duration::from_millis(150);
 
 #[derive(Default)]
 pub(super) struct Peers {
@@ -131,7 +129,10 @@ impl Peers {
         } else {
             INTERVAL
         };
-        self.next_look = Some(Instant::now() + interval);
+        let (now, earliest_failover) = (Instant::now(), self.down_since);
+        let earliest_failover = earliest_failover.map(|(_, since)| since + HolderAbsence::MIN);
+        let times = earliest_failover.filter(|time| *time > now).into_iter();
+        self.next_look = times.chain([now + interval]).min();
         is_down.unwrap_or_else(|error| {
             tracing::debug!(%error, "cannot read the machines of a volume");
             None
@@ -162,7 +163,7 @@ impl Peers {
             return Ok(None);
         }
         self.findings.succession = Succession::judge(&cluster, name, machine, mode, unix_time());
-        self.wait_for_guard_of_holder(record.generation);
+        self.wait_for_holder(volumes, record).await;
         match question {
             Question::Succession => {}
             Question::ValidDirectory => {
@@ -180,15 +181,31 @@ impl Peers {
         Ok(Some(self.findings.succession != Succession::HolderOnline))
     }
 
-    fn wait_for_guard_of_holder(&mut self, generation: u64) {
-        let succession = &mut self.findings.succession;
+    /// Postpones a failover until the holder's absence is final.
+    async fn wait_for_holder(&mut self, volumes: &Volumes, record: &VolumeRecord) {
+        let (succession, generation) = (&mut self.findings.succession, record.generation);
         if *succession == Succession::HolderOnline {
             self.down_since = None;
             return;
         }
         self.down_since.take_if(|(known, _)| *known != generation);
         let (_, since) = self.down_since.get_or_insert((generation, Instant::now()));
-        if matches!(succession, Succession::Successor(_)) && since.elapsed() < CLOSING_TIME {
+        if !matches!(succession, Succession::Successor(_)) {
+            return;
+        }
+        let mut absence = HolderAbsence {
+            duration: since.elapsed(),
+            answers: false,
+        };
+        let may_return = !record.lost && record.last_snapshot.is_none();
+        if let Some(cluster) = volumes
+            .cluster
+            .as_ref()
+            .filter(|_| may_return && absence.is_final())
+        {
+            absence.answers = cluster.answers(&record.machine, ANSWER_TIMEOUT).await;
+        }
+        if !absence.is_final() {
             *succession = Succession::Unknown;
         }
     }

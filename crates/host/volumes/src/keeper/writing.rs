@@ -1,12 +1,20 @@
 //! Opens a volume for writing, and closes it.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use volume_plan::Stamp;
+use model::volume::{Closing, OtherWriter};
+use tokio::time::{sleep, timeout};
+use volume_plan::{Stamp, Step};
 
 use super::Keeper;
 use crate::images;
 use crate::machine::Shared;
 use crate::task::{Report, Task};
+
+/// How long the guard may take to end the pause of a volume, and the time between two looks.
+const RESUME_TIMEOUT: Duration = Duration::from_secs(2);
+const RESUME_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Keeper {
     /// See [`Situation::is_open`](volume_plan::Situation::is_open). The permit is removed before a
@@ -32,20 +40,37 @@ impl Keeper {
             "another machine has taken it"
         );
         let directory = images::root(name).join(images::LIVE);
-        Ok(volumes
-            .fence
-            .guard_volume(name, &directory, &membership)
-            .await?)
+        let fence = &volumes.fence;
+        fence.guard_volume(name, &directory, &membership).await?;
+        let resumed = async {
+            while fence.is_volume_paused(name) {
+                sleep(RESUME_INTERVAL).await;
+            }
+        };
+        // continue in any case: the guard may need the space that the rest of the step frees
+        let _ = timeout(RESUME_TIMEOUT, resumed).await;
+        Ok(())
     }
 
-    /// Ends all that still writes to the directory after its units have stopped.
-    pub(super) async fn close(&mut self) -> Result<()> {
+    /// Deals with all that still writes to the directory after its units have stopped.
+    pub(super) async fn close(&mut self, step: &Step) -> Result<()> {
         self.has_opened = false;
         let (volumes, name) = (&self.volumes, &self.name);
         volumes.fence.end_commands_in(name).await;
-        let mut task = Task::Close(volumes.ledger.volume(name)).start().await?;
-        while let Some(Report::Progress(action)) = task.next_report().await? {
-            tracing::warn!(volume = %name, action, "processes outside of its units write to a volume");
+        let closing = match (step, volumes.ledger.get(name).custody.size) {
+            (Step::Pack(_), _) | (_, Some(_)) => Closing::Image,
+            (_, None) => Closing::Directory,
+        };
+        let mut task = Task::Close(volumes.ledger.volume(name), closing)
+            .start()
+            .await?;
+        while let Some(Report::Writers(mut writers)) = task.next_report().await? {
+            let is_spared = |writer: &OtherWriter| writer.is_spared(closing);
+            let has_spared = writers.iter().any(is_spared);
+            // name each of them once, although a move closes the directory twice
+            writers.retain(|writer| !(self.has_spared_writers && is_spared(writer)));
+            self.has_spared_writers |= has_spared;
+            volumes.record_other_writers(name, &writers, closing).await;
         }
         volumes.fence.forget_volume(name);
         Ok(())

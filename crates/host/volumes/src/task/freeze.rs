@@ -1,19 +1,17 @@
 //! Freezes the processes of units while their files are read.
 //!
-//! It uses the freezer of control groups itself: `systemctl freeze` refuses a job that is running. podman
-//! pauses containers, so that it skips their checks. systemd runs `fleetd volume thaw` however the task ends.
+//! podman pauses containers, so that it skips their checks. systemd runs `fleetd volume thaw` however the task ends.
 
 use std::fs;
-use std::io::IoSlice;
-use std::os::fd::AsRawFd;
-use std::os::unix::net::UnixDatagram;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use guard::freezer::{
+    WATCHDOG_PROPERTIES, feed_watchdog, has_running_process, set_frozen, watched_process,
+};
 use model::volume::frozen_path;
-use nix::sys::socket::{ControlMessage, MsgFlags, UnixAddr, UnixCredentials, sendmsg};
 use os::program::BlockingProcess;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
@@ -48,19 +46,12 @@ impl Frozen {
         let (marks, mut watched) = (Vec::from_iter(writers.iter().map(mark)), Vec::new());
         let (mut groups, mut containers) = (Vec::new(), Vec::new());
         for writer in writers {
-            let properties = "--property=ControlGroup,MainPID,WatchdogUSec";
-            let shown = run!("systemctl", "show", properties, "--", writer.unit.as_str())?;
-            let value = |name: &str| {
-                shown
-                    .lines()
-                    .find_map(|line| line.strip_prefix(name))
-                    .unwrap_or_default()
-            };
-            groups
-                .extend(Some(value("ControlGroup=").to_owned()).filter(|group| !group.is_empty()));
-            if !["0", "infinity"].contains(&value("WatchdogUSec=")) {
-                watched.extend(value("MainPID=").parse::<i32>().ok().filter(|pid| *pid > 0));
-            }
+            let (unit, group) = (writer.unit.as_str(), "--property=ControlGroup");
+            let shown = run!("systemctl", "show", group, WATCHDOG_PROPERTIES, "--", unit)?;
+            let mut lines = shown.lines();
+            let group = lines.find_map(|line| line.strip_prefix("ControlGroup="));
+            groups.extend(group.filter(|group| !group.is_empty()).map(str::to_owned));
+            watched.extend(watched_process(&shown));
             if writer.is_container {
                 containers.extend(running_containers(&writer.unit)?);
             }
@@ -83,10 +74,8 @@ impl Frozen {
             run!("podman", "pause", container)?;
         }
         for group in groups.iter().map(Path::new).filter(|group| group.exists()) {
-            fs::write(group.join("cgroup.freeze"), "1").context("cannot freeze the unit")?;
-            while fs::read_to_string(group.join("cgroup.events"))
-                .is_ok_and(|events| events.contains("frozen 0"))
-            {
+            set_frozen(group, true).context("cannot freeze the unit")?;
+            while has_running_process(group) {
                 frozen.pause()?;
             }
         }
@@ -142,31 +131,6 @@ fn running_containers(unit: &UnitName) -> Result<Vec<String>> {
     Ok(ids.lines().map(str::to_owned).collect())
 }
 
-/// Sends `WATCHDOG=1` in the name of a process.
-fn feed_watchdog(pid: i32) -> Result<()> {
-    let sender = UnixCredentials::from(nix::libc::ucred {
-        pid,
-        uid: 0,
-        gid: 0,
-    });
-    let (socket, systemd) = (
-        UnixDatagram::unbound()?,
-        UnixAddr::new("/run/systemd/notify")?,
-    );
-    let (message, control) = (
-        [IoSlice::new(b"WATCHDOG=1")],
-        [ControlMessage::ScmCredentials(&sender)],
-    );
-    sendmsg(
-        socket.as_raw_fd(),
-        &message,
-        &control,
-        MsgFlags::MSG_DONTWAIT,
-        Some(&systemd),
-    )?;
-    Ok(())
-}
-
 /// The file with the control groups and containers that this task has frozen.
 fn list_path() -> Result<PathBuf> {
     let task = std::env::var("INVOCATION_ID").context("INVOCATION_ID")?;
@@ -182,7 +146,7 @@ pub(super) fn thaw() -> Result<()> {
     // ignore failures: the control group or container is gone if its unit was killed meanwhile
     for line in frozen.lines() {
         if line.starts_with('/') {
-            let _ = fs::write(Path::new(line).join("cgroup.freeze"), "0");
+            let _ = set_frozen(Path::new(line), false);
         } else {
             let _ = run!("podman", "unpause", line);
         }

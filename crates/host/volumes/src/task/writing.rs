@@ -1,15 +1,21 @@
 //! Opens the directory of a volume for writing, and closes it in a planned change. When the lease ends,
-//! the [`guard`] closes it.
+//! the [`guard`] pauses its writers.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use model::volume::{Closing, OtherWriter};
 use nix::sys::signal::Signal;
+use nix::unistd::Pid;
+use unitfile::UnitName;
 
 use super::command::run;
 use super::pool::{LIVE, Pool};
 use super::{Report, report};
 use crate::place::Place;
+
+/// How long a process, such as a copy, may take to finish before it gets a signal.
+const FINISH_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long processes may take to end after each signal.
 const SIGNAL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -32,9 +38,30 @@ pub(super) fn open(place: &Place) -> Result<()> {
     Ok(())
 }
 
-/// Ends the processes that write to a volume, and makes a replicated one read-only.
-pub(super) fn close(place: &Place) -> Result<()> {
-    end_writers(place, Signal::SIGTERM)?;
+/// Reports the processes that would write to a volume after its `units` have stopped.
+pub(super) fn list(place: &Place, units: &[UnitName]) -> Result<()> {
+    let is_excluded = |service: &str| {
+        // a container outside of its unit's control group probably ends with the unit
+        let prefixes = [
+            "fleet-exec-",
+            "fleet-health-",
+            "fleet-volume-",
+            "docker",
+            "libpod-",
+        ];
+        prefixes.iter().any(|prefix| service.starts_with(prefix))
+            || units.iter().any(|unit| unit.as_str() == service)
+    };
+    report(&Report::Writers(guard::other_writers(
+        &place.directory,
+        is_excluded,
+    )))
+}
+
+/// Ends the processes that write to a volume unless they can be spared, and makes a replicated volume
+/// read-only.
+pub(super) fn close(place: &Place, closing: Closing) -> Result<()> {
+    ask_writers_to_end(place, closing)?;
     if place.has_subvolume() && Pool::exists(&place.name) {
         // ignore a failure: a volume whose image is full or has failed must still be able to move
         // away
@@ -49,37 +76,53 @@ pub(super) fn close(place: &Place) -> Result<()> {
         );
     }
     ensure!(
-        end_writers(place, Signal::SIGKILL)?,
-        "processes keep writing to it; the log of fleetd names them"
+        end_writers(place, closing, Signal::SIGKILL),
+        "processes keep writing to it; \"fleetctl events\" names them"
     );
     Ok(())
 }
 
 /// Ends the processes that write to a volume. It stays open, because the machine may return to it.
 pub(super) fn quiesce(place: &Place) -> Result<()> {
-    if !end_writers(place, Signal::SIGTERM)? {
-        end_writers(place, Signal::SIGKILL)?;
+    if !ask_writers_to_end(place, Closing::Image)? {
+        end_writers(place, Closing::Image, Signal::SIGKILL);
     }
     Ok(())
 }
 
-/// Sends `signal` to the writers of a volume, and waits for them. Returns whether all have ended.
-fn end_writers(place: &Place, signal: Signal) -> Result<bool> {
-    let writers =
-        Vec::from_iter(guard::writers(&place.directory).filter_map(|pid| guard::send(signal, pid)));
-    let since = Instant::now();
+/// Gives the writers a moment to finish their work, reports the rest, and sends them SIGTERM. Returns
+/// whether all have ended that must.
+fn ask_writers_to_end(place: &Place, closing: Closing) -> Result<bool> {
+    let writers = await_writers(place, closing, FINISH_TIMEOUT);
     if writers.is_empty() {
         return Ok(true);
     }
-    report(&Report::Progress(format!(
-        "sent {signal} to {}",
-        writers.join(", ")
-    )))?;
-    while guard::writers(&place.directory).next().is_some() {
-        if since.elapsed() > SIGNAL_TIMEOUT {
-            return Ok(false);
+    report(&Report::Writers(writers))?;
+    Ok(end_writers(place, closing, Signal::SIGTERM))
+}
+
+/// Sends `signal` to the writers that must end, and waits for them. Returns whether all have ended.
+fn end_writers(place: &Place, closing: Closing, signal: Signal) -> bool {
+    let mut writers = await_writers(place, closing, Duration::ZERO);
+    writers.retain(|writer| !writer.is_spared(closing));
+    for writer in &writers {
+        guard::send(signal, Pid::from_raw(writer.pid));
+    }
+    let is_spared = |writer: &OtherWriter| writer.is_spared(closing);
+    writers.is_empty()
+        || await_writers(place, closing, SIGNAL_TIMEOUT)
+            .iter()
+            .all(is_spared)
+}
+
+/// Waits until a volume has only writers that are spared, for up to `limit`. Returns all its writers.
+fn await_writers(place: &Place, closing: Closing, limit: Duration) -> Vec<OtherWriter> {
+    let since = Instant::now();
+    loop {
+        let writers = guard::other_writers(&place.directory, |_| false);
+        if since.elapsed() >= limit || writers.iter().all(|writer| writer.is_spared(closing)) {
+            return writers;
         }
         std::thread::sleep(Duration::from_millis(100));
     }
-    Ok(true)
 }

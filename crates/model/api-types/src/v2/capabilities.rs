@@ -6,13 +6,14 @@ use serde::{Deserialize, Serialize};
 use super::MachineSummary;
 
 /// The release that has added each protocol. Protocol 0 is the API of fleet 1.0.
-const RELEASES: [(u32, &str); 6] = [
+const RELEASES: [(u32, &str); 7] = [
     (1, "1.0"),
     (2, "1.1"),
     (3, "1.2"),
     (4, "1.3"),
     (5, "1.4"),
     (6, "1.5"),
+    (7, "1.6"),
 ];
 
 /// The response of `GET /fleet/v2/capabilities`.

@@ -276,6 +276,11 @@ pub enum VolumeAction {
         /// The path of a candidate for each of its volumes.
         paths: Vec<String>,
     },
+    /// Ends the warning that a failover may have lost writes. It changes no data.
+    Acknowledge {
+        /// The name of the volume.
+        volume: String,
+    },
     /// Deletes a volume that no unit uses on a machine.
     Remove {
         /// The name of the volume.

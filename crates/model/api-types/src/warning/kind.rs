@@ -82,6 +82,8 @@ kinds! {
     Other = "other",
     /// the set was applied from another directory with the same name
     OtherDirectory = "other-directory",
+    /// the command ends a process that writes to a volume outside of its units
+    OtherWriter = "other-writer",
     /// an instance that systemd has started keeps its version
     OutdatedInstance = "outdated-instance",
     /// a unit or a command uses or changes something outside of its namespace

@@ -20,11 +20,12 @@ impl ActivityError {
 
 impl Activity {
     /// All activities, in the order in which a unit usually goes through them.
-    pub const ALL: [Activity; 13] = [
+    pub const ALL: [Activity; 14] = [
         Activity::Loaded,
         Activity::Waiting,
         Activity::Starting,
         Activity::Running,
+        Activity::Paused,
         Activity::Unhealthy,
         Activity::Restarting,
         Activity::Stopping,
@@ -43,6 +44,7 @@ impl Activity {
             Activity::Waiting => "waiting",
             Activity::Starting => "starting",
             Activity::Running => "running",
+            Activity::Paused => "paused",
             Activity::Unhealthy => "unhealthy",
             Activity::Restarting => "restarting",
             Activity::Stopping => "stopping",

@@ -74,6 +74,10 @@ pub enum EventKind {
     Unhealthy,
     /// A unit that was unhealthy passes its health check.
     Ready,
+    /// The processes of a unit were paused, because another machine could have taken its volume.
+    Paused,
+    /// A paused unit has continued.
+    Resumed,
     /// A machine does not run a unit, because a condition is not met.
     Skipped,
     /// A unit has failed, or the agent could not carry out its assignment.
@@ -90,6 +94,8 @@ pub enum EventKind {
     VolumeChanged,
     /// A machine has failed to get a copy of a volume.
     VolumeCopyFailed,
+    /// Processes that the cluster has not started were writing to a volume when it was closed.
+    OtherWriters,
     /// The volumes of a unit were backed up.
     BackedUp,
     /// A backup of the volumes of a unit has failed.
@@ -122,7 +128,7 @@ pub struct EventKindError(String);
 
 impl EventKind {
     /// All kinds.
-    pub const ALL: [EventKind; 52] = [
+    pub const ALL: [EventKind; 55] = [
         EventKind::Scheduled,
         EventKind::Updated,
         EventKind::Moved,
@@ -156,6 +162,8 @@ impl EventKind {
         EventKind::Restarted,
         EventKind::Unhealthy,
         EventKind::Ready,
+        EventKind::Paused,
+        EventKind::Resumed,
         EventKind::Skipped,
         EventKind::Failed,
         EventKind::Pending,
@@ -164,6 +172,7 @@ impl EventKind {
         EventKind::DataLeftBehind,
         EventKind::VolumeChanged,
         EventKind::VolumeCopyFailed,
+        EventKind::OtherWriters,
         EventKind::BackedUp,
         EventKind::BackupFailed,
         EventKind::Adopted,
@@ -213,6 +222,8 @@ impl EventKind {
             EventKind::Restarted => "restarted",
             EventKind::Unhealthy => "unhealthy",
             EventKind::Ready => "ready",
+            EventKind::Paused => "paused",
+            EventKind::Resumed => "resumed",
             EventKind::Skipped => "skipped",
             EventKind::Failed => "failed",
             EventKind::Pending => "pending",
@@ -221,6 +232,7 @@ impl EventKind {
             EventKind::DataLeftBehind => "data-left-behind",
             EventKind::VolumeChanged => "volume-changed",
             EventKind::VolumeCopyFailed => "volume-copy-failed",
+            EventKind::OtherWriters => "other-writers",
             EventKind::BackedUp => "backed-up",
             EventKind::BackupFailed => "backup-failed",
             EventKind::Adopted => "adopted",

@@ -35,6 +35,7 @@ struct RecordedUnit {
     launched: bool,
     restarts: u32,
     has_crashed: bool,
+    is_paused: bool,
     /// Whether the unit has been unhealthy, and neither ready nor down since.
     was_unhealthy: bool,
     is_unhealthy: bool,
@@ -117,6 +118,7 @@ impl RecordedUnit {
             self.phase = phase;
         }
         let activity = state.map(UnitState::activity);
+        self.is_paused = activity == Some(Activity::Paused);
         self.is_unhealthy = activity == Some(Activity::Unhealthy);
         self.was_unhealthy = self.is_unhealthy
             || (self.was_unhealthy && activity.is_some_and(Activity::is_transitional));
@@ -133,6 +135,9 @@ impl RecordedUnit {
         state: Option<&UnitState>,
         cause: Option<&str>,
     ) -> Option<(EventKind, String)> {
+        if let Some(event) = state.and_then(|state| self.pause_event(state)) {
+            return Some(event);
+        }
         let problem = state.map_or("", |state| state.problem.as_str());
         if !problem.is_empty() && problem != self.problem {
             let kind = if state.is_some_and(UnitState::is_waiting_to_start) {
@@ -177,6 +182,19 @@ impl RecordedUnit {
             (None, ..) => describe(state),
         };
         Some((kind, reason))
+    }
+
+    /// The event at the beginning or the end of a pause. A unit that was killed in its pause no longer
+    /// counts as launched.
+    fn pause_event(&self, state: &UnitState) -> Option<(EventKind, String)> {
+        match (self.is_paused, state.paused) {
+            (false, true) => Some((EventKind::Paused, state.explanation())),
+            (true, false) if is_launched(state) && state.active_state().is_up() => Some((
+                EventKind::Resumed,
+                "its machine still has the volume".to_owned(),
+            )),
+            _ => None,
+        }
     }
 
     /// The event that a change of the unit's health leads to.
@@ -234,9 +252,11 @@ impl Phase {
             Activity::Stopped | Activity::DependencyStopped => Some(Phase::Stopped),
             Activity::Failed => Some(Phase::Failed),
             Activity::Loaded => Some(Phase::Loaded),
-            Activity::Waiting | Activity::Starting | Activity::Restarting | Activity::Stopping => {
-                None
-            }
+            Activity::Waiting
+            | Activity::Starting
+            | Activity::Paused
+            | Activity::Restarting
+            | Activity::Stopping => None,
         }
     }
 }

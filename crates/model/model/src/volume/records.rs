@@ -59,6 +59,18 @@ pub struct VolumeRecord {
     /// The replicas that the holder has found to be in sync.
     #[serde(default, skip_serializing_if = "is_default")]
     pub in_sync: Option<InSync>,
+    /// The machines that have shut down cleanly. The holder may have written since, so they do not take
+    /// over. Each machine enters itself, and only the holder removes it.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub departed: BTreeSet<MachineId>,
+    /// The snapshot with all writes of a holder that has shut down cleanly. The holder removes it before
+    /// it writes again.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub last_snapshot: Option<State>,
+    /// The earlier holders whose last writes a failover may have lost, until an operator has dealt with
+    /// that. Each has the time of the failover, in seconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub lost_writes: BTreeMap<MachineId, u64>,
     /// The `VolumeKeepReplacedSec=` that its units had last.
     #[serde(default, with = "optional_millis", skip_serializing_if = "is_default")]
     pub keep_replaced: Option<Duration>,
@@ -89,6 +101,9 @@ impl VolumeRecord {
             replicas: BTreeSet::new(),
             rebuilding: None,
             in_sync: None,
+            departed: BTreeSet::new(),
+            last_snapshot: None,
+            lost_writes: BTreeMap::new(),
             keep_replaced: None,
             revision: 0,
             unknown_fields: UnknownFields::default(),
@@ -131,6 +146,22 @@ impl VolumeRecord {
         let in_sync = self.in_sync.as_ref()?;
         let is_valid = (in_sync.generation, in_sync.epoch) == (self.generation, epoch);
         (is_valid && in_sync.machines.contains(machine)).then_some(in_sync.max_loss)
+    }
+
+    /// Whether a state has all writes of a holder that has shut down cleanly.
+    pub fn is_complete(&self, state: Option<State>) -> bool {
+        let last = self
+            .last_snapshot
+            .filter(|last| last.generation == self.generation);
+        last.zip(state)
+            .is_some_and(|(last, state)| state.includes(last))
+    }
+
+    /// Whether all machines that could take the volume over have [departed](Self::departed).
+    pub fn have_all_departed(&self) -> bool {
+        let next = self.transfer.as_ref().map(|transfer| &transfer.to);
+        let mut others = self.replicas.iter().chain(next);
+        others.all(|machine| self.departed.contains(machine))
     }
 
     /// Whether a machine needs no more than the latest changes before it can run the units.
@@ -437,17 +468,21 @@ impl VolumeRecords {
         self.replicas_of(name).chain(ancestors)
     }
 
-    /// The machines that may continue when the holder is lost: their replicas lack at most
-    /// `max_loss`. Those that are behind first copy the newest replica.
+    /// The machines that may continue when the holder is lost: their replicas lack nothing, or at most
+    /// `max_loss` and not because of a shutdown. Those that are behind first copy the newest replica.
     pub fn successors(
         &self,
         name: &VolumeName,
         max_loss: Duration,
         now: Duration,
     ) -> Vec<&MachineId> {
-        let recent = self
-            .usable_replicas(name)
-            .filter(|(_, replica)| replica.possible_loss(now) <= max_loss);
+        let Some(record) = self.managed(name) else {
+            return Vec::new();
+        };
+        let recent = self.usable_replicas(name).filter(|(machine, replica)| {
+            record.is_complete(replica.state())
+                || (replica.possible_loss(now) <= max_loss && !record.departed.contains(*machine))
+        });
         recent.map(|(machine, _)| machine).collect()
     }
 

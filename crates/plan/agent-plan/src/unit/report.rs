@@ -60,6 +60,7 @@ impl Unit {
             current_state,
             starting: self.is_starting(),
             withdrawn: false,
+            paused: false,
             problem: self.problem().unwrap_or_default(),
             failures: self.restart_backoff.failures().max(self.health.strikes()),
             unwritable: self.attempt.failed_with(&FailureKind::Unwritable),

@@ -1,8 +1,28 @@
-//! The steps of the guard for a unit that has five seconds to stop.
+//! The steps of the guard for a paused unit, and for one that has five seconds to stop.
 
 use std::time::Duration;
 
-use agent_plan::guard::{Revoked, Step, decide};
+use agent_plan::guard::{Pause, Paused, Revoked, Step, decide, decide_pause};
+
+#[test]
+fn a_pause_lasts_until_fleetd_decides_or_the_processes_escape() {
+    for (seen, expected) in [
+        ("still", Pause::Hold),
+        ("still confirmed", Pause::Resume),
+        ("still revoked", Pause::Kill),
+        ("still confirmed revoked", Pause::Kill),
+        // systemd has let the unit run in order to stop it
+        ("", Pause::Kill),
+        ("confirmed", Pause::Resume),
+    ] {
+        let pause = decide_pause(Paused {
+            is_revoked: seen.contains("revoked"),
+            is_confirmed: seen.contains("confirmed"),
+            is_still: seen.contains("still"),
+        });
+        assert_eq!(pause, expected, "{seen}");
+    }
+}
 
 #[test]
 fn the_guard_waits_for_an_orderly_stop_but_never_beyond_its_time() {

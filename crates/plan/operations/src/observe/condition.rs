@@ -118,9 +118,11 @@ impl Condition {
         match state.activity() {
             Activity::Running if state.awaits_readiness() => Condition::InProgress,
             Activity::Running => Condition::Up(machine.clone()),
-            Activity::Loaded | Activity::Waiting | Activity::Starting | Activity::Stopping => {
-                Condition::InProgress
-            }
+            Activity::Loaded
+            | Activity::Waiting
+            | Activity::Starting
+            | Activity::Paused
+            | Activity::Stopping => Condition::InProgress,
             Activity::Unhealthy => failed(state.explanation()),
             Activity::Restarting => failing("the unit has ended, and systemd restarts it"),
             // decide by the unit file for a machine whose release reports no `Ending`

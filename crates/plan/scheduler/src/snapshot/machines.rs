@@ -46,6 +46,8 @@ pub(crate) type Metadata = BTreeMap<String, String>;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Member {
     pub(crate) leaving: bool,
+    /// Whether its fleetd is down, while its lease is kept.
+    pub(crate) restarting: bool,
     pub(crate) is_witness: bool,
     pub(crate) cordon: Option<Cordon>,
     pub(crate) metadata: Metadata,

@@ -42,6 +42,7 @@ impl Snapshot {
         let key = self.machines.find_or_add(id);
         let member = cluster.machines.get(id).map(|machine| Member {
             leaving: machine.leaving,
+            restarting: machine.restarting,
             is_witness: machine.witness,
             cordon: cluster.cordons.get(id).cloned(),
             metadata: cluster.effective_metadata(machine),

@@ -202,7 +202,8 @@ fn edit(action: &VolumeAction) -> Option<Edit> {
         | VolumeAction::Adopt { unit, .. }
         | VolumeAction::AdoptOld { unit, .. } => unit.parse().ok().map(Edit::ReplaceData),
         VolumeAction::Remove { volume, .. } => volume.parse().ok().map(Edit::RemoveVolume),
-        VolumeAction::ListBackups { .. }
+        VolumeAction::Acknowledge { .. }
+        | VolumeAction::ListBackups { .. }
         | VolumeAction::Verify { .. }
         | VolumeAction::RemoveBackups { .. }
         | VolumeAction::Export { .. } => None,
@@ -223,7 +224,7 @@ async fn check_reach(api: &Api, reach: &Reach, action: &VolumeAction) -> Result<
         | VolumeAction::Export { unit, .. }
         | VolumeAction::AdoptOld { unit, .. }
         | VolumeAction::Adopt { unit, .. } => reach.check(unit),
-        VolumeAction::Remove { volume, .. } => {
+        VolumeAction::Remove { volume, .. } | VolumeAction::Acknowledge { volume } => {
             let mut named = api.all_volumes().await?;
             named.retain(|it| it.name == *volume);
             let is_inside = !named.is_empty() && named.iter().all(|it| reach.contains_volume(it));
@@ -248,6 +249,10 @@ fn event(action: &VolumeAction, author: &str) -> Option<Event> {
         VolumeAction::Adopt {
             unit, empty: true, ..
         } => (unit, "start without data"),
+        VolumeAction::Acknowledge { volume } => {
+            let reason = format!("acknowledgment of the failovers of {volume} by {author}");
+            return Some(Event::new(model::event::EventKind::Requested).with_reason(reason));
+        }
         VolumeAction::Remove { volume, old } => {
             let what = if *old { "what was set aside of " } else { "" };
             let reason = format!("removal of {what}{volume} by {author}");
@@ -299,7 +304,7 @@ impl Api {
             .await
     }
 
-    fn volumes(&self) -> Result<&volumes::Volumes, ApiError> {
+    pub(crate) fn volumes(&self) -> Result<&volumes::Volumes, ApiError> {
         let missing = || {
             ApiError::new(
                 StatusCode::NOT_IMPLEMENTED,

@@ -66,6 +66,8 @@ pub(crate) struct MembershipKeeper {
     /// Whether the machine may have no cluster yet: it has no certificate, and `fleet.conf` names no
     /// records.
     pub(crate) may_have_no_cluster: bool,
+    /// Whether the machine has been a member since it booted.
+    pub(crate) was_member: bool,
     /// Changes when the configuration is reloaded.
     pub(crate) registration: watch::Receiver<Registration>,
     /// The units that the agent refuses because of their names.
@@ -119,6 +121,7 @@ impl MembershipKeeper {
         let mut backoff = Backoff::new(MIN_JOIN_DELAY, MAX_JOIN_DELAY);
         loop {
             let mut registration = self.registration.borrow_and_update().clone();
+            registration.machine.rejoined = self.was_member;
             registration.machine.own_units = self.own_units.borrow_and_update().clone();
             registration.machine.network = self.network.borrow_and_update().clone().map(Box::new);
             let podman = self.podman.borrow_and_update().clone();
@@ -130,7 +133,10 @@ impl MembershipKeeper {
                 .join(&registration.machine, registration.ttl)
                 .await;
             match joined {
-                Ok(membership) => return membership,
+                Ok(membership) => {
+                    self.was_member = true;
+                    return membership;
+                }
                 Err(error @ JoinError::Taken { .. }) => {
                     report_refusal(&registration.machine, &error);
                     self.publish_duplicate(&registration).await;

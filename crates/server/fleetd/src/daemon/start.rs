@@ -177,6 +177,7 @@ impl Daemon {
             servers,
             remedy,
             may_have_no_cluster: !config.embedded_store && !config.etcd_servers_set,
+            was_member: self.registration.borrow().machine.rejoined,
             registration: self.registration.subscribe(),
             own_units: self.agent.own_units(),
             podman: self.agent.containers().version(),

@@ -25,6 +25,12 @@ pub(super) fn choose(
 ) -> Result<Choice, ApiError> {
     let machine = match action {
         VolumeAction::Remove { volume, old } => return removal(cluster, volume, *old, selected),
+        VolumeAction::Acknowledge { volume } => {
+            let name = volume.parse().map_err(ApiError::bad_request)?;
+            let unknown = || ApiError::not_found("no such volume; see \"fleetctl volume list\"");
+            cluster.volumes.managed(&name).ok_or_else(unknown)?;
+            here.clone()
+        }
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
         // the holder writes the record about backups
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {

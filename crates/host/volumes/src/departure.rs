@@ -1,0 +1,85 @@
+//! Lets machines shut down in any order. [`volume_plan::departure`] decides.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use anyhow::Result;
+use model::protocol::DEPARTED_REPLICAS;
+use model::volume::{VolumeName, VolumeRecord};
+use records::RecordKind;
+use tokio::time::{Instant, sleep, timeout};
+use volume_plan::departure;
+
+use crate::Volumes;
+
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// How long a machine tries to announce its departure. Without a majority it cannot.
+const ANNOUNCEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// How long a leaving machine waits for the end of a pause, before it has the processes killed. The
+/// restart of a switch is shorter.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(70);
+
+impl Volumes {
+    /// Records that this machine's replicas are about to fall behind.
+    #[boxed::future]
+    pub async fn announce_departure(&self) {
+        let announce = async {
+            while let Err(error) = self.try_to_announce().await {
+                tracing::debug!(%error, "cannot announce the departure of replicas");
+                sleep(INTERVAL).await;
+            }
+        };
+        let _ = timeout(ANNOUNCEMENT_TIMEOUT, announce).await;
+    }
+
+    async fn try_to_announce(&self) -> Result<()> {
+        let has_replica = |record: &VolumeRecord| {
+            record.size.is_some()
+                && (record.machine == self.machine || record.replicas.contains(&self.machine))
+        };
+        let membership = self.membership().ok().filter(|own| !own.is_overdue());
+        let is_needed = self.records.borrow().all.values().any(has_replica);
+        let Some(membership) = membership.filter(|_| is_needed) else {
+            return Ok(());
+        };
+        let kinds = [RecordKind::Machines, RecordKind::Volumes];
+        let cluster = self.registry.snapshot(&kinds).await?;
+        if cluster.machine_without(DEPARTED_REPLICAS).is_some() {
+            return Ok(());
+        }
+        for (name, record) in cluster.volumes.all.iter() {
+            if let Some(next) = departure::announce(record, &self.machine) {
+                let is_written = membership.put_volume(name, &next, None).await?;
+                anyhow::ensure!(is_written, "the record of {name} has changed");
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets the units of a leaving machine stop cleanly without a lease, if all their replicas have
+    /// departed. Other units that stay paused are killed.
+    #[boxed::future]
+    pub async fn finish_without_lease(&self) -> Infallible {
+        let mut running_at = Instant::now();
+        loop {
+            let held = self.held_replicated().into_iter();
+            let alone = held.filter(|(name, record)| self.has_no_successor(name, record));
+            self.fence
+                .waive_lease(&Vec::from_iter(alone.map(|(name, _)| name)));
+            if self.fence.guard_files().paused().is_empty() {
+                running_at = Instant::now();
+            } else if running_at.elapsed() > PAUSE_TIMEOUT {
+                self.fence.give_up_paused();
+            }
+            sleep(INTERVAL).await;
+        }
+    }
+
+    /// Whether no other machine can take a volume over. `record` may be older than this machine's last write.
+    pub(crate) fn has_no_successor(&self, name: &VolumeName, record: &VolumeRecord) -> bool {
+        let readmitted_at = self.readmitted_at.lock().get(name).copied();
+        record.have_all_departed() && readmitted_at < Some(record.revision)
+    }
+}

@@ -1,0 +1,27 @@
+//! Keeps the machine's lease while fleetd restarts, so that the cluster takes a restart for no failure.
+//!
+//! fleetd starts `fleet:lease.service`, which waits for its end. The service then does the two things that
+//! cannot wait, for up to [`MAX_ABSENCE`]: it renews the lease, and it sends snapshots to the replicas of
+//! the machine's volumes. The lease keeps its length, so a machine that dies meanwhile is lost as soon as
+//! any other. A starting fleetd renews the lease in the same way, until its agent runs.
+//!
+//! | file | content |
+//! |---|---|
+//! | `renewal` | renews the lease, and extends what depends on it |
+//! | `handoff` | fleetd's side of the service |
+//! | `service` | the service |
+//! | `replicas` | serves the replicas on the cluster's port |
+
+mod handoff;
+mod renewal;
+mod replicas;
+mod service;
+
+use std::time::Duration;
+
+pub(crate) use handoff::{Handoff, LeaseService};
+pub use renewal::{Grants, bridge, renew};
+pub use service::serve;
+
+/// For how long the lease outlasts fleetd.
+pub const MAX_ABSENCE: Duration = Duration::from_secs(120);

@@ -1,0 +1,104 @@
+//! Starts `fleet:lease.service`, and tells it what it needs.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::net::IpAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use guard::LEASE_SERVICE as SERVICE;
+use model::MachineId;
+use os::command;
+use os::program::{Run, own_program};
+use serde::{Deserialize, Serialize};
+
+/// The file with the [`Handoff`]. fleetd locks it, so the kernel tells the service when fleetd has ended.
+pub(super) const PATH: &str = "/run/fleet/lease.json";
+
+/// A link to the program of the latest fleetd, which an upgrade may have moved.
+const PROGRAM: &str = "/run/fleet/fleetd";
+
+/// The service is as urgent and as confined as fleetd. systemd 239 must know each property.
+const PROPERTIES: [&str; 18] = [
+    "After=network.target dbus.service",
+    "Restart=on-failure",
+    "RestartSec=200ms",
+    "Nice=-10",
+    "CPUWeight=1000",
+    "OOMScoreAdjust=-900",
+    "ProtectSystem=full",
+    "ProtectHome=yes",
+    "PrivateDevices=yes",
+    "ProtectKernelModules=yes",
+    "RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK",
+    "RestrictNamespaces=yes",
+    "MemoryDenyWriteExecute=yes",
+    "NoNewPrivileges=yes",
+    "CapabilityBoundingSet=CAP_DAC_READ_SEARCH",
+    "SystemCallArchitectures=native",
+    "SystemCallFilter=@system-service",
+    "SystemCallErrorNumber=EPERM",
+];
+
+/// Maximum time for systemd to stop or start the service.
+const JOB_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// All that the service knows. It does not read fleet.conf, which may be the reason why fleetd is down.
+///
+/// A later release may read this, if the service is restarted during an upgrade.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Handoff {
+    pub(crate) machine: MachineId,
+    pub(crate) boot_id: String,
+    pub(crate) key_prefix: String,
+    /// None for the embedded store.
+    pub(crate) etcd: Option<records::Options>,
+    pub(crate) identity: PathBuf,
+    pub(crate) cluster_listen: Option<IpAddr>,
+    pub(crate) cluster_port: u16,
+    /// The lock of fleetd, with its process ID.
+    pub(crate) lock: PathBuf,
+    pub(crate) runtime_units: PathBuf,
+    pub(crate) drop_ins: PathBuf,
+    pub(crate) addresses: PathBuf,
+}
+
+/// The service, while it waits for the end of this process.
+pub(crate) struct LeaseService {
+    _lock: File,
+}
+
+impl LeaseService {
+    /// Relieves the service of the previous fleetd, and starts one of this release. Call this when the
+    /// machine has registered.
+    pub(crate) async fn start(handoff: &Handoff) -> io::Result<LeaseService> {
+        let new = format!("{PATH}.new");
+        os::file::remove(&new)?;
+        // it may have the password of etcd
+        let mut file = os::file::create(new.as_ref(), 0o600)?;
+        file.write_all(&serde_json::to_vec(handoff)?)?;
+        file.lock()?;
+        std::fs::rename(new, PATH)?;
+        os::file::replace_link(PROGRAM.as_ref(), own_program())?;
+        // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it
+        let restarted = command!("systemctl", "restart", SERVICE)
+            .run(JOB_TIMEOUT)
+            .await;
+        if restarted.is_ok() {
+            return Ok(LeaseService { _lock: file });
+        }
+        let mut start = command!("systemd-run", "--quiet", "--collect", "--unit", SERVICE);
+        start.arg("--description=Keeps this machine's fleet lease while fleetd restarts");
+        start.args(PROPERTIES.map(|property| format!("--property={property}")));
+        start.arg("--").arg(PROGRAM).arg("keep-lease");
+        start.run(JOB_TIMEOUT).await?;
+        Ok(LeaseService { _lock: file })
+    }
+
+    /// Lets the lease end with fleetd.
+    pub(crate) fn dismiss() {
+        if let Err(error) = os::file::remove(PATH) {
+            tracing::warn!(%error, "cannot dismiss {SERVICE}");
+        }
+    }
+}

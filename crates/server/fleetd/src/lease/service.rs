@@ -1,0 +1,159 @@
+//! `fleet:lease.service`: takes the place of a fleetd that has ended, until the next one has registered.
+
+use std::convert::Infallible;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use address::AddressFiles;
+use guard::GuardFiles;
+use model::Machine;
+use model::volume::VolumeName;
+use records::{InheritedLease, RecordKind, Registry};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout};
+
+use super::handoff::{Handoff, PATH};
+use super::renewal::{Grants, inherit, renew};
+use super::{MAX_ABSENCE, replicas};
+
+/// The cluster does not learn of a restart that is shorter than this.
+const QUICK_RESTART: Duration = Duration::from_secs(2);
+
+/// For how long snapshots are sent after the last renewal. The guard has paused the writers by then, so
+/// the replicas get all their writes.
+const LAST_WRITES_TIME: Duration = Duration::from_secs(15);
+
+/// How long a stop waits for the replicas. It is less than systemd's `TimeoutStopSec=`.
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(60);
+
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+const INTERVAL: Duration = Duration::from_millis(100);
+
+/// The lease and the pause between its renewals, on a machine that is the whole cluster.
+const SOLE_TTL: Duration = Duration::from_secs(6);
+const SOLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs the service.
+///
+/// # Errors
+/// The file from fleetd or the machine's identity is unusable.
+#[boxed::future]
+pub async fn serve() -> io::Result<()> {
+    let Some(file) = os::file::if_exists(File::open(PATH))? else {
+        return Ok(());
+    };
+    let handoff: Handoff = serde_json::from_reader(io::BufReader::new(&file))?;
+    // nothing else runs on this thread yet
+    file.lock_shared()?;
+    let inode = file.metadata()?.ino();
+    let relieved = async {
+        while fs::metadata(PATH).is_ok_and(|present| present.ino() == inode) {
+            sleep(INTERVAL).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = relieved => Ok(()),
+        ended = take_over(&handoff) => ended,
+    }
+}
+
+async fn take_over(handoff: &Handoff) -> io::Result<()> {
+    tracing::info!("fleetd has ended: keeping the machine's lease for up to two minutes");
+    let grants = Grants {
+        guard: GuardFiles {
+            runtime_units: handoff.runtime_units.clone(),
+            drop_ins: handoff.drop_ins.clone(),
+        },
+        addresses: AddressFiles::new(&handoff.addresses),
+        uptime: Arc::new(systemd::uptime),
+    };
+    let Some(registry) = connect(handoff).await? else {
+        let _ = timeout(MAX_ABSENCE, extend_without_store(&grants)).await;
+        return Ok(());
+    };
+    let machine = Machine {
+        boot_id: handoff.boot_id.clone(),
+        ..Machine::new(handoff.machine.clone())
+    };
+    let deadline = Instant::now() + MAX_ABSENCE;
+    let Ok(Some(lease)) = timeout(MAX_ABSENCE, inherit(&registry, &machine)).await else {
+        return Ok(());
+    };
+    let membership = lease.membership.clone();
+    let keep = async {
+        let _ = tokio::time::timeout_at(deadline, renew(&membership, &grants)).await;
+        tracing::error!("fleetd is not back: the machine's lease ends");
+        sleep(membership.ttl + LAST_WRITES_TIME).await;
+    };
+    // at a shutdown, systemd stops this service after the units
+    let mut terminate = signal(SignalKind::terminate())?;
+    let stopped = async {
+        terminate.recv().await;
+        let _ = timeout(FLUSH_TIMEOUT, replicas::flush(handoff, &registry)).await;
+    };
+    tokio::select! {
+        () = stopped => {}
+        () = keep => {}
+        () = report_absence(&registry, lease) => {}
+        never = replicas::serve(handoff, &registry, &grants) => match never {},
+    }
+    Ok(())
+}
+
+/// Returns none if the records exist only in the store of this machine's fleetd.
+async fn connect(handoff: &Handoff) -> io::Result<Option<Registry>> {
+    let prefix = &handoff.key_prefix;
+    let registry = if let Some(options) = &handoff.etcd {
+        Registry::connect(options, prefix).await
+    } else {
+        let stores = members::remote_stores(&handoff.identity, &handoff.machine);
+        let stores = stores.map_err(io::Error::other)?;
+        if stores.is_empty() {
+            return Ok(None);
+        }
+        Registry::from_channels(stores, prefix, REQUEST_TIMEOUT).await
+    };
+    registry.map(Some).map_err(io::Error::other)
+}
+
+/// No lease expires while the only store is down, and no other machine could take anything over.
+async fn extend_without_store(grants: &Grants) -> Infallible {
+    loop {
+        grants.extend(Instant::now() + SOLE_TTL, |_| true);
+        sleep(SOLE_INTERVAL).await;
+    }
+}
+
+/// Tells the cluster that fleetd is down, unless it returns at once. Returns when a fleetd has registered.
+/// One of an earlier release does not relieve the service in any other way.
+async fn report_absence(registry: &Registry, mut lease: InheritedLease) {
+    if timeout(QUICK_RESTART, lease.superseded()).await.is_ok() {
+        return;
+    }
+    loop {
+        match announce(registry, &mut lease).await {
+            Ok(true) => break,
+            Ok(false) => return,
+            Err(error) => tracing::debug!(%error, "cannot tell the cluster that fleetd is down"),
+        }
+        sleep(INTERVAL).await;
+    }
+    lease.superseded().await;
+    // the registration may have expired instead, while the replicas still need the last writes
+    sleep(LAST_WRITES_TIME).await;
+}
+
+async fn announce(registry: &Registry, lease: &mut InheritedLease) -> Result<bool, records::Error> {
+    let records = registry.snapshot(&[RecordKind::Replicas]).await?.volumes;
+    let machine = &lease.membership.machine.id;
+    let own = records
+        .replicas
+        .iter()
+        .filter(|(_, all)| all.contains_key(machine));
+    let own: Vec<VolumeName> = own.map(|(name, _)| name.clone()).collect();
+    lease.announce_restart(&own).await
+}

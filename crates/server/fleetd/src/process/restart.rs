@@ -1,0 +1,179 @@
+//! What the process does so that its restart is no failure of the machine; see [`lease`].
+
+use std::error::Error;
+use std::io::ErrorKind;
+use std::sync::Arc;
+use std::time::Duration;
+
+use address::AddressFiles;
+use guard::GuardFiles;
+use members::{OpenError, ThisMember};
+use model::{Machine, MachineId};
+use records::{RecordKind, Registry};
+use tokio::sync::Mutex;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Process;
+use crate::config::Config;
+use crate::daemon::Daemon;
+use crate::embedded_store::EmbeddedStore;
+use crate::lease::{self, Grants, Handoff, LeaseService, MAX_ABSENCE};
+use crate::registry_connection::etcd_options;
+
+/// How long the lease service may take to close the cluster's port, and the time between two attempts.
+const PORT_TIMEOUT: Duration = Duration::from_secs(2);
+const PORT_INTERVAL: Duration = Duration::from_millis(20);
+
+/// How long the agent may take to confirm the claims of the units that it has adopted.
+const CONFIRMATION_TIME: Duration = Duration::from_secs(10);
+
+/// The time until a start of the lease service is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(5);
+
+/// For how long a restart waits for a lease service that is being started.
+const CHANGEOVER_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Maximum time to read the claims before a restart.
+const CLAIMS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The preparation for a restart. The lease service takes over when this is dropped.
+pub(super) struct Restart {
+    task: AbortOnDropHandle<()>,
+    /// Locked while one lease service has been relieved, and the next one does not run yet.
+    changeover: Arc<Mutex<()>>,
+    has_begun: bool,
+}
+
+impl Restart {
+    /// Call this when systemd restarts fleetd. In a cluster of two, it lets the other machine vote if
+    /// anything depends on a lease: none could be renewed while the only voter is down.
+    pub(super) async fn begin(&mut self, store: Option<&EmbeddedStore>, registry: &Registry) {
+        self.has_begun = true;
+        let _ = timeout(CHANGEOVER_TIMEOUT, self.changeover.lock()).await;
+        let Some(store) = store else { return };
+        let claims = timeout(CLAIMS_TIMEOUT, registry.snapshot(&[RecordKind::Claims])).await;
+        if matches!(claims, Ok(Ok(cluster)) if !cluster.claims.is_empty()) {
+            store.store().hand_over_vote().await;
+        }
+    }
+
+    /// Lets the lease end with fleetd, if that stops for any other reason than a restart.
+    pub(super) fn dismiss_unless_begun(&mut self) {
+        if !self.has_begun {
+            self.task.abort();
+            LeaseService::dismiss();
+        }
+    }
+}
+
+impl Process {
+    /// Reads the machine's identity, and opens the cluster's port.
+    pub(super) async fn open_member(
+        &self,
+        config: &Config,
+        machine: &MachineId,
+    ) -> Result<Option<ThisMember>, OpenError> {
+        let (identity, since) = (&self.paths.identity, Instant::now());
+        loop {
+            match ThisMember::open(
+                identity,
+                machine,
+                config.cluster_listen,
+                config.cluster_port,
+            ) {
+                Err(OpenError::Listen { source, .. })
+                    if source.kind() == ErrorKind::AddrInUse && since.elapsed() < PORT_TIMEOUT =>
+                {
+                    sleep(PORT_INTERVAL).await;
+                }
+                opened => return opened,
+            }
+        }
+    }
+
+    /// Renews the lease of the previous fleetd until the result is dropped. The rest of the start waits
+    /// for systemd, which may take long. A fleetd before 1.6.0 has left no service that does this.
+    pub(super) fn renew_inherited_lease(
+        &self,
+        registry: &Registry,
+        machine: &Machine,
+    ) -> AbortOnDropHandle<()> {
+        let directories = &self.paths.directories;
+        let grants = Grants {
+            guard: GuardFiles {
+                runtime_units: directories.runtime_units.clone(),
+                drop_ins: directories.units.clone(),
+            },
+            addresses: AddressFiles::new(&directories.addresses),
+            uptime: Arc::new(systemd::uptime),
+        };
+        let (registry, machine) = (registry.clone(), machine.clone());
+        AbortOnDropHandle::new(tokio::spawn(async move {
+            if machine.rejoined {
+                let _ = timeout(MAX_ABSENCE, lease::bridge(&registry, &machine, &grants)).await;
+            }
+        }))
+    }
+
+    /// Starts the lease service once the machine has joined, and ends the `early_renewal` once the agent
+    /// has taken it over.
+    pub(super) fn prepare_restart(
+        &self,
+        daemon: &Daemon,
+        config: &Config,
+        (machine, has_store): (&Machine, bool),
+        early_renewal: AbortOnDropHandle<()>,
+    ) -> Restart {
+        let guard = daemon.agent().fence().guard_files().clone();
+        let handoff = (!config.systemd_user).then(|| Handoff {
+            machine: machine.id.clone(),
+            boot_id: machine.boot_id.clone(),
+            key_prefix: config.etcd_key_prefix.clone(),
+            etcd: (!has_store).then(|| etcd_options(config)),
+            identity: self.paths.identity.clone(),
+            cluster_listen: config.cluster_listen,
+            cluster_port: config.cluster_port,
+            lock: self.paths.lock.clone(),
+            runtime_units: guard.runtime_units,
+            drop_ins: guard.drop_ins,
+            addresses: self.paths.directories.addresses.clone(),
+        });
+        let mut memberships = daemon.memberships();
+        let mut adopted = daemon.agent().volumes().users.subscribe();
+        let end_early_renewal = async move {
+            let _ = adopted.wait_for(Option::is_some).await;
+            sleep(CONFIRMATION_TIME).await;
+            drop(early_renewal);
+        };
+        let changeover = Arc::new(Mutex::new(()));
+        let lock = Arc::clone(&changeover);
+        let start_service = async move {
+            let _ = memberships.wait_for(Option::is_some).await;
+            while let Some(handoff) = &handoff {
+                let locked = lock.lock().await;
+                let started = LeaseService::start(handoff).await;
+                drop(locked);
+                match started {
+                    Ok(_service) => std::future::pending().await,
+                    Err(error) => {
+                        let error: &dyn Error = &error;
+                        tracing::warn!(
+                            error,
+                            "cannot start the service that keeps the lease in a restart"
+                        );
+                    }
+                }
+                sleep(RETRY_DELAY).await;
+            }
+        };
+        let task = tokio::spawn(async {
+            tokio::join!(end_early_renewal, start_service);
+        });
+        Restart {
+            task: AbortOnDropHandle::new(task),
+            changeover,
+            has_begun: false,
+        }
+    }
+}

@@ -29,8 +29,10 @@ pub(crate) enum FaultKind {
     FlakyNetwork,
     /// All connections of the machine break once.
     ResetConnections,
-    /// fleetd is killed (SIGKILL).
+    /// fleetd and its lease service are killed (SIGKILL).
     KillFleetd,
+    /// fleetd is down, and its lease service takes its place.
+    RestartFleetd,
     /// The agent hangs at one of its next calls to systemd, and fleetd is killed later.
     InterruptFleetd,
     /// fleetd is stopped and hands its units over.
@@ -59,7 +61,7 @@ pub(crate) enum FaultKind {
     SetClock,
 }
 
-const KINDS: [FaultKind; 20] = [
+const KINDS: [FaultKind; 21] = [
     FaultKind::Disconnect,
     FaultKind::BlockRequests,
     FaultKind::BlockResponses,
@@ -67,6 +69,7 @@ const KINDS: [FaultKind; 20] = [
     FaultKind::FlakyNetwork,
     FaultKind::ResetConnections,
     FaultKind::KillFleetd,
+    FaultKind::RestartFleetd,
     FaultKind::InterruptFleetd,
     FaultKind::StopFleetd,
     FaultKind::FreezeFleetd,

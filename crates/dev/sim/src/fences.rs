@@ -1,10 +1,11 @@
 //! A fenced unit meets each thing that has kept systemd from stopping it in time. It must never run
-//! twice, and the guard must leave it alone while the lease is being renewed.
+//! twice, and the guard must leave it alone while the lease is being renewed, also while fleetd restarts.
 
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use fleetd::daemon::Shutdown;
+use fleetd::lease::MAX_ABSENCE;
 use model::MachineId;
 use model::fence::MAX_CLOCK_DRIFT;
 use records::Registry;
@@ -44,6 +45,8 @@ enum Obstacle {
     SlowReload,
     /// systemd stops all units, the database after the worker.
     Shutdown,
+    /// fleetd restarts slowly.
+    Restart,
 }
 
 /// Tries each obstacle, mostly together with the loss of the lease.
@@ -53,6 +56,7 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
         Obstacle::StartJobs,
         Obstacle::SlowReload,
         Obstacle::Shutdown,
+        Obstacle::Restart,
     ] {
         if trace.violation().is_none() {
             Box::pin(try_obstacle(obstacle, rng, trace, stats)).await?;
@@ -80,6 +84,7 @@ async fn try_obstacle(
     let holder = start_units(&mut cluster, obstacle).await?;
     let played = match (obstacle, loss) {
         (Obstacle::Shutdown, None) => Box::pin(shut_down_cleanly(&mut cluster, &holder)).await,
+        (Obstacle::Restart, None) => Box::pin(restart_slowly(&mut cluster, &holder)).await,
         _ => Box::pin(obstruct(&mut cluster, &holder, obstacle, loss)).await,
     };
     if let Err(error) = played {
@@ -165,6 +170,11 @@ async fn obstruct(
             cluster.machines[holder].hang_after(0);
         }
         Obstacle::Shutdown => systemd.begin_shutdown(),
+        Obstacle::Restart if loss == Some(FaultKind::Disconnect) => {
+            let machine = cluster.machines.get_mut(holder).context("no machine")?;
+            machine.begin_restart().await;
+        }
+        Obstacle::Restart => {}
     }
     while Instant::now() < end {
         sleep(STEP).await;
@@ -182,6 +192,19 @@ async fn obstruct(
         None => ensure!(systemd.running() == before, "a healthy unit was stopped"),
     }
     Ok(())
+}
+
+/// A restart of up to two minutes stops nothing.
+async fn restart_slowly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
+    let absence = cluster.rng.millis(0..=110_000);
+    let machine = cluster.machines.get_mut(holder).context("no machine")?;
+    let before = machine.running();
+    machine.begin_restart().await;
+    sleep(absence).await;
+    machine.start_fleetd().await;
+    sleep(MAX_ABSENCE).await;
+    ensure!(machine.running() == before, "a healthy unit was stopped");
+    ensure_one_writer(cluster)
 }
 
 /// logind lets the shutdown begin at any time while fleetd hands the units over.

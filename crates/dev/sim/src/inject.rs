@@ -73,6 +73,7 @@ impl Fault {
                 machine.start_fleetd().await;
             }
             FaultKind::KillFleetd
+            | FaultKind::RestartFleetd
             | FaultKind::ChangeProtocol
             | FaultKind::StopFleetd
             | FaultKind::PowerLoss => {
@@ -132,6 +133,7 @@ async fn begin_on_machine(kind: FaultKind, machine: &mut SimMachine, rng: &mut R
         FaultKind::FlakyNetwork => machine.link.update(|link| link.break_percent = 5),
         FaultKind::ResetConnections => machine.link.reset_connections(),
         FaultKind::KillFleetd => machine.stop_fleetd(Shutdown::KeepUnits).await,
+        FaultKind::RestartFleetd => machine.begin_restart().await,
         FaultKind::InterruptFleetd => machine.hang_after(rng.range(0..=30)),
         FaultKind::ChangeAddress => {
             machine.address = format!("10.0.0.{}", rng.range(1..=9));

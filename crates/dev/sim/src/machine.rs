@@ -11,12 +11,14 @@ use anyhow::{Context as _, Result};
 use fake_systemd::{EndedInvocation, FakeSystemd, Invocation};
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
+use fleetd::lease::{self, Grants, MAX_ABSENCE};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use model::credentials::UsedCredential;
 use model::{Machine, MachineId, Protocols};
 use records::Registry;
-use systemd::{Bus, Tools};
-use tokio::time::Instant;
+use systemd::{Bus, Systemd as _, Tools};
+use tokio::time::{Instant, timeout};
+use tokio_util::task::AbortOnDropHandle;
 use unitfile::UnitName;
 
 use crate::addresses::Addresses;
@@ -55,6 +57,8 @@ pub(crate) struct SimMachine {
     /// Whether fleetd is restarted when it is not running, as systemd does.
     fleetd_enabled: bool,
     fleetd: Option<Fleetd>,
+    /// The renewals of `fleet:lease.service`, and those of the next fleetd before its agent runs.
+    lease_service: Option<AbortOnDropHandle<()>>,
     frozen: bool,
 }
 
@@ -111,6 +115,7 @@ impl SimMachine {
             ended_by_power_loss: Vec::new(),
             fleetd_enabled: false,
             fleetd: None,
+            lease_service: None,
             frozen: false,
         }
     }
@@ -179,7 +184,7 @@ impl SimMachine {
     /// Stops fleetd if it runs. [`Shutdown::KeepUnits`] has the effect of SIGKILL: its tasks end
     /// wherever they are.
     pub(crate) async fn stop_fleetd(&mut self, shutdown: Shutdown) {
-        self.fleetd_enabled = false;
+        (self.fleetd_enabled, self.lease_service) = (false, None);
         if let Some(fleetd) = self.fleetd.take() {
             self.set_frozen(false);
             if shutdown != Shutdown::KeepUnits {
@@ -188,6 +193,22 @@ impl SimMachine {
             fleetd.daemon.stop(shutdown).await;
             self.systemd.disconnect();
         }
+    }
+
+    /// Ends fleetd as a restart does. Its lease lasts until the next fleetd has taken it over.
+    pub(crate) async fn begin_restart(&mut self) {
+        let Some(fleetd) = &self.fleetd else { return };
+        let (systemd, machine) = (self.systemd.clone(), self.registration());
+        let grants = Grants {
+            guard: fleetd.daemon.agent().fence().guard_files().clone(),
+            addresses: AddressFiles::new(self.disk.directories().addresses),
+            uptime: Arc::new(move || systemd.uptime()),
+        };
+        let registry = fleetd.registry.clone();
+        self.stop_fleetd(Shutdown::KeepUnits).await;
+        self.lease_service = Some(AbortOnDropHandle::new(tokio::spawn(async move {
+            let _ = timeout(MAX_ABSENCE, lease::bridge(&registry, &machine, &grants)).await;
+        })));
     }
 
     /// Cuts the power: only the disk survives. The machine boots at once, without fleetd, and uses

@@ -28,10 +28,11 @@ const MAX_PAUSE_MILLIS: u64 = 12_000;
 const DURATION: Duration = Duration::from_secs(360);
 
 /// The faults of one machine.
-const FAULTS: [FaultKind; 7] = [
+const FAULTS: [FaultKind; 8] = [
     FaultKind::Disconnect,
     FaultKind::SlowNetwork,
     FaultKind::KillFleetd,
+    FaultKind::RestartFleetd,
     FaultKind::StopFleetd,
     FaultKind::FreezeFleetd,
     FaultKind::PowerLoss,

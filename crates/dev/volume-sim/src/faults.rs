@@ -8,7 +8,7 @@ use crate::machine::{Machine, START};
 use crate::world::World;
 use crate::{GIB, REPLICATE, replicate};
 
-/// What happens in a history beside moves, power cuts, cut links and full disks.
+/// What happens in a history beside moves, power cuts, shutdowns, cut links and full disks.
 #[derive(Clone, Copy)]
 pub struct Mix {
     /// The mode at the beginning.
@@ -66,7 +66,10 @@ pub(crate) fn act_at_random(
         26..29 if has_operator => command(world, index, random),
         29..33 => world.expire(index),
         33..43 => world.publish(index),
-        43..76 => world.watch(index),
+        43..47 => world.end_leases(),
+        47..51 => world.readmit(index),
+        51 if rollback == Rollback::None && random.one_in(3) => world.shut_down(random),
+        52..76 => world.watch(index),
         76..106 => world.run_agent(index),
         _ => world.take_step(index, random.below(20) == 0),
     }

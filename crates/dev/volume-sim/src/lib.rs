@@ -7,7 +7,9 @@
 //! - A state that has gone has a descendant on some disk.
 //! - There is one writer, and it finds all acknowledged writes. Only a failover or an operator gives
 //!   any up, and neither passes over newer data.
-//! - A replica that lacks little may take over, however long the holder has been down.
+//! - A failover that gives writes up is recorded. No replica that has shut down before the holder does so.
+//! - A paused unit continues only if no other has written.
+//! - Any other replica that lacks little may take over, however long the holder has been down.
 //! - One replica at a time drops its snapshots, and no holder outgrows a replica.
 //!
 //! When the faults end, the unit must run. An operator helps only if the records say that data is lost.
@@ -18,6 +20,7 @@ mod disk;
 mod faults;
 mod machine;
 mod operator;
+mod ordinary_day;
 mod steps;
 mod world;
 
@@ -52,6 +55,8 @@ pub struct Figures {
     pub generations: u64,
     /// How many of these were failovers.
     pub failovers: u64,
+    /// How often a paused unit has continued.
+    pub resumptions: u64,
 }
 
 /// Plays the history of a seed.
@@ -73,6 +78,7 @@ pub fn play(seed: u64, mix: Mix) -> Result<Figures, String> {
         None => Ok(Figures {
             generations: world.record().map_or(0, |it| it.generation),
             failovers: world.failovers,
+            resumptions: world.resumptions,
         }),
     }
 }

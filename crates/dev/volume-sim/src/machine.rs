@@ -47,6 +47,10 @@ pub(crate) struct Machine {
     pub(crate) heard_at: Option<u64>,
     pub(crate) is_granted: bool,
     pub(crate) is_up: bool,
+    /// Whether the guard holds its unit, which is up.
+    pub(crate) is_paused: bool,
+    /// Whether it has shut down cleanly, and no holder has seen it since.
+    pub(crate) has_departed: bool,
 }
 
 impl Machine {
@@ -72,6 +76,8 @@ impl Machine {
             heard_at: None,
             is_granted: false,
             is_up: false,
+            is_paused: false,
+            has_departed: false,
         }
     }
 

@@ -257,7 +257,7 @@ impl World {
         }
         let machine = &self.machines[index];
         match machine.custody.claim.map(|it| (it.reason, it.source)) {
-            Some((Reason::Failover, _)) => self.fail_over(index),
+            Some((Reason::Failover, _)) => self.fail_over(index, next),
             Some((Reason::Choice, source)) if machine.has_request => {
                 self.continue_with(index, source)
             }
@@ -285,7 +285,7 @@ impl World {
     }
 
     /// Checks the replica on which the unit continues, and gives up the later writes.
-    fn fail_over(&mut self, index: usize) {
+    fn fail_over(&mut self, index: usize, next: &VolumeRecord) {
         let (replica, clock) = (
             self.machines[index].disk.snapshot.unwrap(),
             self.machines[index].clock,
@@ -297,7 +297,9 @@ impl World {
             .filter(|it| **it > replica.state.snapshot)
             .count();
         self.require(
-            lost as u64 <= (MAX_LOSS + 3 * LEASE).as_secs() || clock != START,
+            replica.data == self.acknowledged
+                || lost as u64 <= (MAX_LOSS + 3 * LEASE).as_secs()
+                || clock != START,
             "the replica is too old",
         );
         // writes that an earlier failover has given up must not come back
@@ -309,9 +311,19 @@ impl World {
             .filter(|snapshot| lineage.includes(snapshot.state));
         let has_newer = others.any(|it| it.state.includes(replica.state) && it.data > replica.data);
         self.require(!has_newer, "another replica is newer");
+        if replica.data != self.acknowledged {
+            let is_recorded = next
+                .lost_writes
+                .contains_key(&self.record().unwrap().machine);
+            self.require(is_recorded, "writes are lost in silence");
+            self.require(
+                !self.machines[index].has_departed,
+                "a shutdown has lost writes",
+            );
+        }
         self.acknowledged = replica.data;
         // the lease of the previous holder has ended
-        self.machines.iter_mut().for_each(|it| it.is_up = false);
+        (0..3).for_each(|other| self.pause(other));
         self.failovers += 1;
     }
 }

@@ -29,6 +29,7 @@ pub(crate) struct World {
     /// The seconds in which the records showed the holder with its data.
     pub(crate) holder_seen: Vec<u64>,
     pub(crate) failovers: u64,
+    pub(crate) resumptions: u64,
     pub(crate) trace: Vec<String>,
     pub(crate) violation: Option<String>,
 }
@@ -48,6 +49,7 @@ impl World {
             full_size: None,
             holder_seen: Vec::new(),
             failovers: 0,
+            resumptions: 0,
             trace: Vec::new(),
             violation: None,
         };
@@ -121,7 +123,9 @@ impl World {
                 self.holder_seen.last() <= Some(&(replica.snapshot + MAX_LOSS.as_secs()));
             let has_watched = machine.online_since <= Some(replica.snapshot)
                 && machine.heard_at == Some(replica.snapshot);
+            let has_departed = self.record().unwrap().departed.contains(id);
             !(lacks_little && has_watched)
+                || has_departed
                 || records
                     .successors(&self.name, MAX_LOSS, machine.time(self.now))
                     .contains(&id)
@@ -146,6 +150,7 @@ impl World {
                 self.repair(index);
                 self.publish(index);
                 self.tick();
+                self.readmit(index);
                 self.take_step(index, false);
                 self.run_agent(index);
             }
@@ -174,7 +179,8 @@ impl World {
 
     pub(crate) fn cut_power(&mut self, index: usize) {
         let machine = &mut self.machines[index];
-        (machine.is_on, machine.is_granted, machine.is_up) = (false, false, false);
+        (machine.is_on, machine.is_granted) = (false, false);
+        (machine.is_up, machine.is_paused) = (false, false);
         self.cut_link(index);
     }
 
@@ -220,13 +226,15 @@ impl World {
 
     /// Stops, starts or runs the unit. It finds all acknowledged writes, and no other writer.
     pub(crate) fn run_agent(&mut self, index: usize) {
+        if !self.settle_pause(index) {
+            return;
+        }
         let holder = self.record().map(|it| self.index_of(&it.machine));
         let machine = &mut self.machines[index];
         if machine.is_online() {
             machine.has_unit = index == self.target;
         }
         // stands for the claim of `Fence=`, and for the confirmed schedule
-
         let is_fenced = machine.custody.size.is_some() && holder != Some(index);
         machine.is_up = machine.has_unit
             && machine.is_granted
@@ -241,7 +249,7 @@ impl World {
             let writers = self
                 .machines
                 .iter()
-                .filter(|it| it.is_up && !it.is_given_up);
+                .filter(|other| other.is_up && !other.is_paused && !other.is_given_up);
             self.require(writers.count() == 1, "there are two writers");
             self.require(
                 found == Some(self.acknowledged),

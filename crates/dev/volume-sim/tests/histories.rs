@@ -60,3 +60,9 @@ fn no_state_goes_without_a_descendant() {
         ..Mix::ALL
     });
 }
+
+#[test]
+fn paused_units_continue() {
+    let histories = (0..SEEDS).flat_map(|seed| volume_sim::play(seed, Mix::ALL));
+    assert!(histories.map(|figures| figures.resumptions).sum::<u64>() > 5);
+}

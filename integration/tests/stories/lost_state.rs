@@ -45,7 +45,7 @@ fn a_machine_without_its_state_gives_up_what_runs_elsewhere() -> Result<()> {
         machine.write_file(drop_in, "[Service]\nRestart=no\n")?;
         machine.read(["systemctl", "daemon-reload"])?;
         let lose = "systemctl kill --signal=KILL fleet.service; systemctl stop fleet.service fleet.socket; \
-                    rm -r /var/lib/fleet";
+                    systemctl stop fleet:lease.service; rm -r /var/lib/fleet";
         machine.read(["sh", "-c", lose])?;
         machine.read(["rm", drop_in])?;
         machine.read(["systemctl", "daemon-reload"])?;

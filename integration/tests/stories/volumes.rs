@@ -3,6 +3,7 @@
 mod going_back;
 mod long;
 mod one_writer;
+mod ordinary_days;
 
 use anyhow::{Result, ensure};
 use integration::{Backing, Cluster, wait_for};

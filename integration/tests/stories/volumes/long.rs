@@ -104,10 +104,7 @@ fn a_machine_that_is_cut_off_keeps_its_last_writes_aside() -> Result<()> {
         cluster.wait_for_replicas("orders")?;
         cluster.machine("m2")?.cut()?;
         wait_for_start(cluster, "orders", 2)?;
-        ensure!(
-            cluster.machine("m2")?.main_pid("orders.service")? == "0",
-            "two writers"
-        );
+        super::ordinary_days::wait_until_paused(cluster.machine("m2")?, "orders")?;
         cluster.machine("m2")?.heal()?;
         wait_for_output(cluster, "volume list", "replaced")?;
         shell(

@@ -5,6 +5,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, Machine, wait_for};
 
+use super::ordinary_days::wait_until_paused;
 use super::{REPLICATE, start_ledger, wait_for_start};
 use crate::eventually::{TIMEOUT, wait_for_text};
 use crate::support::{run_story, wait_until_moved};
@@ -118,11 +119,16 @@ fn no_process_writes_on_a_machine_that_has_lost_the_volume() -> Result<()> {
         cluster.wait_for_replicas("orders")?;
         m3.cut()?;
         wait_for_start(cluster, "orders", 3)?;
-        ensure_no_other_writers(m3)?;
+        wait_until_paused(m3, "orders")?;
         ensure!(
             !m3.run(["touch", "/var/lib/orders/late"])?.status.success(),
             "it is writable"
         );
+        m3.heal()?;
+        wait_for("the end of the writers", TIMEOUT, || {
+            ensure!(m3.processes("python3").is_empty(), "the ledger is there");
+            ensure_no_other_writers(m3)
+        })?;
         wait_for_text(&["killed", "(sleep)"], || m3.journal("fleet:fence.service")).map(drop)
     })
 }
@@ -134,12 +140,15 @@ fn a_volume_is_closed_without_a_lease_and_opens_again() -> Result<()> {
         std::fs::write(m1.shared_storage().join("ledger.py"), super::LEDGER)?;
         cluster.start("orders.service", &super::ledger_unit(REPLICATE))?;
         wait_for_start(cluster, "orders", 1)?;
+        let process = m1.main_pid("orders.service")?;
         m1.freeze("fleetd")?;
         wait_for("a closed volume", TIMEOUT, || {
             m1.read(["sh", "-c", "! touch /var/lib/orders/late"])
         })?;
         m1.thaw("fleetd")?;
-        super::ensure_complete(cluster, "orders", 2, "m1")
+        let start = wait_for_start(cluster, "orders", 1)?;
+        ensure!(m1.main_pid("orders.service")? == process, "{start:?}");
+        m1.read(["touch", "/var/lib/orders/late"]).map(drop)
     })
 }
 

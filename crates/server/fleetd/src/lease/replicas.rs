@@ -1,7 +1,7 @@
 //! Sends snapshots to the replicas while fleetd is down, on the port at which they expect fleetd.
 //!
-//! If that fails, the writers are paused. A machine that dies, or whose fleetd never returns, then costs
-//! no more writes than at any other time.
+//! If that fails, the writers are paused, so that the replicas do not fall further behind. The machine
+//! may die, or its fleetd may never return.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

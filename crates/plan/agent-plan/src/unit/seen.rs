@@ -29,6 +29,8 @@ impl Seen {
             None if known.is_some() || !status.is_up() => known,
             _ => Some(unix_now),
         };
+        // a start can be over before any other state of the unit was read
+        self.since = self.since.or(self.is_outdated.then_some(unix_now));
         self.status = Some(status);
         self.is_outdated = false;
     }
@@ -55,5 +57,26 @@ impl Seen {
     /// Whether the unit is known to be active, starting or stopping.
     pub(crate) fn is_up(&self) -> bool {
         self.is_outdated || self.status.as_ref().is_some_and(Status::is_up)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_that_fails_before_the_first_reading_has_a_time() {
+        let failed = || Status {
+            load: "loaded".to_owned(),
+            active: "failed".to_owned(),
+            sub: "failed".to_owned(),
+            starting: false,
+        };
+        let (mut seen, now) = (Seen::default(), Duration::from_secs(100));
+        seen.update(failed(), None, now);
+        assert_eq!(seen.since, None, "it may have failed long ago");
+        seen.is_outdated = true;
+        seen.update(failed(), None, now);
+        assert_eq!(seen.since, Some(now));
     }
 }

@@ -32,7 +32,8 @@ fn results_are_those_of_each_released_version() -> Result<()> {
                 let (place, command) = (&step.place, &step.text);
                 match (step.accepts(present, earlier), step.differs_from(number)) {
                     (false, false) => problems.push(format!(
-                        "{place}: {command}\n-- {number}: {earlier}-- now: {present}"
+                        "{place}: {command}\n{}-- {number}: {earlier}-- now: {present}",
+                        present.lost_values(earlier)
                     )),
                     (true, true) => problems.push(format!("{place}: no difference from {number}")),
                     _ => {}

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::mem::discriminant;
 
 use serde_json::Value;
 
@@ -23,9 +24,16 @@ impl Outcome {
     pub(super) fn continues(&self, earlier: &Outcome) -> bool {
         let is_same_json = || {
             let values = json(&self.stdout).zip(json(&earlier.stdout));
-            values.is_some_and(|(now, earlier)| extends(&now, &earlier))
+            values.is_some_and(|(now, earlier)| lost(&now, &earlier, "").is_empty())
         };
         self.code == earlier.code && (self.stdout == earlier.stdout || is_same_json())
+    }
+
+    /// Names the values of JSON that `earlier` had and this result lacks, a line each.
+    pub(super) fn lost_values(&self, earlier: &Outcome) -> String {
+        let values = json(&self.stdout).zip(json(&earlier.stdout));
+        let lost = values.map(|(now, earlier)| lost(&now, &earlier, ""));
+        String::from_iter(lost.into_iter().flatten().map(|line| line + "\n"))
     }
 
     /// Whether the exit code is that of `earlier`, and the output has all its lines.
@@ -56,18 +64,25 @@ fn json(text: &str) -> Option<Value> {
     values.collect::<Result<_, _>>().ok().map(Value::Array)
 }
 
-fn extends(now: &Value, earlier: &Value) -> bool {
+/// Describes each value of `earlier` that `now` lacks. `path` leads to both.
+fn lost(now: &Value, earlier: &Value, path: &str) -> Vec<String> {
+    let varies = VARYING.iter().any(|it| path.ends_with(&format!(".{it}")));
     match (now, earlier) {
-        (Value::Array(now), Value::Array(earlier)) => {
-            now.len() == earlier.len() && now.iter().zip(earlier).all(|(a, b)| extends(a, b))
+        _ if varies && discriminant(now) == discriminant(earlier) => Vec::new(),
+        (Value::Array(now), Value::Array(earlier)) if now.len() == earlier.len() => {
+            let pairs = now.iter().zip(earlier).enumerate();
+            Vec::from_iter(
+                pairs.flat_map(|(index, (a, b))| lost(a, b, &format!("{path}[{index}]"))),
+            )
         }
-        (Value::Object(now), Value::Object(earlier)) => earlier.iter().all(|(field, earlier)| {
-            now.get(field).is_some_and(|now| {
-                let is_same_type = std::mem::discriminant(now) == std::mem::discriminant(earlier);
-                extends(now, earlier) || (VARYING.contains(&field.as_str()) && is_same_type)
-            })
-        }),
-        _ => now == earlier,
+        (Value::Object(now), Value::Object(earlier)) => Vec::from_iter(earlier.iter().flat_map(
+            |(field, earlier)| match now.get(field) {
+                Some(now) => lost(now, earlier, &format!("{path}.{field}")),
+                None => vec![format!("{path}.{field} is missing")],
+            },
+        )),
+        _ if now == earlier => Vec::new(),
+        _ => vec![format!("{path} differs")],
     }
 }
 

@@ -19,8 +19,9 @@ pub(super) const PATH: &str = "/run/fleet/lease.json";
 const PROGRAM: &str = "/run/fleet/fleetd";
 
 /// The service is as urgent and as confined as fleetd. systemd 239 must know each property.
-const PROPERTIES: [&str; 18] = [
+const PROPERTIES: [&str; 19] = [
     "After=network.target dbus.service",
+    "StartLimitIntervalSec=0",
     "Restart=on-failure",
     "RestartSec=200ms",
     "Nice=-10",

@@ -26,6 +26,9 @@ use crate::{Volumes, images, unix_time};
 
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(15)];
 
+/// The longest time after which a replica tries again to reach its holder.
+const RECONNECT_DELAY: Duration = Duration::from_secs(2);
+
 /// The number of failed attempts after which a machine gives up a move, or its image.
 const MAX_ATTEMPTS: u32 = 4;
 
@@ -352,11 +355,12 @@ impl Keeper {
             tracing::warn!(volume = %self.name, problem, "a step for a volume has failed: retrying");
         }
         let [shortest, longest] = RETRY_DELAYS;
-        // retry an opening without back-off, so that the units start as soon as the lease returns
-        let longest = if step == Step::Open {
-            shortest
-        } else {
-            longest
+        let longest = match step {
+            // the units start as soon as the lease returns
+            Step::Open => shortest,
+            // while its fleetd is down, a holder pauses its writers if no replica follows it
+            Step::Pull(_) if self.pulling.has_lost_holder() => RECONNECT_DELAY,
+            _ => longest,
         };
         let earlier = self.failure.take().filter(|failure| failure.step == step);
         let (attempts, mut backoff) = earlier

@@ -25,6 +25,8 @@ pub(super) struct Pulling {
     replica: Option<Replica>,
     /// The generation of which a snapshot has last begun to arrive, and whether room was made for it.
     receiving: Option<(u64, bool)>,
+    /// Whether a snapshot has begun to arrive, and has not arrived.
+    is_incomplete: bool,
     loss: LossMeter,
     /// The instant from which the times in `loss` are measured.
     epoch: Instant,
@@ -56,6 +58,7 @@ impl Pulling {
             task: None,
             replica: None,
             receiving: None,
+            is_incomplete: false,
             loss: LossMeter::default(),
             epoch: Instant::now(),
             heard_at: None,
@@ -73,6 +76,11 @@ impl Pulling {
 
     pub(super) fn replica(&self) -> Option<&Replica> {
         self.replica.as_ref()
+    }
+
+    /// Whether the machine has a replica, and no further snapshot has begun to arrive.
+    pub(super) fn has_lost_holder(&self) -> bool {
+        !self.is_incomplete && self.replica().and_then(Replica::state).is_some()
     }
 
     pub(super) fn progress(&self) -> Option<&str> {
@@ -169,10 +177,12 @@ impl Pulling {
             Ok(Some(Report::Progress(text))) => task.progress = Some(text),
             Ok(Some(Report::Copied(time))) => self.previous_pass = Some((pull.generation, time)),
             Ok(Some(Report::Replica(replica))) => {
-                self.note_replica(replica, pull.replica.is_none())
+                self.is_incomplete = false;
+                self.note_replica(replica, pull.replica.is_none());
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
             Ok(Some(Report::Receiving)) => {
+                self.is_incomplete = true;
                 // clear the problem when a new kind of attempt begins, as after a restore, because
                 // it says nothing about the long copy that follows; a mere retry keeps its problem
                 let attempt = Some((pull.generation, pull.may_drop));

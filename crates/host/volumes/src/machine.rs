@@ -295,17 +295,22 @@ impl Shared {
             .await?)
     }
 
-    /// Tells systemd and the agent what the units of a volume may do. Returns whether that is new.
-    pub(crate) fn set_access(&self, name: &VolumeName, access: Option<&Access>) -> bool {
+    /// Tells systemd whether it may start the units of a volume.
+    pub(crate) fn set_permit(name: &VolumeName, is_permitted: bool) {
         let permit = Path::new(crate::RUNTIME_DIRECTORY).join(permit_path(name));
-        let result = match (access != Some(&Access::Granted), permit.exists()) {
-            (false, false) => fs::write(&permit, ""),
-            (true, true) => fs::remove_file(&permit),
+        let result = match (is_permitted, permit.exists()) {
+            (true, false) => fs::write(&permit, ""),
+            (false, true) => fs::remove_file(&permit),
             _ => Ok(()),
         };
         if let Err(error) = result {
             tracing::error!(%error, path = %permit.display(), "cannot change the permit of a volume");
         }
+    }
+
+    /// Tells systemd and the agent what the units of a volume may do. Returns whether that is new.
+    pub(crate) fn set_access(&self, name: &VolumeName, access: Option<&Access>) -> bool {
+        Shared::set_permit(name, access == Some(&Access::Granted));
         self.link.access.send_if_modified(|all| {
             let previous = match access {
                 Some(access) => all.insert(name.clone(), access.clone()),

@@ -6,6 +6,7 @@ use std::path::Path;
 use guard::Resource;
 use model::volume::VolumeName;
 use records::Membership;
+use tokio::sync::MutexGuard;
 
 use super::Fence;
 
@@ -33,6 +34,11 @@ impl Fence {
         };
         let granted = self.grant(volume.clone(), membership, write).await;
         granted.map_err(|failure| io::Error::other(failure.problem))
+    }
+
+    /// Keeps paused units from continuing, until the result is dropped.
+    pub async fn hold_paused_units(&self) -> MutexGuard<'_, ()> {
+        self.change.lock().await
     }
 
     /// Whether a volume is under the guard, and not paused.

@@ -41,14 +41,21 @@ impl Keeper {
         );
         let directory = images::root(name).join(images::LIVE);
         let fence = &volumes.fence;
+        if !fence.is_volume_paused(name) {
+            return Ok(fence.guard_volume(name, &directory, &membership).await?);
+        }
+        // permit starts before the units continue, because systemd may be restarting one of them
+        let _held = fence.hold_paused_units().await;
         fence.guard_volume(name, &directory, &membership).await?;
         let resumed = async {
             while fence.is_volume_paused(name) {
                 sleep(RESUME_INTERVAL).await;
             }
         };
-        // continue in any case: the guard may need the space that the rest of the step frees
-        let _ = timeout(RESUME_TIMEOUT, resumed).await;
+        // continue after a timeout too: the guard may need the space that the rest of the step frees
+        if timeout(RESUME_TIMEOUT, resumed).await.is_ok() && fence.guards_volume(name) {
+            Shared::set_permit(name, true);
+        }
         Ok(())
     }
 

@@ -176,7 +176,7 @@ impl View<'_> {
                     best.failures == (false, false)
                         && !best.is_port_taken
                         && !best.is_unstable
-                        && (best.penalty, &best.rank) <= (penalty, rank)
+                        && (best.penalty, best.site_instances, &best.rank) <= (penalty, 0, rank)
                 };
                 if best.as_ref().is_some_and(is_beaten) {
                     break;
@@ -189,6 +189,7 @@ impl View<'_> {
                     is_port_taken: self.is_port_taken(unit, machine),
                     is_unstable: self.snapshot.is_unstable(machine),
                     penalty: penalty + self.avoided_units_penalty(unit, machine),
+                    site_instances: self.site_instances(unit, machine),
                     rank: rank.clone(),
                 };
                 if best.as_ref().is_none_or(|(best, _)| score < *best) {

@@ -131,8 +131,9 @@ impl View<'_> {
             .map(|unit| i64::from(load_of(self.snapshot, unit, to)))
             .sum();
         let load = |machine: MachineKey| i64::from(self.placements.load(machine));
-        let current = (self.penalty_in_place(first, from), load(from));
-        let proposed = (self.penalty(first, to), load(to) + added_load);
+        let gathers_site = self.site_instances(first, to) > self.site_instances(first, from);
+        let current = (self.penalty_in_place(first, from), false, load(from));
+        let proposed = (self.penalty(first, to), gathers_site, load(to) + added_load);
         (proposed < current).then_some(to)
     }
 

@@ -12,6 +12,7 @@ pub enum Release {
     V1_3,
     V1_4,
     V1_5,
+    V1_6,
 }
 
 impl Release {

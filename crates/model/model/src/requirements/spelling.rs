@@ -2,8 +2,9 @@
 //!
 //! The parsers get only the standard spelling. Releases before 1.5.0 know no other.
 
-use super::options::{DOMAIN, HEALTH_CHECK, PORT, PUBLIC_PORT};
+use super::options::{DOMAIN, DOMAIN_BALANCE, DOMAIN_PROTOCOL, HEALTH_CHECK, PORT, PUBLIC_PORT};
 use crate::domain;
+use crate::release::Release;
 
 const QUOTES: [char; 2] = ['"', '\''];
 const TYPOGRAPHIC_QUOTES: [char; 5] = ['“', '”', '„', '‘', '’'];
@@ -12,7 +13,7 @@ const TYPOGRAPHIC_QUOTES: [char; 5] = ['“', '”', '„', '‘', '’'];
 pub fn standard_spelling(option: &str, value: &str) -> String {
     let value = value.trim();
     let rewritten = match option {
-        PORT | PUBLIC_PORT => unquoted(value),
+        PORT | PUBLIC_PORT | DOMAIN_BALANCE | DOMAIN_PROTOCOL => unquoted(value),
         DOMAIN => unquoted(value).map(domain_list),
         HEALTH_CHECK => unquoted_probe(value).map(str::to_owned),
         _ => None,
@@ -20,11 +21,21 @@ pub fn standard_spelling(option: &str, value: &str) -> String {
     rewritten.unwrap_or_else(|| value.to_owned())
 }
 
+/// The first release that knows the other spellings of an option.
+pub(super) fn known_since(option: &str) -> Release {
+    match option {
+        DOMAIN_BALANCE | DOMAIN_PROTOCOL => Release::V1_6,
+        _ => Release::V1_5,
+    }
+}
+
 /// Says what was expected in place of an invalid value, if its spelling shows the mistake.
 pub(super) fn expected(option: &str, value: &str) -> Option<&'static str> {
     let is_quote = |c| QUOTES.contains(&c) || TYPOGRAPHIC_QUOTES.contains(&c);
     match option {
-        PORT | PUBLIC_PORT | DOMAIN | HEALTH_CHECK if value.trim_matches(is_quote) != value => {
+        PORT | PUBLIC_PORT | DOMAIN | DOMAIN_BALANCE | DOMAIN_PROTOCOL | HEALTH_CHECK
+            if value.trim_matches(is_quote) != value =>
+        {
             Some("no quotes, or a pair of straight quotes around the value")
         }
         DOMAIN => value.split_whitespace().find_map(domain::expected),

@@ -299,7 +299,7 @@ pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
     required.extend(respelt.map(|line| {
         (
             format!("the spelling {}={}", line.name, line.value),
-            Release::V1_5,
+            spelling::known_since(&line.name),
         )
     }));
     let auto_port = file.values(SECTION, PORT).find_map(port::parse_auto);

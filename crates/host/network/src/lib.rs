@@ -12,11 +12,13 @@
 //! | `link` | the interface, its address and the routes |
 //! | `bridges` | what is connected to the machine's bridges |
 //! | `packet_filter` | collects the input of the filter |
+//! | `container_rules` | restores podman's rules after a reload of the firewall |
 //! | `listeners`, `sockets` | who listens on the machine |
 //! | `wireguard`, `nftables` | drive wg(8) and nft(8) |
 //! | `echo` | the probes of the paths |
 
 mod bridges;
+mod container_rules;
 mod echo;
 mod files;
 mod link;

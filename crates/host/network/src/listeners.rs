@@ -41,6 +41,14 @@ impl Listeners {
             .any(|(protocol, socket)| *protocol == Protocol::Tcp && socket.address.port() == port)
     }
 
+    /// Whether programs of the machine itself listen on this TCP port, and no others.
+    pub fn is_of_machine(&self, port: u16) -> bool {
+        let sockets = self.owners.iter().filter(|((protocol, socket), _)| {
+            *protocol == Protocol::Tcp && socket.address.port() == port
+        });
+        BTreeSet::from_iter(sockets.map(|(_, owner)| owner)) == BTreeSet::from([&Owner::Machine])
+    }
+
     /// Looks again. `receipts` is the directory that has a file for each unit of the cluster.
     ///
     /// # Errors

@@ -8,7 +8,10 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::{fs, io};
 
+use address::netlink::Monitor;
 use futures_util::FutureExt;
+use nix::libc::NFNLGRP_NFTABLES;
+use nix::sys::socket::SockProtocol;
 use os::command;
 use os::program::{Process, Run};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, Lines};
@@ -95,6 +98,11 @@ impl OwnedTable {
         let mut waiting = std::iter::from_fn(|| self.output.next_line().now_or_never());
         waiting.any(|line| !matches!(line, Ok(Some(_))))
     }
+}
+
+/// Follows the changes of all tables.
+pub(crate) fn monitor() -> io::Result<Monitor> {
+    Monitor::of(SockProtocol::NetlinkNetFilter, 1 << (NFNLGRP_NFTABLES - 1))
 }
 
 /// Removes the ordinary table, if it exists.

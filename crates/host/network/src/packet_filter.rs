@@ -5,8 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
+use model::condition::FRONT_SERVICE;
 use model::requirements::Exposure;
 use network_plan::{Host, Mesh, filter};
+use os::own_service::OwnService;
 use tokio::time::sleep;
 
 use crate::bridges::bridges;
@@ -25,6 +27,7 @@ pub(crate) struct PacketFilter {
     ports: Exposure,
     receipts: Option<PathBuf>,
     listeners: Listeners,
+    pub(crate) needs_listeners: bool,
 }
 
 impl PacketFilter {
@@ -42,9 +45,21 @@ impl PacketFilter {
         if let Ok(Some(receipts)) = files.receipts().read() {
             self.receipts = Some(receipts);
         }
-        let scanned = if mesh.network.closed {
-            self.scan().await
+        let may_close_front = mesh.network.active
+            && self.ports.private().next().is_some()
+            && OwnService(FRONT_SERVICE).is_installed();
+        self.needs_listeners = mesh.network.closed || may_close_front;
+        let scanned = if self.needs_listeners {
+            // a network that is not closed also works on a kernel that cannot tell the owners
+            self.scan().await.or_else(|error| {
+                if mesh.network.closed {
+                    Err(error)
+                } else {
+                    Ok(())
+                }
+            })
         } else {
+            self.listeners = Listeners::default();
             Ok(())
         };
         if let Ok(bridges) = bridges() {

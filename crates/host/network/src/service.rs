@@ -16,7 +16,7 @@ use crate::echo::Echo;
 use crate::files::Report;
 use crate::packet_filter::PacketFilter;
 use crate::units::USERSPACE_SERVICE;
-use crate::{NetworkFiles, link, nftables, wireguard};
+use crate::{NetworkFiles, container_rules, link, nftables, wireguard};
 
 /// WireGuard announces no changes. While all paths work, its peers are compared this often.
 const TUNNEL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -27,15 +27,19 @@ const TUNNEL_CHECK_INTERVAL: Duration = Duration::from_secs(30);
 /// The files are unusable, or the kernel refuses a socket.
 #[boxed::future]
 pub async fn serve(files: NetworkFiles) -> io::Result<()> {
+    tokio::select! {
+        ended = Box::pin(keep_network(files)) => ended,
+        ended = Box::pin(container_rules::keep()) => ended,
+    }
+}
+
+async fn keep_network(files: NetworkFiles) -> io::Result<()> {
     let watch = files.watch()?;
     let routes = Monitor::of(
         SockProtocol::NetlinkRoute,
         libc::RTMGRP_LINK | libc::RTMGRP_IPV4_ROUTE,
     )?;
-    let tables = Monitor::of(
-        SockProtocol::NetlinkNetFilter,
-        1 << (libc::NFNLGRP_NFTABLES - 1),
-    )?;
+    let tables = nftables::monitor()?;
     let mut mesh = loop {
         if let Some(mesh) = files.mesh().read()? {
             break mesh;
@@ -59,7 +63,7 @@ pub async fn serve(files: NetworkFiles) -> io::Result<()> {
                 changed?;
                 filter.tables.may_differ = true;
             }
-            () = filter.listeners_changed(), if mesh.network.closed => {}
+            () = filter.listeners_changed(), if filter.needs_listeners => {}
             found = service.new_path(&mesh) => found?,
             () = sleep_until(next_probe) => {
                 next_probe = Instant::now() + Paths::interval(&mesh);

@@ -11,7 +11,7 @@ use model::names::RELAY_INTERFACE;
 use model::network::{INTERFACE, SSH_PORT};
 use model::requirements::{Exposure, PortRange};
 
-use crate::{Host, Mesh};
+use crate::{Host, Mesh, Owner, Protocol};
 
 /// The bridges of podman's networks. Their names hold before the first container has started.
 const PODMAN_BRIDGES: [&str; 2] = ["podman*", "cni-podman*"];
@@ -58,6 +58,7 @@ impl Filter<'_> {
             rules.push("ct direction reply accept".to_owned());
             rules.extend(self.admit_members());
             rules.extend(self.admit_networks(Destination::Local));
+            rules.extend(self.admit_front());
             // the ports of the hosts behind a machine that is a router stay open
             rules.push(format!(
                 "{HAS_PORTS} th dport {private} fib daddr type != unicast drop"
@@ -103,6 +104,19 @@ impl Filter<'_> {
     /// The ports without which an administrator or the cluster would be locked out.
     fn vital_ports(&self) -> BTreeSet<u16> {
         &self.host.ssh_ports | &[SSH_PORT, self.mesh.port].into()
+    }
+
+    /// A unit may declare a port that the front has. It then fails to bind the port, and must not close it.
+    fn admit_front(&self) -> Option<String> {
+        let ports_of = |is_front: bool| {
+            let sockets = self.host.listeners.iter().filter(|socket| {
+                socket.protocol == Protocol::Tcp && (socket.owner == Owner::Front) == is_front
+            });
+            BTreeSet::from_iter(sockets.map(|socket| socket.address.port()))
+        };
+        let front = &ports_of(true) - &ports_of(false);
+        let declared = port_set(self.ports.private().filter(|port| front.contains(port)))?;
+        Some(format!("tcp dport {declared} accept"))
     }
 
     fn admit_inside(&self) -> Vec<String> {

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 
 use model::address::IpNetwork;
+use model::condition::FRONT_SERVICE;
 use unitfile::UnitName;
 
 use crate::Mesh;
@@ -37,7 +38,7 @@ pub struct Host {
     pub has_collision: bool,
     /// Its bridges that have ports.
     pub bridges: Vec<Bridge>,
-    /// Its sockets. Only a closed network needs them.
+    /// Its sockets. Only a closed network and the front need them.
     pub listeners: BTreeSet<Listener>,
 }
 
@@ -86,6 +87,8 @@ pub enum Protocol {
 pub enum Owner {
     /// A service of the machine, a user who has logged in, or the kernel.
     Machine,
+    /// The front.
+    Front,
     /// This unit, which is the cluster's or may work for one of the cluster's.
     Unit(String),
 }
@@ -115,6 +118,9 @@ impl Owner {
                 .rsplit('/')
                 .map(|name| name.strip_prefix('_').unwrap_or(name))
         };
+        if names().any(|name| name == FRONT_SERVICE) {
+            return Owner::Front;
+        }
         names()
             .find_map(unit_of_cluster)
             .or_else(|| names().find(is_anonymous).map(str::to_owned))

@@ -89,7 +89,7 @@ impl Filter<'_> {
         {
             let ip = Some(address.ip()).filter(|ip| !ip.is_unspecified());
             groups
-                .entry((*owner == Owner::Machine, *protocol, ip))
+                .entry((!matches!(owner, Owner::Unit(_)), *protocol, ip))
                 .or_default()
                 .insert(address.port());
         }

@@ -1,6 +1,7 @@
 //! Reads what the planner needs from the cluster's records: unit files, and units on other machines.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use agent_plan::{Answer, Failure, Observation, Question, UnitEvent};
@@ -44,6 +45,8 @@ pub(crate) struct Asker {
     /// This machine; none if it is not a member of the cluster.
     pub(crate) machine: Option<MachineId>,
     pub(crate) is_leaving: bool,
+    /// The directory with a file for each unit of the cluster.
+    pub(crate) receipts: PathBuf,
 }
 
 type Answers = Result<Vec<Answer>, records::Error>;
@@ -60,11 +63,18 @@ impl Asker {
             Question::Urgency => self.urgencies(&units).await,
             Question::Listing => self.listings(&units).await,
             Question::Peers => self.peers(&units).await,
+            Question::ForeignServer(port) => Ok(vec![self.foreign_server(port).await; units.len()]),
         };
         let unknown = |error| vec![Answer::Unknown(with_causes(&error)); units.len()];
         let answers = answers.unwrap_or_else(unknown);
         let answered = |(unit, answer)| Observation::Answered(unit, question, answer);
         units.into_iter().zip(answers).map(answered).collect()
+    }
+
+    async fn foreign_server(&self, port: u16) -> Answer {
+        let mut listeners = network::Listeners::default();
+        let is_known = listeners.scan(&self.receipts).await.is_ok();
+        Answer::ForeignServer(is_known && listeners.is_of_machine(port))
     }
 
     async fn other_copies(&self, units: &[UnitName]) -> Answers {

@@ -164,6 +164,10 @@ impl UnitFiles {
         Ok(files)
     }
 
+    pub(crate) fn receipts_directory(&self) -> &Path {
+        &self.directories.receipts
+    }
+
     /// Returns all units with a receipt. Ignores malformed receipts with a warning.
     pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, Found>, FileError> {
         let directory = &self.directories.receipts;

@@ -1,4 +1,4 @@
-//! What a machine needs to know from the cluster's records, beyond its own schedule.
+//! What a machine needs to know beyond its own schedule, mostly from the cluster's records.
 //!
 //! An answer counts for as long as each plan depends on it. It is asked for again until it ends the
 //! wait.
@@ -32,6 +32,8 @@ pub enum Question {
     Urgency,
     /// Do the records still send requests to this machine's copy?
     Listing,
+    /// Does a program of the machine itself listen on this port of the unit?
+    ForeignServer(u16),
 }
 
 /// The answer to a [`Question`].
@@ -53,6 +55,8 @@ pub enum Answer {
     Urgent(bool),
     /// Whether the records have the copy as ready, and not as withdrawn.
     Listed(bool),
+    /// Whether a program that is no unit of the cluster has the port.
+    ForeignServer(bool),
     /// The records have no answer, for this reason.
     Unknown(String),
 }
@@ -64,7 +68,7 @@ impl Question {
             longest: first,
         };
         match self {
-            Question::OtherCopy | Question::Fetch => Pauses::WAITING,
+            Question::OtherCopy | Question::Fetch | Question::ForeignServer(_) => Pauses::WAITING,
             Question::Handover => constant(Duration::from_millis(200)),
             // ask again soon: the answer changes with a write that this machine has just begun
             Question::Listing => Pauses {

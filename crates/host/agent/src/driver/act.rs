@@ -151,6 +151,7 @@ impl Driver {
                 registry: self.agent.registry.clone(),
                 machine: self.machine_id.clone(),
                 is_leaving: matches!(intents.basis, Basis::Leaving(_)),
+                receipts: self.agent.files.receipts_directory().to_owned(),
             };
             self.run(|_| async move { TaskResult::Observed(asker.ask(question, units).await) });
         }

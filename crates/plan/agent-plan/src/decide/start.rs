@@ -72,6 +72,11 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
     let state = draft.state;
     if let Some(holder) = spec.and_then(|spec| state.site_ports.holder(&state.units, spec))
         && !holder.until.is_some_and(|end| draft.has_come(end))
+        // two units may give their domains to one web server of the machine
+        && !matches!(
+            draft.ask(name, Question::ForeignServer(holder.port)),
+            Some((Answer::ForeignServer(true), _))
+        )
     {
         return Gate::Closed(Wait::SitePort(holder.port, holder.unit.clone()));
     }

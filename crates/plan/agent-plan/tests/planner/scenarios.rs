@@ -123,6 +123,10 @@ impl Player {
             ("ready-since", [time]) => {
                 answer(Question::ReadySince, Answer::ReadySince(time.parse().ok()))
             }
+            ("foreign-server", [port]) => answer(
+                Question::ForeignServer(port.parse().unwrap()),
+                Answer::ForeignServer(true),
+            ),
             ("peers", ["unknown"]) => answer(Question::Peers, Answer::Unknown("no leader".into())),
             ("peers", [count, failing, ahead @ ..]) => {
                 let peers = Peers {

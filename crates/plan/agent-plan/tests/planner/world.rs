@@ -260,6 +260,7 @@ impl World {
             Question::Handover => Answer::Handover(model::handover::HandoverState::Complete),
             Question::Fetch => Answer::AwaitsFetch(false),
             Question::Desired => Answer::Desired(model::DesiredState::Launched),
+            Question::ForeignServer(_) => Answer::ForeignServer(false),
             Question::Listing => Answer::Listed(false),
             Question::Urgency => Answer::Urgent(false),
             Question::ReadySince => Answer::ReadySince(None),

@@ -64,6 +64,8 @@ pub(crate) struct Node {
     pub(crate) may_vote: CancellationToken,
     /// The address of a member of a later incarnation, which this member must not compete with.
     pub(crate) superseded_by: watch::Sender<Option<String>>,
+    /// Whether this member's own cluster has a leader, and refuses its certificate.
+    pub(crate) is_removed: watch::Sender<bool>,
     pub(crate) leadership: watch::Sender<Leadership>,
     pub(crate) members: watch::Sender<Arc<Members>>,
     /// The roles of the members.
@@ -252,6 +254,7 @@ impl Node {
             leaving: CancellationToken::new(),
             may_vote,
             superseded_by: watch::Sender::default(),
+            is_removed: watch::Sender::default(),
             leadership: watch::Sender::new(Leadership::unknown()),
             members: watch::Sender::new(Arc::new(crate::members::read(&state))),
             roles: watch::Sender::default(),

@@ -230,6 +230,18 @@ impl Shared {
 /// The store was closed, or has failed.
 struct Stopped(End);
 
+/// Why a member deletes its copy.
+enum EndOfCopy {
+    /// The leader has enough others.
+    Dismissed,
+    /// The cluster works, and has removed the machine.
+    Removed,
+}
+
+/// For how long a working cluster must refuse a member before that deletes its copy. The other members
+/// may learn of a new certificate a moment late.
+const REMOVAL_CONFIRMATION: Duration = Duration::from_secs(20);
+
 /// The changes of a member of a cluster.
 struct Changes<'a> {
     shared: &'a Shared,
@@ -243,10 +255,22 @@ impl Changes<'_> {
             let server = self.shared.parts.borrow().server();
             match server {
                 Server::Copy(replica) => {
-                    self.keep(&replica, replica.node.dismissed.notified())
-                        .await?;
-                    if !self.shared.is_replacing.load(Ordering::Relaxed) {
-                        self.give_up_copy(replica).await?;
+                    let end = async {
+                        tokio::select! {
+                            () = replica.node.dismissed.notified() => EndOfCopy::Dismissed,
+                            () = removed(&replica) => EndOfCopy::Removed,
+                        }
+                    };
+                    match self.keep(&replica, end).await? {
+                        _ if self.shared.is_replacing.load(Ordering::Relaxed) => {}
+                        EndOfCopy::Dismissed => self.give_up_copy(replica).await?,
+                        EndOfCopy::Removed => {
+                            tracing::warn!(
+                                "this machine was removed from the cluster: deleting its copy of the store"
+                            );
+                            let client = self.start_client(&replica);
+                            self.continue_as_client(replica, client).await;
+                        }
                     }
                 }
                 Server::Client(client) => {
@@ -259,11 +283,11 @@ impl Changes<'_> {
     }
 
     /// Waits for `event`. If the cluster continues without the copy, nothing changes any more.
-    async fn keep(
+    async fn keep<T>(
         &self,
         replica: &Replica,
-        event: impl Future<Output = ()>,
-    ) -> Result<(), Stopped> {
+        event: impl Future<Output = T>,
+    ) -> Result<T, Stopped> {
         let event_or_end = async {
             tokio::select! {
                 biased;
@@ -271,7 +295,7 @@ impl Changes<'_> {
                     self.shared.left_behind.send_replace(Some(cluster));
                     std::future::pending().await
                 }
-                () = event => {}
+                outcome = event => outcome,
             }
         };
         self.shared.wait(event_or_end).await
@@ -329,16 +353,23 @@ impl Changes<'_> {
         self.shared.wait(sleep(DISK_RETRY_DELAY)).await
     }
 
-    async fn give_up_copy(&self, replica: Replica) -> Result<(), Stopped> {
-        let (shared, dir) = (self.shared, &self.options.dir);
-        let place = shared.place.subscribe();
-        let profile = Profile::new(&self.options.name, place, shared.leaving.clone());
-        let client = Client::start(
+    fn start_client(&self, replica: &Replica) -> Arc<Client> {
+        let (shared, options) = (self.shared, self.options);
+        let profile = Profile::new(
+            &options.name,
+            shared.place.subscribe(),
+            shared.leaving.clone(),
+        );
+        Client::start(
             profile,
             self.cluster.clone(),
-            dir.clone(),
+            options.dir.clone(),
             replica.node.view(),
-        );
+        )
+    }
+
+    async fn give_up_copy(&self, replica: Replica) -> Result<(), Stopped> {
+        let (shared, client) = (self.shared, self.start_client(&replica));
         let attached = shared
             .wait(timeout(ATTACH_TIMEOUT, client.leader_after(None)))
             .await;
@@ -356,18 +387,22 @@ impl Changes<'_> {
             }
             shared.wait(sleep(RETRY_DELAY)).await?;
         }
-        // nothing depends on the file any more
-        _ = replica.close().await;
-        shared.set_parts(Parts::Client(client));
-        // services that get no further request keep the node
-        *replica.node.state_mut() = State::default();
-        shared.quota_exceeded.send_if_modified(std::mem::take);
-        let dir = dir.clone();
-        run_blocking(move || delete_copy(&dir)).await;
+        self.continue_as_client(replica, client).await;
         tracing::info!(
             "enough other machines have a copy of the store: this one is their client now"
         );
         Ok(())
+    }
+
+    /// Deletes a copy on which nothing depends any more.
+    async fn continue_as_client(&self, replica: Replica, client: Arc<Client>) {
+        _ = replica.close().await;
+        self.shared.set_parts(Parts::Client(client));
+        // services that get no further request keep the node
+        *replica.node.state_mut() = State::default();
+        self.shared.quota_exceeded.send_if_modified(std::mem::take);
+        let dir = self.options.dir.clone();
+        run_blocking(move || delete_copy(&dir)).await;
     }
 
     /// Continues with the copy alone.
@@ -379,6 +414,19 @@ impl Changes<'_> {
         client.closing.cancel();
         client::delete_view(&self.options.dir).await;
     }
+}
+
+/// Waits until it is certain that the machine was removed. That excludes a copy that a recovery has left
+/// behind, which may have records that the new cluster lacks.
+async fn removed(replica: &Replica) {
+    let mut is_removed = replica.node.is_removed.subscribe();
+    while is_removed.wait_for(|is_removed| *is_removed).await.is_ok() {
+        let is_admitted = is_removed.wait_for(|is_removed| !is_removed);
+        if timeout(REMOVAL_CONFIRMATION, is_admitted).await.is_err() {
+            return;
+        }
+    }
+    std::future::pending().await
 }
 
 fn delete_copy(dir: &Path) {

@@ -21,6 +21,8 @@ pub struct ClusterStatus {
     /// The address of a member that continues with a later incarnation of the cluster, which does
     /// not admit this one.
     pub superseded_by: Option<String>,
+    /// Whether that member is of the same incarnation, and so has all records that this one has had.
+    pub is_removed: bool,
 }
 
 /// One member of a cluster.
@@ -105,6 +107,7 @@ impl Node {
             },
             members: statuses,
             superseded_by: self.superseded_by.borrow().clone(),
+            is_removed: *self.is_removed.borrow(),
         }
     }
 

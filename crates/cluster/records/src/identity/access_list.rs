@@ -102,6 +102,14 @@ impl AccessListWatch {
 }
 
 impl AccessList {
+    /// How many replacements of the CA have finished.
+    pub fn ca_generation(&self) -> u32 {
+        self.ca_replacement.as_ref().map_or(0, |replacement| {
+            let is_unfinished = replacement.phase != model::ca_replacement::Phase::Finished;
+            replacement.generation.saturating_sub(is_unfinished.into())
+        })
+    }
+
     /// Whether certificates of a CA with this generation count.
     pub fn accepts_authority(&self, generation: u32) -> bool {
         let replacement = self.ca_replacement.as_ref();

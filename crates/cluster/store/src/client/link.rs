@@ -46,7 +46,10 @@ pub(super) enum LinkState {
     Open(Arc<View>, Pace),
     Failed,
     /// The copy has a leader, and does not accept this member's certificate.
-    Refused,
+    Refused {
+        cluster_id: u64,
+        incarnation: i64,
+    },
 }
 
 /// How soon a copy answers.
@@ -119,14 +122,21 @@ impl Link {
     async fn run(self: Arc<Self>, client: Arc<Client>, renewals: mpsc::UnboundedReceiver<Renewal>) {
         let Err(status) = self.exchange(&client, renewals).await;
         tracing::debug!(copy = self.name, %status, "the link to a copy of the store has ended");
-        let has_leader = async || {
+        let with_leader = async || {
             let described = describe(&mut PeerClient::new(self.channel.clone())).await;
-            described.is_ok_and(|it| it.has_leader)
+            described.ok().filter(|it| it.has_leader)
         };
         let state = match status.code() {
-            Code::Unauthenticated if has_leader().await => LinkState::Refused,
+            Code::Unauthenticated => {
+                with_leader()
+                    .await
+                    .map_or(LinkState::Failed, |copy| LinkState::Refused {
+                        cluster_id: copy.cluster_id,
+                        incarnation: copy.incarnation,
+                    })
+            }
             // a release without clients
-            Code::Unimplemented if has_leader().await => {
+            Code::Unimplemented if with_leader().await.is_some() => {
                 client.profile.invite(&self);
                 LinkState::Failed
             }

@@ -74,8 +74,15 @@ struct Known {
     /// That of the copy in use; without a leader if there is no such copy.
     view: View,
     leaderless_since: Instant,
-    /// The address of a copy that refuses this member, while no other one answers.
-    refused_by: Option<String>,
+    /// A copy that refuses this member, while no other one answers.
+    refused_by: Option<Refusal>,
+}
+
+#[derive(Clone)]
+struct Refusal {
+    address: String,
+    /// The ID and the incarnation of the copy's cluster.
+    cluster: (u64, i64),
 }
 
 /// The links to the copies of the latest incarnation.
@@ -196,7 +203,13 @@ impl Client {
             is_writable: known.view.is_writable,
             without_leader: known.without_leader(),
             members: known.view.copies.iter().map(Into::into).collect(),
-            superseded_by: known.refused_by.clone(),
+            superseded_by: known
+                .refused_by
+                .as_ref()
+                .map(|refusal| refusal.address.clone()),
+            is_removed: known.refused_by.as_ref().is_some_and(|refusal| {
+                refusal.cluster == (known.view.cluster_id, known.view.incarnation)
+            }),
         }
     }
 

@@ -45,7 +45,7 @@ struct Search<'a> {
     /// Until when all copies need links.
     wary_until: Instant,
     is_troubled: bool,
-    refused_by: Option<String>,
+    refused_by: Option<super::Refusal>,
 }
 
 impl<'a> Search<'a> {
@@ -132,8 +132,16 @@ impl<'a> Search<'a> {
             let delay = match link.state() {
                 LinkState::Opening | LinkState::Open(..) => continue,
                 LinkState::Failed => RETRY_DELAY,
-                LinkState::Refused => {
-                    if self.refused_by.replace(link.address.clone()).is_none() {
+                LinkState::Refused {
+                    cluster_id,
+                    incarnation,
+                } => {
+                    let (address, cluster) = (link.address.clone(), (cluster_id, incarnation));
+                    if self
+                        .refused_by
+                        .replace(super::Refusal { address, cluster })
+                        .is_none()
+                    {
                         report_refusal(&link.address);
                     }
                     REFUSED_DELAY

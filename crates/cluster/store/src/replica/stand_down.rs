@@ -101,6 +101,8 @@ impl Replica {
                     Answer::None => is_silent = true,
                 }
             }
+            node.is_removed
+                .send_replace(removed_by.is_some() && !is_superseded);
             if removed_by.is_some() || !is_superseded {
                 node.superseded_by.send_replace(removed_by);
             }

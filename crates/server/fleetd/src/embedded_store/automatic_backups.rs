@@ -20,7 +20,6 @@ use backup::{Output, Recipient};
 use jiff::Timestamp;
 use jiff::civil::{Date, DateTime};
 use jiff::tz::Offset;
-use model::ca_replacement::Phase;
 use records::AccessList;
 use store::Store;
 use tokio::sync::{Notify, watch};
@@ -198,14 +197,10 @@ impl EmbeddedStore {
     /// Backs up the store whenever the CA has been replaced: a new cluster would get the old one from
     /// an earlier backup.
     pub fn back_up_new_authorities(&self, mut lists: watch::Receiver<AccessList>) {
-        let finished = |list: &AccessList| {
-            let replacement = list.ca_replacement.as_ref()?;
-            (replacement.phase == Phase::Finished).then_some(replacement.generation)
-        };
-        let (due, mut latest) = (self.backup_due.clone(), finished(&lists.borrow()));
+        let (due, mut latest) = (self.backup_due.clone(), lists.borrow().ca_generation());
         let follow = async move {
-            while let Ok(list) = lists.wait_for(|list| finished(list) > latest).await {
-                latest = finished(&list);
+            while let Ok(list) = lists.wait_for(|list| list.ca_generation() > latest).await {
+                latest = list.ca_generation();
                 due.notify_one();
             }
         };
@@ -222,6 +217,12 @@ pub(super) fn directory(store_dir: &Path) -> PathBuf {
 pub(super) fn latest_age(directory: &Path) -> Option<Duration> {
     let now = Timestamp::now();
     list(directory, now).last()?.age(now)
+}
+
+/// The backups in a directory that root can read without a key.
+pub(super) fn unencrypted(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    let backups = list(directory, Timestamp::now()).into_iter();
+    backups.filter_map(|backup| (!backup.is_encrypted).then_some(backup.path))
 }
 
 /// A complete backup.

@@ -11,6 +11,7 @@ mod failed_disk;
 mod last_leader;
 mod members;
 pub(crate) mod missing_copy;
+mod removal;
 mod summary;
 
 pub use members::cluster_options;
@@ -149,6 +150,8 @@ impl EmbeddedStore {
         tokio::spawn(closing.clone().run_until_cancelled_owned(leaders));
         let backups = automatic_backups::run(store.clone(), target, backup_due.clone(), errors);
         tokio::spawn(closing.clone().run_until_cancelled_owned(backups));
+        let removal = removal::follow(store.clone(), dir.clone());
+        tokio::spawn(closing.clone().run_until_cancelled_owned(removal));
         serve_etcdctl(&store, socket, &closing).await;
         tokio::spawn(log_quota(store.clone()));
         Ok(EmbeddedStore {

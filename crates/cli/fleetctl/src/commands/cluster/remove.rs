@@ -25,6 +25,9 @@ pub(crate) struct Options {
 const HELP: &str = "\
 The machine may be off or destroyed. It can join again with a new token.
 
+A machine that learns of its removal deletes its copy of the cluster's records, its unencrypted
+backups and the keys of the sites. A machine that is off, or whose fleetd is stopped, keeps them.
+
 Example:
   fleetctl cluster remove 113f16a7";
 
@@ -49,6 +52,15 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
             .await
             .with_context(|| format!("Unable to remove machine {id}"))?;
         output::print(&format!("Machine {id} removed; its certificate is revoked"));
+        let is_offline =
+            |member: &Member| member.machine_id == machine_id && member.online == Some(false);
+        if members.iter().any(is_offline) {
+            output::eprint(&format!(
+                "Note: machine {id} is offline, so its disk keeps the key of the CA, the credentials, the \
+                 keys of the sites and the data of its units. Erase the disk; if others may have read it, \
+                 run \"fleetctl cluster replace-ca\"."
+            ));
+        }
     }
     Ok(())
 }

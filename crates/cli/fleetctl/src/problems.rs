@@ -64,6 +64,17 @@ pub(crate) async fn warn_of_endpoints(client: &Client, is_listed: impl Fn(&Strin
     print_endpoint_faults(problems);
 }
 
+/// Warns of the fronts that visitors do not reach, and of the listed units that the front does not reach.
+pub(crate) async fn warn_of_sites(client: &Client, is_listed: impl Fn(&String) -> bool) {
+    let mut problems = find(client, &[], None, None).await;
+    problems.retain(|problem| match problem.kind {
+        ProblemKind::Front => problem.is_fault(),
+        ProblemKind::Endpoint => problem.is_fault() && problem.units.iter().any(&is_listed),
+        _ => false,
+    });
+    output::eprint(&lines(&problems));
+}
+
 /// After a move: warns of the units that do not answer on their machines. No names mean all units.
 pub(crate) async fn check_endpoints(client: &Client, units: &[String]) {
     print_endpoint_faults(find(client, units, None, Some(Recheck::All)).await);

@@ -1,7 +1,7 @@
 //! Lines about what machines have checked.
 
 use model::RecordChange;
-use model::condition::{Checker, Checks, Condition};
+use model::condition::{Checker, Checks, Condition, Subject};
 
 use crate::{TestCluster, machine_id};
 
@@ -13,11 +13,18 @@ impl TestCluster {
             Ok(false) => Condition::failed(reason.join(" ")),
             Err(_) => Condition::unknown(reason.join(" ")),
         };
-        for id in machines.split(',') {
+        let subject: Subject = subject.parse().unwrap();
+        for id in machines.split(',').map(machine_id) {
+            let known = self.cluster.condition(&id, &subject);
+            let was_true = known.is_some_and(Condition::is_true) && subject.endpoint().is_some();
+            let condition = Condition {
+                true_until: was_true.into(),
+                ..condition.clone()
+            };
             self.apply(RecordChange::Condition(
-                machine_id(id),
-                subject.parse().unwrap(),
-                Some(condition.clone()),
+                id,
+                subject.clone(),
+                Some(condition),
             ));
         }
     }

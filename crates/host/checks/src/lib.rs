@@ -7,6 +7,7 @@
 //! | `timetable` | when each subject is due |
 //! | `needs` | looks for programs, files, accounts and services |
 //! | `ports` | tries TCP ports, unnoticed by their programs |
+//! | `sites` | finds out whether the requests of the front reach an instance |
 //! | `listeners` | finds the ports on which units listen |
 //! | `helpers` | asks systemd about Flotilla's own services |
 
@@ -14,10 +15,12 @@ mod helpers;
 mod listeners;
 mod needs;
 mod ports;
+mod sites;
 mod timetable;
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -154,19 +157,25 @@ impl Inspector {
         })
     }
 
+    async fn check_endpoint(&self, address: SocketAddr) -> Condition {
+        let found = ports::check_endpoint(address).await;
+        if found.is_true() && ports::is_own(address) {
+            self.identify_listener(address.port()).await;
+        }
+        found
+    }
+
     async fn check(&self, subject: Subject) {
         let Some(turn) = self.timetable.lock().turn(&subject) else {
             return;
         };
         let began = Instant::now();
         let condition = match subject {
-            Subject::Endpoint(address) => {
-                let found = ports::check_endpoint(address).await;
-                if found.is_true() && ports::is_own(address) {
-                    self.identify_listener(address.port()).await;
-                }
-                found
-            }
+            Subject::Endpoint(address) => self.check_endpoint(address).await,
+            Subject::Site(ref site) => match self.check_endpoint(site.address).await {
+                port if port.is_true() => sites::check(site).await,
+                failure => failure,
+            },
             Subject::Path(address) => ports::check_path(address).await,
             Subject::Unit(ref name) if self.is_failed_engine(name).await => {
                 Condition::failed("has failed")

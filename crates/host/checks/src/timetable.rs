@@ -18,6 +18,13 @@ const LONG_INTERVAL: Duration = Duration::from_secs(600);
 /// A port that does not answer is tried again soon, as its program may be starting. Each pause doubles.
 const FIRST_PAUSE: Duration = Duration::from_millis(500);
 
+/// The longest such pause for a site. Its routes and the health of the front follow the result.
+const MAX_SITE_PAUSE: Duration = Duration::from_secs(4);
+
+/// A new site without a health check is watched closely while its update may still be rolled back.
+const NEW_SITE_PAUSE: Duration = Duration::from_secs(2);
+const NEW_SITE_TIME: Duration = Duration::from_secs(60);
+
 /// How long the result of an operator's request stays, even if the leader does not list its subject.
 pub(crate) const KEEP_REQUESTED: Duration = Duration::from_secs(10);
 
@@ -25,6 +32,7 @@ pub(crate) const KEEP_REQUESTED: Duration = Duration::from_secs(10);
 pub(crate) struct Timetable(BTreeMap<Subject, Entry>);
 
 struct Entry {
+    added: Instant,
     due: Instant,
     /// How many checks in a row have failed.
     failures: u32,
@@ -46,6 +54,7 @@ impl Timetable {
         };
         for subject in subjects.iter().filter(|subject| !is_foreign(subject)) {
             let entry = self.0.entry(subject.clone()).or_insert_with(|| Entry {
+                added: Instant::now(),
                 due: Instant::now() + INTERVAL,
                 failures: 0,
                 checked: None,
@@ -112,7 +121,13 @@ impl Timetable {
         let pause = if crate::needs::starts_service(subject) {
             LONG_INTERVAL
         } else if result.is_false() && !subject.is_need() {
-            interval.min(FIRST_PAUSE * (1 << entry.failures.min(16)))
+            let is_site = matches!(subject, Subject::Site(_));
+            let longest = if is_site { MAX_SITE_PAUSE } else { interval };
+            longest.min(FIRST_PAUSE * (1 << entry.failures.min(16)))
+        } else if matches!(subject, Subject::Site(site) if site.request.is_none())
+            && entry.added.elapsed() < NEW_SITE_TIME
+        {
+            NEW_SITE_PAUSE
         } else {
             interval
         };

@@ -5,6 +5,7 @@
 //! conditions of a machine that is gone are therefore unknown.
 
 mod needs;
+mod site;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,10 +18,14 @@ use crate::requirements::AUTO_PORT_RANGE;
 use crate::{Cluster, Ending, MachineId, Requirements, UnitState};
 
 pub use needs::{ENGINES, Need, needs};
+pub use site::{SiteCheck, SiteRequest};
 pub use subject::Subject;
 
 /// The reason of an endpoint that refuses connections. Its program may still be starting.
 pub const REFUSED: &str = "connection refused";
+
+/// The reason of a site whose port takes connections, although no program serves them.
+pub const UNANSWERED: &str = "its port is open, but requests get no response";
 
 /// The reason of a path whose port is not free.
 pub const TAKEN: &str = "another program listens on it";

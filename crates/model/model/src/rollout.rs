@@ -140,6 +140,8 @@ pub struct TargetUpdate {
     pub current: Hash,
     /// How far the update is: one of the values in [`Spelling::ROLLOUT`](crate::progress::Spelling::ROLLOUT).
     pub state: Progress,
+    /// Whether the front reached the target before its update. It must then reach the new version.
+    pub was_reached: bool,
     /// What a later release has added to the record.
     pub unknown_fields: UnknownFields,
 }
@@ -277,6 +279,7 @@ impl TargetUpdate {
             to,
             current: from,
             state: Progress::Waiting,
+            was_reached: false,
             unknown_fields: UnknownFields::default(),
         }
     }

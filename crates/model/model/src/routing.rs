@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// How long a front uses a port after it has last seen the instance there. A restart of fleetd takes less.
+/// How long a front uses a port after it has last seen the instance there.
 pub const ROUTE_LIFETIME: Duration = Duration::from_secs(15);
 
 /// How long a machine keeps other units from a port that a site has left. The fronts learn of the stop a
@@ -24,7 +24,7 @@ pub struct Routing {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Balance {
-    /// The instances on the machine of the front, if it has any.
+    /// The instances on the machine of the front, if it has any and they are not busy.
     #[default]
     Local,
     /// All instances in turn.

@@ -217,7 +217,9 @@ fn uses_udp(cluster: &Cluster, unit: &UnitName, port: u16) -> bool {
         .into_iter()
         .flatten()
         .any(|(subject, condition)| {
-            matches!(subject, Subject::Endpoint(address) if address.port() == port)
+            subject
+                .endpoint()
+                .is_some_and(|address| address.port() == port)
                 && !condition.is_true()
                 && !condition.is_false()
         })

@@ -9,16 +9,20 @@
 //! | `probes` | Which ports are tried, and from where? |
 //! | `machines` | Do the store and Flotilla's own services work on each machine? |
 //! | `units` | Has each unit what it needs, and does it answer? |
+//! | `sites` | Do visitors reach each front, and has each domain instances on several machines? |
+//! | `backends` | Does the front reach an instance? Updates depend on that. |
 //! | `open_ports` | Does a unit listen in public without having said so? |
 //! | `lost_writes` | Has a failover lost writes? |
 //! | `failover` | Would each unit work again after the failure of its machine? |
 
+mod backends;
 mod failover;
 mod lists;
 mod lost_writes;
 mod machines;
 mod open_ports;
 mod probes;
+mod sites;
 #[cfg(test)]
 mod tests;
 mod units;
@@ -31,6 +35,7 @@ use model::{Cluster, MachineId};
 use scheduler::Explainer;
 use unitfile::UnitName;
 
+pub use backends::{Backends, Reach};
 pub use failover::problems_after_moves;
 pub use lists::{machine_checks, needs_of, shared_checks};
 pub use units::silent_backends;
@@ -62,6 +67,7 @@ pub fn problems(
             .iter()
             .filter_map(|probe| units::judge_endpoint(cluster, probe, now)),
     );
+    problems.extend(sites::problems(cluster, &probes, now));
     if failures > 0 && cluster.machines.len() > 1 {
         problems.extend(failover::missing_engines(cluster, failures));
         problems.extend(failover::stranded_units(

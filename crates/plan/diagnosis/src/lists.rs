@@ -59,8 +59,13 @@ pub fn machine_checks(
     for probe in probes.endpoints() {
         if is_selected(probe.copy.unit) && !probe.would_activate {
             for source in probe.clients.into_iter().chain([&probe.copy.machine.id]) {
-                assign(source, Subject::Endpoint(probe.address));
+                assign(source, probe.subject.clone());
             }
+        }
+    }
+    for probe in probes.front_ports() {
+        for source in probe.clients {
+            assign(source, Subject::Endpoint(probe.address));
         }
     }
     for probe in probes.paths() {

@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 
-use model::condition::{ANY_AUTO_PORT, Condition, FRONT_SERVICE, Subject};
+use model::condition::{ANY_AUTO_PORT, Condition, FRONT_SERVICE, SiteCheck, Subject};
 use model::domain::PORT_NAME;
 use model::endpoints::UnitCopy;
+use model::protocol::SITE_CHECKS;
 use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
 use unitfile::{UnitName, UnitType};
 
@@ -22,12 +23,20 @@ const MAX_PATHS: usize = 16;
 pub(crate) struct EndpointProbe<'a> {
     pub(crate) copy: &'a UnitCopy<'a>,
     pub(crate) address: SocketAddr,
+    pub(crate) subject: Subject,
     /// The other machines that try it. The unit's own machine tries it as well.
     pub(crate) clients: Vec<&'a MachineId>,
     /// Whether the front sends the requests of a domain to it.
     pub(crate) is_backend: bool,
     /// Whether it is a socket that would start its service. It is not tried then.
     pub(crate) would_activate: bool,
+}
+
+/// A port at which a front expects visitors.
+pub(crate) struct FrontProbe<'a> {
+    pub(crate) machine: &'a MachineId,
+    pub(crate) address: SocketAddr,
+    pub(crate) clients: Vec<&'a MachineId>,
 }
 
 /// A port that units would use after a failover.
@@ -45,6 +54,8 @@ pub(crate) struct Probes<'a> {
     ring: Vec<&'a MachineId>,
     /// Those of them that run the front.
     fronts: Vec<&'a MachineId>,
+    /// Whether the instances of sites get more than the check of any other port.
+    checks_sites: bool,
 }
 
 impl<'a> Probes<'a> {
@@ -72,6 +83,8 @@ impl<'a> Probes<'a> {
             .filter(|machine| !machine.witness && !machine.leaving);
         let ring = Vec::from_iter(workers.map(|machine| &machine.id));
         let front = Subject::Helper(FRONT_SERVICE.to_owned());
+        let runs_front = |id: &&MachineId| cluster.condition(id, &front).is_some();
+        let fronts = Vec::from_iter(ring.iter().copied().filter(runs_front));
         Probes {
             cluster,
             copies: if cluster.has_checks() {
@@ -79,13 +92,37 @@ impl<'a> Probes<'a> {
             } else {
                 Vec::new()
             },
-            fronts: ring
-                .iter()
-                .copied()
-                .filter(|id| cluster.condition(id, &front).is_some())
-                .collect(),
+            checks_sites: !fronts.is_empty() && cluster.machine_without(SITE_CHECKS).is_none(),
+            fronts,
             ring,
         }
+    }
+
+    pub(crate) fn has_front(&self) -> bool {
+        !self.fronts.is_empty()
+    }
+
+    pub(crate) fn has_several_machines(&self) -> bool {
+        self.ring.len() > 1
+    }
+
+    pub(crate) fn front_ports(&self) -> Vec<FrontProbe<'a>> {
+        let mut probes = Vec::new();
+        for &machine in &self.fronts {
+            let Ok(ip) = self.cluster.machines[machine].address.parse::<IpAddr>() else {
+                continue;
+            };
+            let conditions = self.cluster.conditions.get(machine).into_iter().flatten();
+            probes.extend(conditions.filter_map(|(subject, _)| match subject {
+                Subject::FrontPort(port) => Some(FrontProbe {
+                    machine,
+                    address: (ip, *port).into(),
+                    clients: self.clients_of(machine, false),
+                }),
+                _ => None,
+            }));
+        }
+        probes
     }
 
     pub(crate) fn endpoints(&self) -> Vec<EndpointProbe<'_>> {
@@ -101,9 +138,11 @@ impl<'a> Probes<'a> {
             };
             probes.extend(copy.requirements.ports.iter().map(|port| {
                 let is_backend = is_backend(&copy.requirements, &port.name);
+                let address = (ip, port.number).into();
                 EndpointProbe {
                     copy,
-                    address: (ip, port.number).into(),
+                    address,
+                    subject: self.subject_of(copy, address),
                     clients: self.clients_of(&copy.machine.id, is_backend),
                     is_backend,
                     would_activate: self.would_activate(copy),
@@ -111,6 +150,19 @@ impl<'a> Probes<'a> {
             }));
         }
         probes
+    }
+
+    fn subject_of(&self, copy: &UnitCopy<'_>, address: SocketAddr) -> Subject {
+        if self.checks_sites
+            && copy
+                .requirements
+                .site_ports()
+                .any(|port| port == address.port())
+        {
+            Subject::Site(Box::new(SiteCheck::new(copy, address)))
+        } else {
+            Subject::Endpoint(address)
+        }
     }
 
     pub(crate) fn paths(&self) -> Vec<PathProbe<'_>> {
@@ -173,7 +225,7 @@ impl<'a> Probes<'a> {
             return false;
         };
         let answers = conditions
-            .get(&Subject::Endpoint((ip, port).into()))
+            .get(&self.subject_of(copy, (ip, port).into()))
             .is_some_and(Condition::is_true);
         let knows_listeners = !conditions.contains_key(&Subject::Listeners);
         let mut listeners = conditions

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::v2::{Problem, ProblemKind, Severity};
-use model::condition::{ConditionStatus, REFUSED, Subject};
+use model::condition::{ConditionStatus, REFUSED, Subject, UNANSWERED};
 use model::{Cluster, DesiredState, HealthStatus, MachineId, Readiness, UnitState};
 use unitfile::UnitName;
 
@@ -101,7 +101,7 @@ pub(crate) fn describe_lack(cluster: &Cluster, id: &MachineId, subject: &Subject
 /// The units that count as ready, although the front is known not to reach them.
 pub fn silent_backends(cluster: &Cluster, now: Duration) -> BTreeSet<UnitName> {
     let is_silent = |probe: &EndpointProbe<'_>| {
-        let own = cluster.condition(&probe.copy.machine.id, &Subject::Endpoint(probe.address));
+        let own = cluster.condition(&probe.copy.machine.id, &probe.subject);
         judge_endpoint(cluster, probe, now)
             .is_some_and(|problem| problem.is_fault() || own.is_some_and(|own| own.is_false()))
     };
@@ -120,7 +120,7 @@ pub(crate) fn judge_endpoint(
     now: Duration,
 ) -> Option<Problem> {
     let (copy, address) = (probe.copy, probe.address);
-    let result = |id: &MachineId| cluster.condition(id, &Subject::Endpoint(address));
+    let result = |id: &MachineId| cluster.condition(id, &probe.subject);
     let clients_with = |status| {
         let clients = probe
             .clients
@@ -149,7 +149,7 @@ pub(crate) fn judge_endpoint(
             format!("does not listen at {address} yet"),
         ),
         // behind NAT, a machine may not reach its own address
-        Some(own) if own.is_false() && served.is_empty() => (
+        Some(own) if own.reason == UNANSWERED || (own.is_false() && served.is_empty()) => (
             Severity::Fault,
             format!("does not answer at {address}: {}", own.reason),
         ),

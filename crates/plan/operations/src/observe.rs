@@ -4,10 +4,13 @@ pub(crate) mod condition;
 mod health;
 
 use std::cell::OnceCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use diagnosis::Backends;
 use gate::{Cause, Gate, Timers, Turns};
 use model::deployment::Failure;
+use model::domain::Domain;
 use model::rollout::{TargetId, TargetUpdate};
 use model::{Cluster, DesiredState, Kind, MachineId, Unit, UnitState, is_skipped, pending_reason};
 use unitfile::{Hash, UnitName};
@@ -29,6 +32,8 @@ pub(crate) struct Memory {
     /// machine has been working on it.
     attempts: Timers<(Attempt, Option<Condition>)>,
     turns: Turns,
+    /// The version that served a domain when a deployment stopped its unit.
+    served_before: BTreeMap<Domain, Hash>,
 }
 
 /// A target with its version, and the serial number of its order.
@@ -60,6 +65,7 @@ pub(crate) struct Observer<'c> {
     pub(crate) context: &'c PlanContext,
     memory: &'c mut Memory,
     explainer: OnceCell<Explainer>,
+    backends: OnceCell<Backends>,
 }
 
 impl<'c> Observer<'c> {
@@ -76,6 +82,7 @@ impl<'c> Observer<'c> {
             context,
             memory,
             explainer: OnceCell::new(),
+            backends: OnceCell::new(),
         }
     }
 
@@ -85,7 +92,13 @@ impl<'c> Observer<'c> {
             waits,
             attempts,
             turns,
+            served_before,
         } = self.memory;
+        // forget a domain once its former version has no unit any more
+        if !served_before.is_empty() {
+            let versions = BTreeSet::from_iter(self.cluster.units.values().map(|unit| unit.hash));
+            served_before.retain(|_, version| versions.contains(version));
+        }
         let times = [
             waits.next_limit(),
             attempts.next_limit(),

@@ -50,7 +50,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         "No domains; a service gets one with Domain= in [X-Fleet]",
     )?;
     output::eprint(&domains::problem_lines(&front));
-    crate::problems::warn_of_endpoints(client, |unit| {
+    crate::problems::warn_of_sites(client, |unit| {
         front
             .domains
             .iter()

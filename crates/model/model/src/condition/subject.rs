@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use unitfile::UnitName;
 
+use super::SiteCheck;
 use crate::requirements::PortRange;
 
 /// What a condition is about. Its text is a kind and a name, such as `user:postgres`.
@@ -32,6 +33,10 @@ pub enum Subject {
     Unit(UnitName),
     /// This endpoint of a unit accepts TCP connections from the machine.
     Endpoint(SocketAddr),
+    /// A request from the machine's front would reach this instance of a site.
+    Site(Box<SiteCheck>),
+    /// The machine's front expects visitors at this port.
+    FrontPort(u16),
     /// This port, to which a unit could move, is free, and no firewall blocks the machine's path to it.
     Path(SocketAddr),
     /// This unit listens on these ports, at an address that is not only for the cluster.
@@ -63,6 +68,8 @@ impl Subject {
             Subject::Permission(user, path) => format!("the permission of {user} to run {path}"),
             Subject::Unit(name) => name.to_string(),
             Subject::Endpoint(address) => address.to_string(),
+            Subject::Site(site) => site.address.to_string(),
+            Subject::FrontPort(port) => format!("port {port} of the front"),
             Subject::Path(address) => format!("a free port {}", address.port()),
             Subject::Listener(unit, ports) | Subject::PrivateListener(unit, ports) => {
                 format!("port {ports} of {unit}")
@@ -85,6 +92,15 @@ impl Subject {
                 | Subject::Unit(_)
                 | Subject::Writable(_)
         )
+    }
+
+    /// The address of the unit that the check tries.
+    pub fn endpoint(&self) -> Option<SocketAddr> {
+        match self {
+            Subject::Endpoint(address) => Some(*address),
+            Subject::Site(site) => Some(site.address),
+            _ => None,
+        }
     }
 
     /// The unit that listens on a port, if the subject is about that.
@@ -131,6 +147,8 @@ impl Subject {
             }
             ("unit", name) => Subject::Unit(name.parse().ok()?),
             ("endpoint", address) => Subject::Endpoint(address.parse().ok()?),
+            ("site", site) => Subject::Site(Box::new(SiteCheck::parse(site)?)),
+            ("front-port", port) => Subject::FrontPort(port.parse().ok()?),
             ("path", address) => Subject::Path(address.parse().ok()?),
             ("backup", unit) => Subject::Backup(unit.parse().ok()?),
             ("helper", name) => Subject::Helper(name.to_owned()),
@@ -160,6 +178,8 @@ impl fmt::Display for Subject {
             Subject::Permission(user, path) => write!(f, "permission:{user}:{path}"),
             Subject::Unit(name) => write!(f, "unit:{name}"),
             Subject::Endpoint(address) => write!(f, "endpoint:{address}"),
+            Subject::Site(site) => write!(f, "site:{site}"),
+            Subject::FrontPort(port) => write!(f, "front-port:{port}"),
             Subject::Path(address) => write!(f, "path:{address}"),
             Subject::Listener(unit, ports) => write!(f, "listener:{unit}:{ports}"),
             Subject::PrivateListener(unit, ports) => write!(f, "private-listener:{unit}:{ports}"),

@@ -28,6 +28,8 @@ struct Entry {
     current: Option<Hash>,
     #[serde(with = "crate::progress::in_rollout")]
     state: Progress,
+    #[serde(default, skip_serializing_if = "crate::encoding::is_default")]
+    was_reached: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     template: Option<UnitName>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -45,6 +47,7 @@ impl Entry {
             to: update.to,
             current: (update.current != update.from).then_some(update.current),
             state: update.state,
+            was_reached: update.was_reached,
             template: None,
             instances: Vec::new(),
             unknown_fields: update.unknown_fields.clone(),
@@ -73,7 +76,7 @@ pub(super) fn serialize<S: Serializer>(targets: &Targets, to: S) -> Result<S::Ok
             continue;
         };
         let progress = (update.from, update.to, update.current, update.state);
-        let key = (template.clone(), &id.machine, progress);
+        let key = (template.clone(), &id.machine, progress, update.was_reached);
         let entry = shared.entry(key).or_insert_with(|| Entry {
             unit: None,
             template: Some(template),
@@ -93,6 +96,7 @@ pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Targets,
                 to: entry.to,
                 current: entry.current.unwrap_or(entry.from),
                 state: entry.state,
+                was_reached: entry.was_reached,
                 unknown_fields: entry.unknown_fields.clone(),
             };
             let machine = entry.machine.clone();

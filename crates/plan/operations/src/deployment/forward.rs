@@ -117,6 +117,7 @@ impl<'a> Run<'a, '_> {
         let Some(record) = record.filter(|record| self.owns(record)) else {
             return true;
         };
+        self.observer.note_served_domains(record);
         // Prefer a stop, with which the unit keeps its machine for a rollback. A pruned unit that
         // was only loaded is unloaded, because its socket may have started it.
         let was_loaded = unit

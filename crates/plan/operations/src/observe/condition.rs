@@ -219,6 +219,13 @@ pub(crate) fn is_activated(cluster: &Cluster, id: &TargetId) -> bool {
     is_loaded(cluster, id) && is_up(cluster, id)
 }
 
+/// Whether the version in a target's record has a domain.
+pub(crate) fn is_site(cluster: &Cluster, id: &TargetId) -> bool {
+    let unit = cluster.units.get(&id.unit);
+    unit.and_then(|unit| unit.requirements.as_ref())
+        .is_some_and(|requirements| !requirements.domains.is_empty())
+}
+
 /// Whether a target is to run.
 pub(crate) fn is_launched(cluster: &Cluster, id: &TargetId) -> bool {
     let unit = cluster.units.get(&id.unit);

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use diagnosis::{Backends, Reach};
 use model::requirements::UpdatePolicy;
 use model::rollout::{MAX_SETTLE_TIME, TargetId, TargetUpdate};
-use model::{Cluster, Order, Requirements, UpdateAction, Verb, format_time_span};
+use model::{Cluster, MachineId, Order, Requirements, Unit, UpdateAction, Verb, format_time_span};
 use unitfile::Hash;
 
-use super::condition::{Condition, failure_of, state_of};
+use super::condition::{Condition, failure_of, is_site, state_of};
 use super::{Observer, Verdict};
 
 /// How long to wait for the agent's explanation of a failure, and for the next attempt of an
@@ -16,6 +17,12 @@ const FAILURE_LIMIT: Duration = Duration::from_secs(5);
 
 /// How long a target may be on no machine, or on a lost one, until the others stop waiting for it.
 const ABSENCE_LIMIT: Duration = Duration::from_secs(10);
+
+/// How long to wait for the first result of the fronts, and for the next after a failure.
+const REACH_LIMIT: Duration = Duration::from_secs(10);
+
+/// How long a site without a health check may take to accept requests.
+const LISTEN_LIMIT: Duration = Duration::from_secs(300);
 
 impl Observer<'_> {
     /// Judges a target that got the version `target.current`, or an order.
@@ -26,8 +33,23 @@ impl Observer<'_> {
         order: Option<Order>,
         settle_time: Duration,
     ) -> Verdict {
-        let (cluster, timers) = (self.cluster, &mut self.memory.attempts);
-        let condition = Condition::of(cluster, id, target, order);
+        let cluster = self.cluster;
+        let mut condition = Condition::of(cluster, id, target, order);
+        let (mut settle_time, mut failure_limit) = (settle_time, FAILURE_LIMIT);
+        if let (Condition::Up(machine), None) = (condition.clone(), order) {
+            match self.required_reach(id, &machine, target) {
+                None | Some(Reach::Reached) => {}
+                Some(Reach::Pending) => settle_time = settle_time.max(REACH_LIMIT),
+                Some(Reach::MayBeStarting(reason)) => {
+                    (condition, failure_limit) =
+                        (Condition::Failing(machine, reason), LISTEN_LIMIT);
+                }
+                Some(Reach::Unreached(reason)) => {
+                    (condition, failure_limit) = (Condition::Failing(machine, reason), REACH_LIMIT);
+                }
+            }
+        }
+        let timers = &mut self.memory.attempts;
         let attempt = (id.clone(), target.current, order.map(|order| order.serial));
         let (whole, present) = ((attempt.clone(), None), (attempt, Some(condition.clone())));
         if !matches!(condition, Condition::Absent(_) | Condition::Postponed) {
@@ -43,7 +65,7 @@ impl Observer<'_> {
                 let to_fail = time_to_fail(cluster, id, target, order).unwrap_or_default();
                 (present, settle_time.max(to_fail), Verdict::Healthy)
             }
-            Condition::Failing(_, reason) => (present, FAILURE_LIMIT, failed(reason)),
+            Condition::Failing(_, reason) => (present, failure_limit, failed(reason)),
             Condition::Absent(_) => {
                 let failure = failure_of(cluster, id, "its machine is lost".to_owned());
                 (present, ABSENCE_LIMIT, Verdict::Pending(failure))
@@ -58,6 +80,58 @@ impl Observer<'_> {
         } else {
             Verdict::Unsettled
         }
+    }
+
+    /// What the fronts have found, if they must reach a target. They must if they reached what it
+    /// replaces: its previous version, or another unit with its domain.
+    fn required_reach(
+        &self,
+        id: &TargetId,
+        machine: &MachineId,
+        target: &TargetUpdate,
+    ) -> Option<Reach> {
+        if target.current != target.to || !is_site(self.cluster, id) {
+            return None;
+        }
+        let backends = self.backends.get_or_init(|| Backends::new(self.cluster));
+        let reach = backends.reach(&id.unit, machine)?;
+        let domains = &self
+            .cluster
+            .units
+            .get(&id.unit)?
+            .requirements
+            .as_ref()?
+            .domains;
+        let earlier = self
+            .memory
+            .served_before
+            .iter()
+            .map(|(domain, version)| (domain, *version));
+        let replaces_another = backends
+            .served()
+            .chain(earlier)
+            .any(|(domain, version)| version != target.current && domains.contains(domain));
+        (target.was_reached || replaces_another).then(|| reach.clone())
+    }
+
+    /// Remembers which domains of a unit are served, before it stops to make room for a renamed unit.
+    pub(crate) fn note_served_domains(&mut self, unit: &Unit) {
+        let Some(options) = unit
+            .requirements
+            .as_ref()
+            .filter(|it| !it.domains.is_empty())
+        else {
+            return;
+        };
+        let served = self
+            .backends
+            .get_or_init(|| Backends::new(self.cluster))
+            .served();
+        let own = served
+            .filter(|(domain, version)| *version == unit.hash && options.domains.contains(domain));
+        self.memory
+            .served_before
+            .extend(own.map(|(domain, version)| (domain.clone(), version)));
     }
 }
 

@@ -1,13 +1,17 @@
 //! One step of a rollout in the making. `update`, `withdraw` and `order` decide what it changes.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use diagnosis::{Backends, Reach};
 use model::event::{Event, EventKind};
 use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetId, VersionChange};
 use model::{Cluster, Progress, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
+
+use crate::observe::condition::{is_site, machine_of};
 
 /// How many units one step changes. A transaction has a limited size.
 pub(super) const MAX_CHANGES: usize = 50;
@@ -23,6 +27,7 @@ pub(super) struct Step<'a> {
     pub(super) long_pending: BTreeSet<TargetId>,
     pub(super) versions: BTreeMap<UnitName, VersionChange>,
     pub(super) events: Vec<Event>,
+    backends: OnceCell<Backends>,
 }
 
 impl<'a> Step<'a> {
@@ -41,6 +46,7 @@ impl<'a> Step<'a> {
             long_pending: BTreeSet::new(),
             versions: BTreeMap::new(),
             events: Vec::new(),
+            backends: OnceCell::new(),
         }
     }
 
@@ -154,10 +160,11 @@ impl<'a> Step<'a> {
 
     /// Gives a target another version, unless the step is full.
     pub(super) fn set_version(&mut self, id: &TargetId, version: Hash, state: Progress) {
-        let new_version = self.new_version(version);
+        let (new_version, is_reached) = (self.new_version(version), self.is_reached(id));
         let Some(target) = self.rollout.targets.get_mut(id) else {
             return;
         };
+        target.was_reached |= is_reached;
         let from = std::mem::replace(&mut target.current, version);
         if id.machine.is_some() || from == version {
             target.state = state;
@@ -177,6 +184,15 @@ impl<'a> Step<'a> {
             }
         };
         self.versions.insert(id.unit.clone(), change);
+    }
+
+    fn is_reached(&self, id: &TargetId) -> bool {
+        let cluster = self.cluster;
+        is_site(cluster, id)
+            && machine_of(cluster, id).is_some_and(|machine| {
+                let backends = self.backends.get_or_init(|| Backends::new(cluster));
+                backends.reach(&id.unit, machine) == Some(&Reach::Reached)
+            })
     }
 
     pub(super) fn new_version(&self, hash: Hash) -> Version {

@@ -8,6 +8,7 @@
 //! - `broken VERSION REASON` makes units crash with this version, `repaired VERSION` ends that,
 //! - `crash UNIT REASON` makes a unit crash once with its present version,
 //! - `ends VERSION ENDING` makes units end in this way with this version, such as `stopped`,
+//! - `front-finds VERSION STATUS [REASON]` is what all machines find when they check a site with it,
 //! - `step` plans once, `run` plans until nothing changes and lets the time pass,
 //! - `agents` lets the machines carry out their assignments, which `run` does after each step,
 //! - `new-leader` forgets what the planner has observed,
@@ -50,6 +51,8 @@ pub(crate) struct TestRollouts {
     order_failures: BTreeMap<UnitName, String>,
     /// What the health checks of units find with a version.
     health: BTreeMap<Hash, model::Health>,
+    /// The status and the reason of the check of a site with a version.
+    reach: BTreeMap<Hash, String>,
     requests: u64,
 }
 
@@ -88,6 +91,9 @@ impl TestRollouts {
                     ..model::Health::default()
                 };
                 self.health.insert(file(version).hash(), health);
+            }
+            ["front-finds", version, result @ ..] => {
+                self.reach.insert(file(version).hash(), result.join(" "));
             }
             ["agents"] => self.run_agents(),
             ["step"] => return self.step().unwrap_or_else(|| "no step\n".to_owned()),
@@ -284,6 +290,16 @@ impl TestRollouts {
                     machine.clone(),
                     Some(state),
                 ));
+            }
+        }
+        for (machine, checks) in diagnosis::machine_checks(&self.cluster.cluster, &|_| true) {
+            for subject in checks.subjects.iter().map(ToString::to_string) {
+                let mut results = self.reach.iter();
+                let found = results.find(|(hash, _)| subject.contains(&hash.to_string()[..8]));
+                if let Some((_, result)) = found {
+                    self.cluster
+                        .line(&format!("finds {machine} {subject} {result}"));
+                }
             }
         }
     }

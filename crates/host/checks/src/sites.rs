@@ -1,0 +1,144 @@
+//! Finds out whether a program answers behind the open port of a site.
+//!
+//! An open port proves little. podman, for one, holds a socket on each published port that accepts
+//! nothing, and gets the connections if the firewall has lost podman's rules.
+
+use std::io;
+use std::net::SocketAddr;
+use std::ops::Range;
+use std::time::Duration;
+
+use model::condition::{Condition, SiteCheck, SiteRequest, UNANSWERED};
+use os::command;
+use os::program::Run;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::ports;
+
+/// How long the rest of a response is read. Servers log an error if a client leaves in the middle of one.
+const BODY_TIME: Duration = Duration::from_millis(250);
+
+/// The age, in milliseconds, at which a request counts if no program has accepted its connection. Older
+/// ones stay in the queue even after a repair.
+const IGNORED_REQUEST_AGE: Range<u64> = 5_000..60_000;
+
+const COMMAND_LIMIT: Duration = Duration::from_secs(2);
+
+/// Sends the request of the unit's health check. Without one, the unit's own machine looks at what has
+/// become of the visitors' requests.
+pub(crate) async fn check(site: &SiteCheck) -> Condition {
+    let answers = match &site.request {
+        Some(request) => responds(site.address, request).await.unwrap_or(false),
+        None if ports::is_own(site.address) => {
+            !ignores_visitors(site.address.port()).await.unwrap_or(false)
+        }
+        None => true,
+    };
+    if answers {
+        Condition::passed()
+    } else {
+        Condition::failed(UNANSWERED)
+    }
+}
+
+/// The status is left to the health check. A program may allow that request only from its own machine.
+async fn responds(address: SocketAddr, request: &SiteRequest) -> io::Result<bool> {
+    let SiteRequest {
+        seconds,
+        host,
+        path,
+    } = request;
+    let text = format!(
+        "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetd-health-check\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+    );
+    let mut beginning = [0; 5];
+    let exchange = async {
+        let mut stream = TcpStream::connect(address).await?;
+        stream.write_all(text.as_bytes()).await?;
+        stream.read_exact(&mut beginning).await.map(|_| stream)
+    };
+    let mut stream = timeout(Duration::from_secs(*seconds), exchange).await??;
+    _ = timeout(
+        BODY_TIME,
+        tokio::io::copy(&mut stream, &mut tokio::io::sink()),
+    )
+    .await;
+    Ok(beginning == *b"HTTP/")
+}
+
+async fn ignores_visitors(port: u16) -> io::Result<bool> {
+    let filter = format!("sport = :{port}");
+    let listeners = command!("ss", "-Htnl", &filter).run(COMMAND_LIMIT).await?;
+    let has_queue = |line: &str| line.split_whitespace().nth(1) != Some("0");
+    if !listeners.lines().any(has_queue) {
+        return Ok(false);
+    }
+    let mut list = command!(
+        "ss",
+        "-HOtnie",
+        "state",
+        "established",
+        "state",
+        "close-wait",
+        &filter
+    );
+    Ok(list.run(COMMAND_LIMIT).await?.lines().any(is_ignored))
+}
+
+/// Reads a line of `ss -ie`. A connection has no inode until a program accepts it.
+fn is_ignored(connection: &str) -> bool {
+    let field = |name| {
+        connection
+            .split_whitespace()
+            .find_map(|word| word.strip_prefix(name))
+    };
+    let age = field("lastrcv:").and_then(|age| age.parse().ok());
+    field("ino:") == Some("0") && age.is_some_and(|age| IGNORED_REQUEST_AGE.contains(&age))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn any_response_counts_and_an_open_port_does_not() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let request = |seconds| SiteRequest {
+            seconds,
+            host: "localhost".to_owned(),
+            path: "/".to_owned(),
+        };
+        let (address, patient) = (listener.local_addr()?, request(600));
+        let forbid = async {
+            let (mut client, _) = listener.accept().await?;
+            client
+                .write_all(b"HTTP/1.1 403 No\r\n\r\n")
+                .await
+                .map(|()| client)
+        };
+        assert!(tokio::try_join!(responds(address, &patient), forbid)?.0);
+        assert!(responds(address, &request(1)).await.is_err());
+        Ok(())
+    }
+
+    #[test]
+    fn only_a_recent_connection_that_waits_in_the_queue_counts() {
+        let line = |inode, age| {
+            format!("CLOSE-WAIT 79 0 10.0.0.1:80 10.0.0.2:4000 ino:{inode} sk:1 lastrcv:{age}")
+        };
+        let lines = [
+            line(0, 12_000),
+            line(77, 12_000),
+            line(0, 40),
+            line(0, 90_000),
+        ];
+        assert_eq!(
+            lines.map(|line| is_ignored(&line)),
+            [true, false, false, false]
+        );
+    }
+}

@@ -1,0 +1,87 @@
+//! How a front finds out whether it reaches an instance of a site.
+
+use std::fmt;
+use std::net::SocketAddr;
+
+use crate::endpoints::UnitCopy;
+use crate::requirements::Probe;
+
+/// The check of one instance. Its text is `VERSION,ADDRESS`, and `,SECONDS,HOST,PATH` for a request.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SiteCheck {
+    /// The beginning of the hash of the unit file. A result says nothing about the next version,
+    /// which may get the same address.
+    version: String,
+    /// The address to which the fronts connect.
+    pub address: SocketAddr,
+    /// None if the unit has not said which request it may get.
+    pub request: Option<SiteRequest>,
+}
+
+/// The request of a unit's `HealthCheck=`. Any response to it shows that the instance is reached.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub struct SiteRequest {
+    /// For how many seconds the health check itself would accept silence.
+    pub seconds: u64,
+    /// The header `Host`.
+    pub host: String,
+    /// The path, with the query.
+    pub path: String,
+}
+
+impl SiteCheck {
+    /// Returns the check of a copy that serves its domains at `address`.
+    pub fn new(copy: &UnitCopy<'_>, address: SocketAddr) -> SiteCheck {
+        let check = copy.requirements.health_check.as_ref();
+        let check = check.map(|check| check.with_ports(&copy.state.ports));
+        let request = check.and_then(|check| match check.probe {
+            Probe::Http {
+                address: server,
+                path,
+                is_tls: false,
+            } if server.port == address.port() => Some(SiteRequest {
+                seconds: check
+                    .timeout
+                    .saturating_mul(check.failures)
+                    .as_secs()
+                    .max(1),
+                host: server.authority,
+                path,
+            }),
+            _ => None,
+        });
+        SiteCheck {
+            version: format!("{:.8}", copy.state.hash.to_string()),
+            address,
+            request,
+        }
+    }
+
+    pub(super) fn parse(text: &str) -> Option<SiteCheck> {
+        let parts = Vec::from_iter(text.splitn(5, ','));
+        let ([version, address], rest) = parts.split_first_chunk()?;
+        let request = match rest {
+            [] => None,
+            [seconds, host, path] => Some(SiteRequest {
+                seconds: seconds.parse().ok()?,
+                host: (*host).to_owned(),
+                path: (*path).to_owned(),
+            }),
+            _ => return None,
+        };
+        Some(SiteCheck {
+            version: (*version).to_owned(),
+            address: address.parse().ok()?,
+            request,
+        })
+    }
+}
+
+impl fmt::Display for SiteCheck {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{},{}", self.version, self.address)?;
+        self.request.iter().try_for_each(|request| {
+            write!(f, ",{},{},{}", request.seconds, request.host, request.path)
+        })
+    }
+}

@@ -1,0 +1,103 @@
+//! Whether the front reaches each instance of a site.
+
+use std::collections::BTreeMap;
+
+use model::condition::{Condition, REFUSED, Subject, UNANSWERED};
+use model::domain::Domain;
+use model::{Cluster, MachineId};
+use unitfile::{Hash, UnitName};
+
+use crate::probes::{EndpointProbe, Probes};
+use crate::{listed, machine};
+
+/// What the fronts have found out about an instance.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Reach {
+    /// The results have not arrived yet.
+    Pending,
+    /// A request of the front reaches it.
+    Reached,
+    /// It takes no requests yet, and no health check says that it has finished starting.
+    MayBeStarting(String),
+    /// The front does not reach it, for this reason.
+    Unreached(String),
+}
+
+/// The ready instances that the fronts check, by unit and machine.
+pub struct Backends(BTreeMap<(UnitName, MachineId), Backend>);
+
+struct Backend {
+    version: Hash,
+    domains: Vec<Domain>,
+    reach: Reach,
+}
+
+impl Backends {
+    /// Reads the conditions of all machines.
+    pub fn new(cluster: &Cluster) -> Backends {
+        let probes = Probes::new(cluster);
+        let backends = probes.endpoints().into_iter().filter_map(|probe| {
+            let copy = probe.copy;
+            let backend = Backend {
+                version: copy.state.hash,
+                domains: copy.requirements.domains.clone(),
+                reach: judge(cluster, &probe)?,
+            };
+            Some(((copy.unit.clone(), copy.machine.id.clone()), backend))
+        });
+        Backends(backends.collect())
+    }
+
+    /// Returns none if the unit is not checked on that machine.
+    pub fn reach(&self, unit: &UnitName, machine: &MachineId) -> Option<&Reach> {
+        Some(&self.0.get(&(unit.clone(), machine.clone()))?.reach)
+    }
+
+    /// The domains for which the front reaches an instance, each with the version of that instance.
+    pub fn served(&self) -> impl Iterator<Item = (&Domain, Hash)> {
+        let reached = self
+            .0
+            .values()
+            .filter(|backend| backend.reach == Reach::Reached);
+        reached.flat_map(|backend| {
+            backend
+                .domains
+                .iter()
+                .map(|domain| (domain, backend.version))
+        })
+    }
+}
+
+/// One front is enough: the fault of a single front says nothing about the instance.
+fn judge(cluster: &Cluster, probe: &EndpointProbe<'_>) -> Option<Reach> {
+    if !matches!(probe.subject, Subject::Site(_)) || probe.would_activate {
+        return None;
+    }
+    let result = |id: &MachineId| cluster.condition(id, &probe.subject);
+    let Some(own) = result(&probe.copy.machine.id) else {
+        return Some(Reach::Pending);
+    };
+    let others = || probe.clients.iter().map(|id| result(id));
+    let is_reached = match probe.clients[..] {
+        [] => own.is_true(),
+        _ => others().flatten().any(Condition::is_true),
+    };
+    let failure =
+        |cause: &str| format!("the front does not reach it at {}: {cause}", probe.address);
+    Some(if is_reached && own.reason != UNANSWERED {
+        Reach::Reached
+    } else if [REFUSED, UNANSWERED].contains(&own.reason.as_str())
+        && probe.copy.requirements.health_check.is_none()
+    {
+        Reach::MayBeStarting(failure(&own.reason))
+    } else if own.is_false() {
+        Reach::Unreached(failure(&own.reason))
+    } else if !own.is_true() {
+        return None;
+    } else if others().all(|result| result.is_some_and(Condition::is_false)) {
+        let fronts = listed(probe.clients.iter().map(|id| machine(id)));
+        Reach::Unreached(failure(&format!("{fronts} cannot connect")))
+    } else {
+        Reach::Pending
+    })
+}

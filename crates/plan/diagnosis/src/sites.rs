@@ -1,0 +1,123 @@
+//! Whether visitors reach each front, and whether each domain has instances on several machines.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use api_types::v2::{Problem, ProblemKind, Severity};
+use model::condition::{Condition, REFUSED, Subject};
+use model::domain::Domain;
+use model::{Cluster, DesiredState, Readiness, Unit};
+use unitfile::UnitName;
+
+use crate::probes::{FrontProbe, Probes};
+use crate::{listed, machine};
+
+/// For how many seconds a front may refuse connections, as it does while Caddy restarts.
+const RESTART_SECONDS: u64 = 10;
+
+pub(crate) fn problems(cluster: &Cluster, probes: &Probes<'_>, now: Duration) -> Vec<Problem> {
+    if !probes.has_front() {
+        return Vec::new();
+    }
+    let ports = probes.front_ports();
+    let mut problems = Vec::from_iter(
+        ports
+            .iter()
+            .filter_map(|probe| closed_front(cluster, probe, now)),
+    );
+    let copies = probes
+        .copies
+        .iter()
+        .filter(|copy| copy.availability.is_listed());
+    let serving = BTreeSet::from_iter(copies.map(|copy| copy.unit));
+    for (domain, names) in cluster.domains() {
+        let units = names.iter().filter_map(|name| cluster.units.get(*name));
+        let launched = Vec::from_iter(units.filter(|unit| unit.desired == DesiredState::Launched));
+        if names.is_disjoint(&serving) {
+            problems.extend(without_instance(cluster, &domain, &launched));
+        } else if probes.has_several_machines() {
+            problems.extend(on_one_machine(cluster, &domain, &launched));
+        }
+    }
+    problems
+}
+
+/// A port that has never answered may be closed only between the machines, so that is no fault.
+fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Option<Problem> {
+    let subject = Subject::Endpoint(probe.address);
+    let has_failed = |result: &&Condition| {
+        result.is_false()
+            && (result.reason != REFUSED || now.as_secs().abs_diff(result.since) > RESTART_SECONDS)
+    };
+    let results = probe
+        .clients
+        .iter()
+        .map(|id| cluster.condition(id, &subject).filter(has_failed));
+    let failures = Option::<Vec<_>>::from_iter(results).filter(|all| !all.is_empty())?;
+    let (front, address) = (machine(probe.machine), probe.address);
+    let clients = listed(probe.clients.iter().map(|id| machine(id)));
+    let (severity, state) = if failures.iter().any(|failure| failure.true_until > 0) {
+        (Severity::Fault, "no longer gets")
+    } else {
+        (Severity::Unknown, "may not get")
+    };
+    let message = format!(
+        "The front on {front} {state} visitors: {clients} cannot connect to {address}; open the port in its firewall."
+    );
+    Some(ProblemKind::Front.with(severity, message))
+}
+
+/// A site that was stopped is no problem, and neither is one that is starting.
+fn without_instance(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
+    let is_starting = |unit: &&Unit| {
+        let states = cluster.unit_states.get(&unit.name);
+        let mut machines = cluster.machines.keys().filter(|id| {
+            let schedule = cluster.schedule.get(*id);
+            schedule.is_some_and(|units| units.contains_key(&unit.name))
+        });
+        machines.any(|id| {
+            states
+                .and_then(|states| states.get(id))
+                .is_none_or(|state| {
+                    state.readiness() == Readiness::Starting
+                        || (state.current_state != DesiredState::Launched && !state.is_down())
+                })
+        })
+    };
+    let first = launched
+        .first()
+        .filter(|_| !launched.iter().any(is_starting))?;
+    let message = format!(
+        "{domain} is not served: none of its units is ready; see \"fleetctl why {}\".",
+        first.name
+    );
+    Some(
+        ProblemKind::Endpoint
+            .fault(message)
+            .affecting(names(launched)),
+    )
+}
+
+fn on_one_machine(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
+    let instances = launched.iter().filter(|unit| !unit.is_stand_in());
+    let machines = Vec::from_iter(instances.filter_map(|unit| cluster.targets.get(&unit.name)));
+    let [first, others @ ..] = &machines[..] else {
+        return None;
+    };
+    if others.is_empty() || others.iter().any(|other| other != first) {
+        return None;
+    }
+    let message = format!(
+        "All instances of {domain} run on {}, and would fail with it; \"fleetctl move\" moves one.",
+        machine(first)
+    );
+    Some(
+        ProblemKind::Failover
+            .with(Severity::Limit, message)
+            .affecting(names(launched)),
+    )
+}
+
+fn names<'a>(units: &[&'a Unit]) -> impl Iterator<Item = &'a UnitName> {
+    units.iter().map(|unit| &unit.name)
+}

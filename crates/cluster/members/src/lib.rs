@@ -37,7 +37,7 @@
 //! | `repair` | repairs the machine's identity with what the cluster knows |
 //! | `this_member` | reads the machine's identity and opens the port |
 //! | `refresh` | gets the access list from other members if this machine's is outdated |
-//! | `remote_stores` | reaches the stores of other members while fleetd is down |
+//! | `remote_members` | reaches other members while fleetd is down |
 //! | `store_control` | what the cluster API needs from the replicated store |
 //! | `fencing` | switches lost machines off with a fence agent |
 
@@ -69,7 +69,7 @@ mod probe;
 mod publish;
 mod refresh;
 mod reissue;
-mod remote_stores;
+mod remote_members;
 mod repair;
 mod report;
 mod search;
@@ -97,7 +97,7 @@ pub use path_test::open_test_port;
 pub use port::ClusterPort;
 pub use publish::{PublishError, follow_identity_records};
 pub use reissue::{NewIdentity, add_this_machine};
-pub use remote_stores::remote_stores;
+pub use remote_members::RemoteMembers;
 pub use repair::repair_identity;
 pub use report::TimedReport;
 pub use store_control::{StoreControl, StoreMember, StoreStatus};

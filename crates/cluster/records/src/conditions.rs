@@ -47,6 +47,11 @@ impl OwnConditions {
         self.found.borrow().get(subject).cloned()
     }
 
+    /// Calls a function with the latest results.
+    pub fn read<T>(&self, read: impl FnOnce(&Conditions) -> T) -> T {
+        read(&self.found.borrow())
+    }
+
     /// Waits until the records have all results.
     pub async fn flushed(&self) {
         // cannot fail: `self` has the sender

@@ -67,6 +67,16 @@ impl NameFiles {
         replace(&self.routes(), &serde_json::to_vec(routes)?)
     }
 
+    /// Like [`write_routes`](Self::write_routes), for a process that may write at the same time as fleetd.
+    ///
+    /// # Errors
+    /// The file cannot be written.
+    pub fn write_routes_beside_fleetd(&self, routes: &Routes) -> io::Result<()> {
+        let next = self.directory.join("kept-routes.json");
+        replace(&next, &serde_json::to_vec(routes)?)?;
+        fs::rename(next, self.routes())
+    }
+
     /// The routes are none until the front has started.
     pub fn routes_reader(&self) -> ParsedFile<Option<Routes>> {
         ParsedFile::new(self.routes(), |bytes| serde_json::from_slice(bytes).ok())

@@ -300,13 +300,14 @@ impl NameUnits {
         )
     }
 
-    /// The version makes an upgrade restart the service.
+    /// The version makes an upgrade restart the service. Without default dependencies, a shutdown does
+    /// not stop it while the front and the units still need names.
     fn service(&self, description: &str, command: &str) -> String {
         let program = self.program();
         let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
         format!(
             "# version {version}\n[Unit]\nDescription={description}\nStartLimitIntervalSec=0\n\
-             [Service]\n\
+             DefaultDependencies=no\n[Service]\n\
              ExecStart=@{program} fleet-names {command} {directory}\n\
              WatchdogSec=15\nWatchdogSignal=SIGKILL\nTimeoutStopSec=5\n\
              Nice=-10\nOOMScoreAdjust=-900\nLimitNOFILE=16384\n\

@@ -4,6 +4,8 @@
 //! Caddy reads the [routes](crate::routes) as DNS names. So updates and failures of units need no reload,
 //! with which Caddy 2.6 closes all WebSockets.
 
+mod proxies;
+
 use std::collections::BTreeMap;
 
 use model::content::Digest;
@@ -11,17 +13,18 @@ use model::names;
 use model::routing::Balance;
 use serde_json::{Value, json};
 
+use self::proxies::Proxies;
 use crate::directives::complete_proxies;
-use crate::routes::LOCAL;
-use crate::sites::SitePath;
+use crate::routes::HEALTH_NAME;
 use crate::{Site, Sites};
 
 /// Where Caddy takes its configuration. At the default address, every user of the machine could change it.
 pub const ADMIN: &str = "unix//run/fleet-front/admin.sock";
 
-/// Caddy leaves this placeholder empty until it has tried an instance. As a part of a label, it leads the
-/// further attempts of a request to the instances of all machines.
-const ATTEMPTED: &str = "{http.reverse_proxy.upstream.max_requests}";
+/// The path of the health check for load balancers, and the header with which the front passes that
+/// request to itself.
+const HEALTH_PATH: &str = "/healthz";
+const OWN_REQUEST: &str = "Fleet-Front";
 
 /// Which features the installed Caddy has. Caddy refuses a configuration with a field that it does
 /// not know.
@@ -134,8 +137,7 @@ impl Server<'_> {
         let routes = challenge(self.sites)
             .into_iter()
             .chain(self.hosts())
-            // answer the health checks of load balancers, which send no domain
-            .chain([json!({"match": [{"path": ["/healthz"]}], "handle": [status(200)]})])
+            .chain([health_check(settings.ports()[0])])
             .chain([json!({"handle": [status(404)]})]);
         let has_plain_grpc =
             self.tls.is_none() && self.sites.paths().any(|path| path.routing.is_grpc);
@@ -205,9 +207,14 @@ impl Server<'_> {
         // reverse the sorted paths, so that a path is matched before its prefixes
         let paths = site.paths.iter().rev().map(|path| {
             let prefix = &path.prefix;
+            let proxies = Proxies {
+                path,
+                settings: &self.sites.settings,
+                edition: self.edition,
+            };
             json!({
                 "match": (!prefix.is_empty()).then(|| json!([{"path": [prefix, format!("{prefix}/*")]}])),
-                "handle": handlers(path.is_secure, self.proxies(path)),
+                "handle": handlers(path.is_secure, proxies.handler()),
             })
         });
         let routes = paths.chain([json!({"handle": handlers(site.is_secure, status(404))})]);
@@ -228,66 +235,25 @@ impl Server<'_> {
         let was_secure = json!({"remote_ip": {"ranges": balancers}, "header_regexp": {"X-Forwarded-Proto": scheme}});
         either(&was_secure, handlers, &redirect)
     }
+}
 
-    fn proxies(&self, path: &SitePath) -> Value {
-        // Streams of events get no keep-alive probes. That is how the module `connections`
-        // recognizes them.
-        let unprobed = json!({"enabled": false, "probe_interval": -1});
-        // Close idle connections after one second. Servers close them after two or more, and a POST
-        // at that moment would fail.
-        let kept =
-            json!({"probe_interval": "1s", "idle_timeout": "1s", "max_idle_conns_per_host": 256});
-        let wants_events = json!({"header": {"Accept": ["text/event-stream"]}, "method": ["GET"]});
-        let proxies = either(
-            &wants_events,
-            &[self.proxy(path, &unprobed)],
-            &self.proxy(path, &kept),
-        );
-        if self.edition == Edition::Recent {
-            return proxies;
-        }
-        // Read a small body into a placeholder, so that it is still there for a retry. Caddy 2.6
-        // closes the body when an instance refuses the connection.
-        let is_small = json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
-        let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
-        json!({"handler": "subroute", "routes": [{"match": [is_small], "handle": [read_body]}, {"handle": [proxies]}]})
-    }
-
-    fn proxy(&self, path: &SitePath, keep_alive: &Value) -> Value {
-        let in_turn = json!({"policy": "round_robin"});
-        let (label, policy) = match path.routing.balance {
-            Balance::Local => (format!("{LOCAL}{ATTEMPTED}."), in_turn),
-            Balance::Spread => (String::new(), in_turn),
-            // give each domain its own cookie, because the paths of a host name share its cookies
-            Balance::Sticky => (
-                String::new(),
-                json!({"policy": "cookie", "name": format!("fleet-{:.8}", path.dns_name)}),
-            ),
-        };
-        let mut proxy = json!({
-            "handler": "reverse_proxy",
-            "dynamic_upstreams": {
-                "source": "srv",
-                "name": format!("{label}{}.{}.", path.dns_name, names::DOMAIN),
-                "refresh": "500ms",
-                "resolver": resolver(),
-            },
-            // retry for long enough that the cluster can notice a failure; a request without a body
-            // goes to another instance
-            "load_balancing": {"selection_policy": policy, "try_duration": "7s"},
-            "trusted_proxies": self.sites.settings.trusted_proxies,
-            "transport": {
-                "protocol": "http",
-                "versions": path.routing.is_grpc.then_some(["h2c", "2"]),
-                "resolver": resolver(),
-                // long enough for one lost packet
-                "dial_timeout": "1500ms",
-                "keep_alive": keep_alive,
-            },
-        });
-        self.edition.keep_streams(&mut proxy);
-        proxy
-    }
+/// Returns the route for the health checks of load balancers, which send no domain. The front passes
+/// the request to itself, under a name that resolves only while it reaches an instance. So the answer
+/// depends on the name server and the routes, as that of a site does.
+fn health_check(http_port: u16) -> Value {
+    let to_itself = json!({
+        "handler": "reverse_proxy",
+        "headers": {"request": {"set": {OWN_REQUEST: ["1"]}}},
+        "dynamic_upstreams": {
+            "source": "a",
+            "name": format!("{HEALTH_NAME}.{}.", names::DOMAIN),
+            "port": http_port.to_string(),
+            "refresh": "500ms",
+            "resolver": resolver(),
+        },
+    });
+    let is_own = json!({"header": {OWN_REQUEST: ["1"]}});
+    json!({"match": [{"path": [HEALTH_PATH]}], "handle": [either(&is_own, &[status(200)], &to_itself)]})
 }
 
 /// Returns the route that answers ACME challenges. The answer is the token and the account's

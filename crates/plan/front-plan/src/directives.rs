@@ -31,7 +31,9 @@ pub fn own_handler(adapted: &Value) -> Result<Value, String> {
         // answer every unhandled error, or a request with a wrong password would go on to the unit
         routes.push(json!({"handle": [status("{http.error.status_code}")]}));
     }
-    Ok(json!({"handler": "subroute", "routes": server["routes"], "errors": errors}))
+    // without a list of routes, Caddy does not set up those for errors
+    let routes = server["routes"].as_array().cloned().unwrap_or_default();
+    Ok(json!({"handler": "subroute", "routes": routes, "errors": errors}))
 }
 
 /// Gives the proxies in a handler, including those of `forward_auth`, the cluster's names, its balancers

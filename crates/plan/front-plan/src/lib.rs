@@ -23,5 +23,5 @@ mod status;
 pub mod table;
 
 pub use orders::{Advice, Cause, Failure, Orders, Task};
-pub use records::{Account, Certificate, Key, OwnSite, PREFIX, Records, Report};
+pub use records::{Account, Certificate, Key, KeyReplacement, OwnSite, PREFIX, Records, Report};
 pub use sites::{Front, Site, Sites};

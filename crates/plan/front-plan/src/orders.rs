@@ -287,6 +287,15 @@ impl Front {
             && reports.any(|report| report.is_some_and(|report| report.problem.is_empty()))
     }
 
+    /// Whether the machines of the front serve the present sites, and answer for the present account.
+    pub fn is_up_to_date(&self) -> bool {
+        let version = self.version();
+        self.machines.iter().all(|id| {
+            let report = self.records.reports.get(id.as_str());
+            report.is_some_and(|report| report.version == version)
+        })
+    }
+
     /// When the next order is due, for each host name that needs certificates.
     pub(crate) fn schedule(&self, now: u64) -> BTreeMap<&str, u64> {
         let orders = &self.records.orders;

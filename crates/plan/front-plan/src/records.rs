@@ -17,8 +17,10 @@ pub const PREFIX: &str = "front/";
 pub enum Key<'a> {
     /// The API writes the settings.
     Settings,
-    /// The API writes the [`Account`], once.
+    /// The API writes the first [`Account`], and the leader replaces it.
     Account,
+    /// The API begins a [`KeyReplacement`], and the leader carries it out.
+    KeyReplacement,
     /// The API writes the [`OwnSite`] of a host name.
     Site(&'a str),
     /// The leader writes the [`Orders`] of a host name, and the API may ask for another.
@@ -34,6 +36,8 @@ pub struct Records {
     pub settings: Option<FrontSettings>,
     /// The account at the authority.
     pub account: Option<Account>,
+    /// The replacement of the keys that is under way.
+    pub key_replacement: Option<KeyReplacement>,
     /// What administrators have added, by host name.
     pub sites: BTreeMap<String, OwnSite>,
     /// The ordered certificates, by host name.
@@ -43,12 +47,25 @@ pub struct Records {
 }
 
 /// The key with which the cluster orders certificates.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Account {
     /// The private key, PEM.
     pub key: String,
     /// The public half of each answer to a challenge (RFC 8555, section 8.1).
     pub thumbprint: String,
+}
+
+/// How far the replacement of the account and of the certificates' keys is. It follows that of the CA,
+/// so that the leaked keys give no access to the new ones.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum KeyReplacement {
+    /// It begins when the CA of this generation has been replaced.
+    AwaitsAuthority(u32),
+    /// This account is being replaced. The orders wait until all fronts answer challenges for the next.
+    Retires(Account),
+    /// The certificates are being ordered, and the authority is yet to close this account.
+    Closes(Account),
 }
 
 /// A certificate that was checked against its key and its host name.
@@ -90,6 +107,7 @@ impl Key<'_> {
         match self {
             Key::Settings => format!("{PREFIX}settings"),
             Key::Account => format!("{PREFIX}account"),
+            Key::KeyReplacement => format!("{PREFIX}key-replacement"),
             Key::Site(host) => format!("{PREFIX}site/{host}"),
             Key::Orders(host) => format!("{PREFIX}orders/{host}"),
             Key::Report(machine) => format!("{PREFIX}report/{machine}"),
@@ -103,6 +121,7 @@ impl Records {
         match Vec::from_iter(name.split('/').skip(1))[..] {
             ["settings"] => self.settings = decode(value),
             ["account"] => self.account = decode(value),
+            ["key-replacement"] => self.key_replacement = decode(value),
             ["site", host] => set(&mut self.sites, host, value),
             ["orders", host] => set(&mut self.orders, host, value),
             ["report", machine] => set(&mut self.reports, machine, value),

@@ -1,24 +1,29 @@
 //! Which instances get the requests of each domain, and how long the front listens.
 //!
-//! Every route expires unless the records or the instance's machine confirm it again. So a front whose
-//! fleetd is dead, hung or cut off needs no order to stop. Caddy reads the routes as DNS names, and looks
+//! Every route expires unless the records or the instance's machine confirm it again. So a front that
+//! knows of no instance needs no order to stop. Caddy reads the routes as DNS names, and looks
 //! the address of an instance up for each connection. All times count from the machine's boot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
+use model::condition::{ConditionStatus, Conditions, Subject};
 use model::content::Digest;
 use model::endpoints::Availability;
 use model::names::{Target, Zone, machine_addresses};
 use model::routing::ROUTE_LIFETIME;
 use model::{Cluster, Machine, MachineId, Requirements};
 use serde::{Deserialize, Serialize};
+use unitfile::Hash;
 
 use crate::Sites;
 
 /// The label before a domain's name that prefers the instances of this machine.
 pub(crate) const LOCAL: &str = "local";
+
+/// The name that leads to this machine while its front [can serve](Routes::can_serve).
+pub(crate) const HEALTH_NAME: &str = "health._domain";
 
 /// The front closes this long before its routes expire, so that it can finish its requests.
 const CLOSING_TIME: Duration = Duration::from_secs(1);
@@ -33,15 +38,27 @@ pub struct Instance {
     addresses: Vec<IpAddr>,
     port: u16,
     stops_soon: bool,
+    /// The version of the unit. Only the records tell it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) version: Option<Hash>,
 }
 
 /// What a machine tells a front that cannot read the records.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Answer {
-    /// The instances that run on it.
-    pub instances: Vec<Instance>,
-    /// See [`Routes::current_sites`].
-    pub current_sites: Option<String>,
+#[serde(untagged)]
+pub enum Answer {
+    /// The answer of its fleetd.
+    Instances {
+        /// The instances that run on it.
+        instances: Vec<Instance>,
+        /// See [`Routes::current_sites`].
+        current_sites: Option<String>,
+    },
+    /// The answer while its fleetd is down. Earlier releases take it for silence.
+    Ports {
+        /// The ports whose sockets have had the same owner since then.
+        held_ports: BTreeSet<u16>,
+    },
 }
 
 /// What a machine has just learned about the instances.
@@ -49,7 +66,7 @@ pub struct Answer {
 pub enum Evidence<'a> {
     /// The records are current, and have all instances.
     Records(&'a [Instance]),
-    /// The records are out of reach. These machines have named their own instances.
+    /// The records are out of reach. These machines have answered for themselves.
     Answers(&'a BTreeMap<MachineId, Answer>),
 }
 
@@ -61,6 +78,9 @@ pub struct Routes {
     /// The version of the sites, if the routes come from current records.
     pub current_sites: Option<String>,
     by_domain: BTreeMap<String, Vec<Route>>,
+    /// Whether any unit has a domain.
+    #[serde(default)]
+    has_domains: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -69,14 +89,21 @@ struct Route {
     rank: Rank,
     is_local: bool,
     expires: Duration,
+    /// The result of this machine's check. A machine checks only some instances.
+    #[serde(default)]
+    reach: ConditionStatus,
 }
 
 /// How much a route is preferred. A domain's requests go to its routes of the earliest rank.
+///
+/// The guard of release 1.5.0 outlasts an upgrade, and closes the front if it finds another name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {
     Ready,
-    StopsSoon,
-    /// The machine does not answer. Its fleetd may be restarting.
+    /// The instance runs, but it stops soon, or no fleetd checks its health.
+    #[serde(rename = "StopsSoon")]
+    Reserve,
+    /// The machine does not answer, or nothing shows that the unit still has the port.
     Unconfirmed,
 }
 
@@ -101,9 +128,16 @@ impl Instance {
                 },
                 port,
                 stops_soon: availability != Availability::Ready,
+                version: None,
             })
         });
         instances.collect()
+    }
+
+    fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
+        self.addresses
+            .iter()
+            .map(|ip| SocketAddr::new(*ip, self.port))
     }
 
     /// Returns the target of the instance's SRV record. The name is the same on all fronts, because
@@ -118,6 +152,40 @@ impl Instance {
     }
 }
 
+impl Answer {
+    fn instances(&self) -> &[Instance] {
+        match self {
+            Answer::Instances { instances, .. } => instances,
+            Answer::Ports { .. } => &[],
+        }
+    }
+
+    fn contradicts(&self, sites: &Sites) -> bool {
+        matches!(self, Answer::Instances { current_sites: Some(version), .. } if *version != sites.version)
+    }
+}
+
+impl Route {
+    fn new(instance: &Instance, own: &Machine, expires: Duration) -> Route {
+        Route {
+            rank: if instance.stops_soon {
+                Rank::Reserve
+            } else {
+                Rank::Ready
+            },
+            is_local: instance.machine == own.id,
+            instance: instance.clone(),
+            expires,
+            reach: ConditionStatus::Unknown,
+        }
+    }
+
+    /// An instance that this machine has failed to reach comes after all others.
+    fn preference(&self) -> (bool, Rank) {
+        (self.reach == ConditionStatus::False, self.rank)
+    }
+}
+
 impl Routes {
     /// Returns the next routes of the machine `own`. The evidence was true at the time `seen`.
     #[must_use]
@@ -129,26 +197,11 @@ impl Routes {
         seen: Duration,
     ) -> Routes {
         let expires = seen + ROUTE_LIFETIME;
-        let confirm = |instance: &Instance| Route {
-            rank: if instance.stops_soon {
-                Rank::StopsSoon
-            } else {
-                Rank::Ready
-            },
-            is_local: instance.machine == own.id,
-            instance: instance.clone(),
-            expires,
-        };
-        let has_other_sites = |answer: &Answer| {
-            answer
-                .current_sites
-                .as_ref()
-                .is_some_and(|version| *version != sites.version)
-        };
+        let has_domains = sites.paths().next().is_some();
         let (routes, end) = match evidence {
             // let the routes expire: another machine has other sites, so this front may lack an
             // access rule
-            Evidence::Answers(answers) if answers.values().any(has_other_sites) => {
+            Evidence::Answers(answers) if answers.values().any(|it| it.contradicts(sites)) => {
                 return Routes {
                     current_sites: None,
                     ..self.clone()
@@ -157,43 +210,16 @@ impl Routes {
             // stay open even without instances: with current records, no other front could do
             // better
             Evidence::Records(instances) => {
-                (Vec::from_iter(instances.iter().map(confirm)), expires)
+                let routes = instances.iter().map(|it| Route::new(it, own, expires));
+                (routes.collect(), expires)
             }
             Evidence::Answers(answers) => {
-                let domains = BTreeSet::from_iter(sites.paths().map(|path| &path.dns_name));
-                let unconfirmed = self
-                    .valid_at(seen)
-                    .filter(|route| !answers.contains_key(&route.instance.machine));
-                let unconfirmed = unconfirmed.map(|route| Route {
-                    rank: Rank::Unconfirmed,
-                    ..route.clone()
-                });
-                let mut routes = Vec::from_iter(
-                    answers
-                        .values()
-                        .flat_map(|answer| &answer.instances)
-                        .map(confirm)
-                        .chain(unconfirmed),
-                );
-                routes.retain_mut(
-                    |Route {
-                         instance, is_local, ..
-                     }| {
-                        // drop a remote address that this machine has too, such as that of a bridge
-                        instance
-                            .addresses
-                            .retain(|ip| *is_local || !own.own_addresses.contains(ip));
-                        domains.contains(&instance.domain) && !instance.addresses.is_empty()
-                    },
-                );
+                let routes = self.without_records(own, sites, answers, seen);
                 let last = routes.iter().map(|route| route.expires).max();
                 (
                     routes,
-                    if domains.is_empty() {
-                        expires
-                    } else {
-                        last.unwrap_or_default()
-                    },
+                    last.or((!has_domains).then_some(expires))
+                        .unwrap_or_default(),
                 )
             }
         };
@@ -208,7 +234,76 @@ impl Routes {
             open_until: end.saturating_sub(CLOSING_TIME),
             current_sites: matches!(evidence, Evidence::Records(_)).then(|| sites.version.clone()),
             by_domain,
+            has_domains,
         }
+    }
+
+    fn without_records(
+        &self,
+        own: &Machine,
+        sites: &Sites,
+        answers: &BTreeMap<MachineId, Answer>,
+        seen: Duration,
+    ) -> Vec<Route> {
+        let renewed = seen + ROUTE_LIFETIME;
+        let named = answers.values().flat_map(Answer::instances);
+        let named = named.map(|instance| Route::new(instance, own, renewed));
+        let kept = self.by_domain.values().flatten().filter_map(|route| {
+            let (rank, expires) = match answers.get(&route.instance.machine) {
+                Some(Answer::Instances { .. }) => return None,
+                Some(Answer::Ports { held_ports }) if held_ports.contains(&route.instance.port) => {
+                    (Rank::Reserve, renewed)
+                }
+                None if route.expires <= seen => return None,
+                // an expired route stays, because its unit may be about to restart
+                Some(Answer::Ports { .. }) | None => (Rank::Unconfirmed, route.expires),
+            };
+            Some(Route {
+                rank,
+                expires,
+                ..route.clone()
+            })
+        });
+        let domains = BTreeSet::from_iter(sites.paths().map(|path| &path.dns_name));
+        let mut routes = Vec::from_iter(named.chain(kept));
+        routes.retain_mut(|route| {
+            // drop a remote address that this machine has too, such as that of a bridge
+            let addresses = &mut route.instance.addresses;
+            addresses.retain(|ip| route.is_local || !own.own_addresses.contains(ip));
+            !addresses.is_empty() && domains.contains(&route.instance.domain)
+        });
+        routes
+    }
+
+    /// Notes which instances this machine reaches, according to its own conditions.
+    pub fn note_checks(&mut self, conditions: &Conditions) {
+        let mut results = BTreeMap::new();
+        for (subject, condition) in conditions {
+            // during an update, an address may have the results of two versions
+            if let Subject::Site(site) = subject
+                && results.get(&site.address) != Some(&ConditionStatus::True)
+            {
+                results.insert(site.address, condition.status);
+            }
+        }
+        for route in self.by_domain.values_mut().flatten() {
+            let result = route.instance.endpoints().find_map(|it| results.get(&it));
+            route.reach = result.copied().unwrap_or_default();
+        }
+    }
+
+    /// The time since the latest evidence.
+    pub fn age(&self, now: Duration) -> Duration {
+        (now + ROUTE_LIFETIME).saturating_sub(self.open_until + CLOSING_TIME)
+    }
+
+    /// Whether a load balancer should send visitors here: this machine reaches an instance, or has
+    /// found no fault with any.
+    pub fn can_serve(&self, now: Duration) -> bool {
+        let has = |reach| self.valid_at(now).any(|route| route.reach == reach);
+        !self.has_domains
+            || has(ConditionStatus::True)
+            || (has(ConditionStatus::Unknown) && !has(ConditionStatus::False))
     }
 
     /// Whether the front listens.
@@ -223,6 +318,10 @@ impl Routes {
 
     /// Returns the zone that answers a query for `[LABEL.]DIGEST._domain`.
     pub fn zone(&self, name: &str, now: Duration) -> Zone {
+        let mut zone = Zone::default();
+        if name == HEALTH_NAME && self.can_serve(now) {
+            zone.extend(name, &[Ipv4Addr::LOCALHOST.into()], &[]);
+        }
         let (label, domain) = name
             .split_once('.')
             .filter(|(_, rest)| Routes::have_name(rest))
@@ -233,9 +332,11 @@ impl Routes {
             .into_iter()
             .flatten()
             .filter(|route| now < route.expires);
-        let preference = |route: &Route| (route.rank, label == LOCAL && !route.is_local);
+        // a canary gets its share, wherever the visitors arrive
+        let versions = BTreeSet::from_iter(routes.clone().map(|route| route.instance.version));
+        let prefers_local = label == LOCAL && versions.iter().flatten().count() <= 1;
+        let preference = |route: &Route| (route.preference(), prefers_local && !route.is_local);
         let best = routes.clone().map(preference).min();
-        let mut zone = Zone::default();
         for route in routes {
             // publish the addresses of all routes, not only the preferred ones, because Caddy
             // caches a target for a moment
@@ -253,12 +354,7 @@ impl Routes {
         let routes = self
             .valid_at(now)
             .filter(|route| route.rank != Rank::Unconfirmed);
-        routes.flat_map(|Route { instance, .. }| {
-            instance
-                .addresses
-                .iter()
-                .map(|ip| SocketAddr::new(*ip, instance.port))
-        })
+        routes.flat_map(|route| route.instance.endpoints())
     }
 
     fn valid_at(&self, now: Duration) -> impl Iterator<Item = &Route> {

@@ -71,6 +71,19 @@ pub(crate) struct SitePath {
 }
 
 impl Sites {
+    /// The ports to which visitors connect directly. Behind a balancer, a firewall may close them to
+    /// everyone else.
+    pub fn public_ports(&self) -> Vec<u16> {
+        let [http, https] = self.settings.ports();
+        if self.hosts.is_empty() || !self.settings.trusted_proxies.is_empty() {
+            Vec::new()
+        } else if self.hosts.values().any(|site| site.is_secure) {
+            vec![http, https]
+        } else {
+            vec![http]
+        }
+    }
+
     pub(crate) fn paths(&self) -> impl Iterator<Item = &SitePath> {
         self.hosts.values().flat_map(|site| &site.paths)
     }
@@ -119,7 +132,12 @@ impl Front {
             .into_iter()
             .filter(|copy| copy.machine.min_epoch >= epoch)
             .flat_map(|copy| {
-                Instance::of(cluster, copy.machine, &copy.requirements, copy.availability)
+                let mut instances =
+                    Instance::of(cluster, copy.machine, &copy.requirements, copy.availability);
+                for instance in &mut instances {
+                    instance.version = Some(copy.state.hash);
+                }
+                instances
             });
         Front {
             instances: instances.collect(),

@@ -7,7 +7,7 @@ use model::Cluster;
 use model::domain::Domain;
 use model::format_time_span;
 
-use crate::{Cause, Front};
+use crate::{Cause, Front, KeyReplacement};
 
 /// How many seconds before it expires an administrator's certificate is reported as a problem, at
 /// most.
@@ -90,7 +90,13 @@ impl Front {
                 )
             });
         }
-        self.order_problem(host, due?.saturating_sub(now))
+        let is_closing = matches!(
+            self.records.key_replacement,
+            Some(KeyReplacement::Closes(_))
+        );
+        self.order_problem(host, due?.saturating_sub(now)).or_else(|| {
+            is_closing.then(|| "the ACME account from before \"replace-ca\" is not closed yet; see \"journalctl -u fleet\" on the leader".to_owned())
+        })
     }
 
     /// Says why an order has failed or must wait, and for how long. `wait` is in seconds.

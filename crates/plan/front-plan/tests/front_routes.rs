@@ -1,7 +1,7 @@
 //! Plays the files in `routes`. The plans are those of the front on the machine `a`.
 #![allow(clippy::unwrap_used)]
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use front_plan::connections::Peers;
@@ -18,6 +18,8 @@ struct World {
     peers: Peers,
     now: Duration,
     others_have_records: bool,
+    /// The machines whose fleetd is down.
+    held_ports: BTreeMap<String, BTreeSet<u16>>,
 }
 
 impl World {
@@ -61,6 +63,15 @@ impl World {
                     .insert(machine_id("a"), 1)
             }
             ["others-have-records"] => self.others_have_records = true,
+            ["fleetd-dies", machine, "and", "holds", ref ports @ ..] => {
+                let ports = ports.iter().map(|port| port.parse().unwrap());
+                self.held_ports.insert(machine.to_owned(), ports.collect());
+            }
+            ["healthz"] => {
+                let zone = self.routes.zone("health._domain", self.now);
+                let resolves = zone.addresses("health._domain").next().is_some();
+                return if resolves { "200\n" } else { "503\n" }.to_owned();
+            }
             ["boot"] => (self.routes, self.now) = Default::default(),
             ["read-records"] => {
                 self.sites = front.sites();
@@ -72,13 +83,16 @@ impl World {
                         .instances
                         .iter()
                         .filter(|it| it.machine.as_str() == *id);
-                    (
-                        machine_id(id),
-                        Answer {
+                    let answer = match self.held_ports.get(*id).cloned() {
+                        Some(held_ports) => Answer::Ports { held_ports },
+                        None => Answer::Instances {
                             instances: own.cloned().collect(),
                             current_sites: self.others_have_records.then(|| front.version()),
                         },
-                    )
+                    };
+                    // it arrives as JSON, in which no tag tells the two kinds apart
+                    let answer = serde_json::to_value(answer).unwrap();
+                    (machine_id(id), serde_json::from_value(answer).unwrap())
                 });
                 self.plan(Evidence::Answers(&BTreeMap::from_iter(answers)));
             }
@@ -88,7 +102,7 @@ impl World {
                 } else {
                     "closed"
                 };
-                let [first, then] = ["local.", "local0."].map(|label| self.resolve(label, domain));
+                let [first, then] = ["local.", "last."].map(|label| self.resolve(label, domain));
                 return format!("{state}; {domain}: first [{first}], then [{then}]\n");
             }
             ["connection", peer, ref details @ ..] => {
@@ -114,6 +128,9 @@ impl World {
             evidence,
             self.now,
         );
+        if let Some(conditions) = self.cluster.cluster.conditions.get("a") {
+            self.routes.note_checks(conditions);
+        }
         self.peers.former(&self.routes, self.now);
     }
 
@@ -152,8 +169,8 @@ fn further_sites_add_no_proxy_to_caddy() {
         let sites = Front::from_table(Records::default(), &table).sites();
         configuration(&sites, &[], Edition::Early)
             .to_string()
-            .matches("dynamic_upstreams")
+            .matches(r#""source":"srv""#)
             .count()
     };
-    assert_eq!((proxies(1), proxies(100)), (2, 2));
+    assert_eq!((proxies(1), proxies(100)), (8, 8));
 }

@@ -5,14 +5,18 @@
 //! the machine's volumes. The lease keeps its length, so a machine that dies meanwhile is lost as soon as
 //! any other. A starting fleetd renews the lease in the same way, until its agent runs.
 //!
+//! The service also keeps the routes of the front, for as long as fleetd is down or hangs.
+//!
 //! | file | content |
 //! |---|---|
 //! | `renewal` | renews the lease, and extends what depends on it |
 //! | `handoff` | fleetd's side of the service |
 //! | `service` | the service |
-//! | `replicas` | serves the replicas on the cluster's port |
+//! | `port` | answers replicas and other fronts on the cluster's port |
+//! | `replicas` | pauses the writers if no replica gets their writes |
 
 mod handoff;
+mod port;
 mod renewal;
 mod replicas;
 mod service;

@@ -32,7 +32,7 @@ pub async fn serve(names: &NameFiles) -> io::Result<()> {
             Option::as_ref(&routes).ok_or_else(|| io::Error::other("the front has no routes"))?;
         if !routes.is_open(now) {
             eprintln!(
-                "closing the front: fleetd does not run, or reaches neither the cluster nor an instance"
+                "closing the front: it knows of no instance, lacks the latest sites, or its machine leaves"
             );
             return Ok(());
         }

@@ -1,6 +1,7 @@
 //! Orders and renews the certificates while this machine leads. Each host name has a task of its own.
 
 mod acme;
+mod key_replacement;
 
 use std::collections::BTreeSet;
 use std::io;
@@ -14,6 +15,8 @@ use tokio::sync::watch;
 use tokio::time::sleep;
 
 use crate::{INTERVAL, View, next};
+
+pub(crate) use key_replacement::run as replace_keys;
 
 /// The time between two tasks of one host name, in which the view gets the outcome of the first.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -71,9 +74,14 @@ async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
     let Some(orders) = vault.update(&name, begin).await? else {
         return Ok(());
     };
-    let outcome = Box::pin(acme::order(front, host, orders.replaced()))
-        .await
-        .map_err(|error| acme::failure(&error));
+    let outcome = Box::pin(acme::order(front, host, orders.replaced())).await;
+    // restored records may have an account that was closed after a leak
+    if let (Err(error), Some(account)) = (&outcome, &front.records.account)
+        && error.is::<acme::ClosedAccount>()
+    {
+        key_replacement::replace_account(vault, account).await?;
+    }
+    let outcome = outcome.map_err(|error| acme::failure(&error));
     match &outcome {
         Ok(_) => tracing::info!(host, "certificate issued"),
         Err(failure) => tracing::warn!(

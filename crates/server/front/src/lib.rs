@@ -1,23 +1,25 @@
 //! The front: Caddy on several machines, with certificates that the cluster keeps.
 //!
 //! Each machine of the front gives its Caddy the configuration that follows from the records. The leader
-//! orders the certificates. Caddy serves while fleetd restarts, and stops when its routes expire.
+//! orders the certificates. Caddy serves without fleetd, and stops when its routes expire.
 //!
 //! | file | content |
 //! |---|---|
 //! | `follow` | reads the records, and confirms that they are current |
 //! | `source` | where the domains and instances come from: the leader's table, or all records |
 //! | `router` | renews the routes, from the records or from the answers of machines |
+//! | `keeper` | renews them while fleetd is down or hangs |
 //! | `server` | gives this machine's Caddy the sites that it accepts, and reports |
 //! | `guard` | the service that stops Caddy when the routes expire |
 //! | `caddy` | drives the program and its service |
-//! | `issuer` | orders certificates |
+//! | `issuer` | orders certificates, and replaces their keys after a leak |
 //! | `keys` | creates the account, and checks certificates |
 
 mod caddy;
 mod follow;
 pub mod guard;
 mod issuer;
+mod keeper;
 mod keys;
 mod router;
 mod server;
@@ -39,8 +41,9 @@ use tokio::sync::watch;
 pub use caddy::{adapt, http_port, uninstall};
 pub use follow::Follower;
 pub use front_plan::routes::{Answer, Instance};
+pub use keeper::RouteKeeper;
 pub use keys::{check_certificate, new_account};
-pub use router::{leave, written_routes};
+pub use router::{ANSWER_PATH, leave, written_routes};
 
 /// How often Caddy is checked, and certificates that have become due are noticed.
 const INTERVAL: Duration = Duration::from_secs(10);
@@ -80,8 +83,9 @@ pub async fn run(
     tokio::select! {
         () = follower.run() => Ok(()),
         () = Box::pin(router.run(view.subscribe(), confirmed.subscribe(), &duty)) => Ok(()),
-        () = Box::pin(server::run(&machine, &vault, names.as_ref(), duty.subscribe())) => Ok(()),
+        () = Box::pin(server::run(&machine, &vault, registry.own_conditions(), names.as_ref(), duty.subscribe())) => Ok(()),
         () = Box::pin(issuer::run(&vault, view.subscribe())) => Ok(()),
+        () = Box::pin(issuer::replace_keys(&vault, &cluster, view.subscribe())) => Ok(()),
     }
 }
 

@@ -24,10 +24,11 @@ use crate::follow::{Confirmed, PATIENCE};
 use crate::server::{Duty, Task};
 use crate::{ThisMachine, View, caddy};
 
-const PATH: &str = "/fleet/v2/cluster/site-instances";
-const MAX_BYTES: usize = 16 << 20;
+/// Where a machine gives its [`Answer`], on the cluster's port.
+pub const ANSWER_PATH: &str = "/fleet/v2/cluster/site-instances";
+pub(crate) const MAX_ANSWER_BYTES: usize = 16 << 20;
 const ANSWER_LIMIT: Duration = Duration::from_millis(1500);
-const INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) struct Router<'a> {
     cluster: &'a ClusterHandle,
@@ -123,7 +124,7 @@ impl<'a> Router<'a> {
             return Task::Wait;
         };
         let (machine, now) = (self.local.machine(), boot_time());
-        let routes = match seen {
+        let mut routes = match seen {
             Some(time) => {
                 self.routes
                     .plan(&machine, &sites, Evidence::Records(&front.instances), time)
@@ -132,10 +133,13 @@ impl<'a> Router<'a> {
             None => self.routes.plan(
                 &machine,
                 &sites,
-                Evidence::Answers(&self.ask_all(&sites).await),
+                Evidence::Answers(&ask_all(&sites, |id| self.ask(id)).await),
                 now,
             ),
         };
+        self.registry
+            .own_conditions()
+            .read(|conditions| routes.note_checks(conditions));
         if routes != self.routes {
             match self.names.map(|files| files.write_routes(&routes)) {
                 Some(Err(error)) => tracing::error!(%error, "cannot write the routes of the front"),
@@ -149,16 +153,6 @@ impl<'a> Router<'a> {
         }
     }
 
-    async fn ask_all(&self, sites: &Sites) -> BTreeMap<MachineId, Answer> {
-        let answers = sites.machines.iter().map(|id| async move {
-            Some((
-                id.clone(),
-                timeout(ANSWER_LIMIT, self.ask(id)).await.ok()?.ok()?,
-            ))
-        });
-        join_all(answers).await.into_iter().flatten().collect()
-    }
-
     /// Asks a machine for its instances. The certificate of the cluster's port identifies the
     /// machine.
     async fn ask(&self, machine: &MachineId) -> io::Result<Answer> {
@@ -167,9 +161,26 @@ impl<'a> Router<'a> {
         }
         let response = self
             .cluster
-            .request(machine, http::Request::get(PATH), Vec::new());
-        response.await?.json(MAX_BYTES).await
+            .request(machine, http::Request::get(ANSWER_PATH), Vec::new());
+        response.await?.json(MAX_ANSWER_BYTES).await
     }
+}
+
+/// Returns the answers that arrive in time from the machines that have had instances.
+pub(crate) async fn ask_all<'a, F: Future<Output = io::Result<Answer>>>(
+    sites: &'a Sites,
+    ask: impl Fn(&'a MachineId) -> F,
+) -> BTreeMap<MachineId, Answer> {
+    let answers = join_all(
+        sites
+            .machines
+            .iter()
+            .map(|id| timeout(ANSWER_LIMIT, ask(id))),
+    )
+    .await;
+    let answers = sites.machines.iter().zip(answers);
+    let answers = answers.filter_map(|(id, answer)| Some((id.clone(), answer.ok()?.ok()?)));
+    answers.collect()
 }
 
 /// Closes the front of a machine that has handed its units over. It deletes the private keys unless the

@@ -10,6 +10,8 @@ use front_plan::caddy::{Edition, Part, configuration};
 use front_plan::{Front, Key, Report, Sites};
 use members::Vault;
 use model::MachineId;
+use model::condition::{Condition, Subject};
+use records::OwnConditions;
 use serde_json::Value;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
@@ -54,6 +56,7 @@ struct Server {
 pub(crate) async fn run(
     machine: &MachineId,
     vault: &Vault,
+    conditions: &OwnConditions,
     names: Option<&NameFiles>,
     mut duty: watch::Receiver<Duty>,
 ) {
@@ -73,10 +76,20 @@ pub(crate) async fn run(
                 if is_reload {
                     rest = MAX_REST.min(started.elapsed() * 2);
                 }
+                let serves = server.report.problem.is_empty();
+                announce_ports(
+                    conditions,
+                    &if serves {
+                        sites.public_ports()
+                    } else {
+                        Vec::new()
+                    },
+                );
                 Some(&server.report)
             }
             Task::Uninstall => {
                 server = Server::default();
+                announce_ports(conditions, &[]);
                 caddy::uninstall().await;
                 None
             }
@@ -93,6 +106,18 @@ pub(crate) async fn run(
         if !rest.is_zero() {
             sleep(rest).await;
         }
+    }
+}
+
+/// Tells the leader which ports the other machines should try.
+fn announce_ports(conditions: &OwnConditions, ports: &[u16]) {
+    let is_former =
+        |subject: &&Subject| matches!(subject, Subject::FrontPort(port) if !ports.contains(port));
+    for former in conditions.read(|all| Vec::from_iter(all.keys().filter(is_former).cloned())) {
+        conditions.remove(&former);
+    }
+    for port in ports {
+        conditions.set(Subject::FrontPort(*port), Condition::passed());
     }
 }
 

@@ -37,7 +37,7 @@ impl ThisMachine for LocalSites {
                 .as_ref()
                 .and_then(front::written_routes)
                 .filter(|routes| routes.is_open(address::boot_time()));
-            Ok(Answer {
+            Ok(Answer::Instances {
                 instances: instances.collect(),
                 current_sites: routes.and_then(|routes| routes.current_sites),
             })

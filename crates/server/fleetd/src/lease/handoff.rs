@@ -1,13 +1,16 @@
 //! Starts `fleet:lease.service`, and tells it what it needs.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use dns::NameFiles;
+use front::RouteKeeper;
 use guard::LEASE_SERVICE as SERVICE;
-use model::MachineId;
+use model::{Machine, MachineId};
 use os::command;
 use os::program::{Run, own_program};
 use serde::{Deserialize, Serialize};
@@ -62,6 +65,27 @@ pub(crate) struct Handoff {
     pub(crate) runtime_units: PathBuf,
     pub(crate) drop_ins: PathBuf,
     pub(crate) addresses: PathBuf,
+    pub(crate) receipts: PathBuf,
+    /// The directory of the front's routes.
+    pub(crate) names: Option<PathBuf>,
+    pub(crate) own_addresses: BTreeSet<IpAddr>,
+}
+
+impl Handoff {
+    /// Returns none on a machine without the cluster's names, which has no front.
+    pub(super) fn route_keeper(&self) -> Option<RouteKeeper> {
+        let machine = Machine {
+            own_addresses: self.own_addresses.clone(),
+            ..Machine::new(self.machine.clone())
+        };
+        let names = NameFiles::new(self.names.as_ref()?);
+        Some(RouteKeeper::new(
+            machine,
+            names,
+            self.identity.clone(),
+            self.receipts.clone(),
+        ))
+    }
 }
 
 /// The service, while it waits for the end of this process.

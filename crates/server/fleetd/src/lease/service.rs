@@ -8,14 +8,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
+use front::RouteKeeper;
 use guard::GuardFiles;
+use members::RemoteMembers;
 use model::Machine;
 use model::volume::VolumeName;
 use records::{InheritedLease, RecordKind, Registry};
 use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
 
 use super::handoff::{Handoff, PATH};
+use super::port::{self, Services};
 use super::renewal::{Grants, inherit, renew};
 use super::{MAX_ABSENCE, replicas};
 
@@ -46,22 +51,73 @@ pub async fn serve() -> io::Result<()> {
         return Ok(());
     };
     let handoff: Handoff = serde_json::from_reader(io::BufReader::new(&file))?;
-    // nothing else runs on this thread yet
-    file.lock_shared()?;
     let inode = file.metadata()?.ino();
     let relieved = async {
         while fs::metadata(PATH).is_ok_and(|present| present.ino() == inode) {
             sleep(INTERVAL).await;
         }
     };
+    let services = Arc::new(Services {
+        sender: Arc::default(),
+        has_replicas: false.into(),
+        routes: handoff.route_keeper(),
+    });
+    let keep_routes = async {
+        match &services.routes {
+            Some(routes) => routes.run().await,
+            None => std::future::pending().await,
+        }
+    };
+    let stand_in = async {
+        end_of_fleetd(file).await?;
+        tokio::select! {
+            biased;
+            () = relieved => Ok(()),
+            ended = take_over(&handoff, &services) => ended,
+            () = port::serve(&handoff, &services) => Ok(()),
+        }
+    };
     tokio::select! {
-        biased;
-        () = relieved => Ok(()),
-        ended = take_over(&handoff) => ended,
+        ended = stand_in => ended,
+        never = keep_routes => match never {},
     }
 }
 
-async fn take_over(handoff: &Handoff) -> io::Result<()> {
+/// Waits on a thread of its own, which unlike those of the runtime does not delay the end of the process.
+async fn end_of_fleetd(handoff: File) -> io::Result<()> {
+    let (sender, unlocked) = oneshot::channel();
+    std::thread::Builder::new().spawn(move || sender.send(handoff.lock_shared()))?;
+    unlocked.await.map_err(io::Error::other)?
+}
+
+/// Returns when the service must end. It outlasts the lease only for the sake of the front.
+async fn take_over(handoff: &Handoff, services: &Services) -> io::Result<()> {
+    // at a shutdown, systemd stops this service after the units
+    let mut terminate = signal(SignalKind::terminate())?;
+    let stop = CancellationToken::new();
+    let work = async {
+        keep_lease(handoff, services, &stop).await?;
+        while !stop.is_cancelled() && services.routes.as_ref().is_some_and(RouteKeeper::has_front) {
+            stop.run_until_cancelled(sleep(SOLE_INTERVAL)).await;
+        }
+        Ok(())
+    };
+    let follow_signal = async {
+        terminate.recv().await;
+        stop.cancel();
+        std::future::pending().await
+    };
+    tokio::select! {
+        ended = work => ended,
+        ended = follow_signal => ended,
+    }
+}
+
+async fn keep_lease(
+    handoff: &Handoff,
+    services: &Services,
+    stop: &CancellationToken,
+) -> io::Result<()> {
     tracing::info!("fleetd has ended: keeping the machine's lease for up to two minutes");
     let grants = Grants {
         guard: GuardFiles {
@@ -71,8 +127,10 @@ async fn take_over(handoff: &Handoff) -> io::Result<()> {
         addresses: AddressFiles::new(&handoff.addresses),
         uptime: Arc::new(systemd::uptime),
     };
-    let Some(registry) = connect(handoff).await? else {
-        let _ = timeout(MAX_ABSENCE, extend_without_store(&grants)).await;
+    let connected = stop.run_until_cancelled(connect(handoff)).await;
+    let Some(registry) = connected.transpose()?.flatten() else {
+        stop.run_until_cancelled(timeout(MAX_ABSENCE, extend_without_store(&grants)))
+            .await;
         return Ok(());
     };
     let machine = Machine {
@@ -80,7 +138,8 @@ async fn take_over(handoff: &Handoff) -> io::Result<()> {
         ..Machine::new(handoff.machine.clone())
     };
     let deadline = Instant::now() + MAX_ABSENCE;
-    let Ok(Some(lease)) = timeout(MAX_ABSENCE, inherit(&registry, &machine)).await else {
+    let inherited = timeout(MAX_ABSENCE, inherit(&registry, &machine));
+    let Some(Ok(Some(lease))) = stop.run_until_cancelled(inherited).await else {
         return Ok(());
     };
     let membership = lease.membership.clone();
@@ -89,17 +148,15 @@ async fn take_over(handoff: &Handoff) -> io::Result<()> {
         tracing::error!("fleetd is not back: the machine's lease ends");
         sleep(membership.ttl + LAST_WRITES_TIME).await;
     };
-    // at a shutdown, systemd stops this service after the units
-    let mut terminate = signal(SignalKind::terminate())?;
     let stopped = async {
-        terminate.recv().await;
+        stop.cancelled().await;
         let _ = timeout(FLUSH_TIMEOUT, replicas::flush(handoff, &registry)).await;
     };
     tokio::select! {
         () = stopped => {}
         () = keep => {}
         () = report_absence(&registry, lease) => {}
-        never = replicas::serve(handoff, &registry, &grants) => match never {},
+        never = replicas::watch(handoff, &registry, &grants, services) => match never {},
     }
     Ok(())
 }
@@ -110,8 +167,8 @@ async fn connect(handoff: &Handoff) -> io::Result<Option<Registry>> {
     let registry = if let Some(options) = &handoff.etcd {
         Registry::connect(options, prefix).await
     } else {
-        let stores = members::remote_stores(&handoff.identity, &handoff.machine);
-        let stores = stores.map_err(io::Error::other)?;
+        let others = RemoteMembers::load(&handoff.identity, &handoff.machine);
+        let stores = others.map_err(io::Error::other)?.stores();
         if stores.is_empty() {
             return Ok(None);
         }

@@ -138,6 +138,14 @@ impl Process {
             runtime_units: guard.runtime_units,
             drop_ins: guard.drop_ins,
             addresses: self.paths.directories.addresses.clone(),
+            receipts: self.paths.directories.receipts.clone(),
+            names: self
+                .paths
+                .directories
+                .names
+                .as_ref()
+                .map(|names| names.path().to_owned()),
+            own_addresses: machine.own_addresses.clone(),
         });
         let mut memberships = daemon.memberships();
         let mut adopted = daemon.agent().volumes().users.subscribe();

@@ -30,6 +30,11 @@ struct Refusal {
     cause: Cause,
 }
 
+/// The authority does not accept the account any more.
+#[derive(Debug, thiserror::Error)]
+#[error("the account is closed; the next attempt uses a new account")]
+pub(super) struct ClosedAccount;
+
 /// Describes the error of an order.
 pub(super) fn failure(error: &anyhow::Error) -> Failure {
     Failure {
@@ -63,7 +68,11 @@ fn cause(error: &anyhow::Error) -> Cause {
 pub(super) async fn advice(front: &Front, certificate: &Certificate) -> Result<Advice> {
     // this request is not signed, so it needs no login
     let account = client(front)?
-        .from_parts(String::new(), account_key(front)?, directory(front))
+        .from_parts(
+            String::new(),
+            key_of(present_account(front)?)?,
+            directory(front),
+        )
         .await?;
     let (information, pause) = account.renewal_info(&identifier(certificate)?).await?;
     let window = information.suggested_window;
@@ -84,7 +93,12 @@ pub(super) async fn order(
     host: &str,
     replaced: Option<&Certificate>,
 ) -> Result<Certificate> {
-    let mut order = place(&log_in(front).await?, host, replaced).await?;
+    let mut order = place(
+        &log_in(front, present_account(front)?).await?,
+        host,
+        replaced,
+    )
+    .await?;
     authorize(&mut order).await?;
     let key = rcgen::KeyPair::generate()?;
     let mut request = rcgen::CertificateParams::new([host.to_owned()])?;
@@ -129,21 +143,35 @@ async fn download(order: &mut Order) -> Result<String> {
     Ok(order.poll_certificate(&POLLING).await?)
 }
 
+/// Deactivates an account, which otherwise gets certificates without a challenge for some weeks.
+pub(super) async fn close(front: &Front, account: &front_plan::Account) -> Result<()> {
+    match log_in(front, account).await {
+        Err(error) if error.is::<ClosedAccount>() => Ok(()),
+        login => Ok(login?.deactivate().await?),
+    }
+}
+
 /// Logs in with the cluster's key. The authority creates the account if it does not exist.
-async fn log_in(front: &Front) -> Result<Account> {
+async fn log_in(front: &Front, account: &front_plan::Account) -> Result<Account> {
     /// Serializes logins, because two first logins at once would both create the account.
     static TURN: Mutex<()> = Mutex::const_new(());
     // wait only for a while, so that logins do not pile up behind an authority that hangs
     let _turn = tokio::time::timeout(Duration::from_secs(20), TURN.lock()).await;
-    let key = account_key(front)?;
+    let key = key_of(account)?;
     let key = (
         instant_acme::Key::from_pkcs8_der(key.clone_key())?,
         key.into(),
     );
-    Ok(client(front)?
-        .create_from_key(key, directory(front))
-        .await?
-        .0)
+    match client(front)?.create_from_key(key, directory(front)).await {
+        Ok((account, _)) => Ok(account),
+        // RFC 8555, section 7.3.6
+        Err(Error::Api(problem))
+            if problem.r#type.as_deref() == Some("urn:ietf:params:acme:error:unauthorized") =>
+        {
+            Err(anyhow::Error::new(problem).context(ClosedAccount))
+        }
+        Err(error) => Err(error.into()),
+    }
 }
 
 fn client(front: &Front) -> Result<AccountBuilder> {
@@ -151,10 +179,13 @@ fn client(front: &Front) -> Result<AccountBuilder> {
     Ok(Account::builder_with_http(Box::new(transport)))
 }
 
-fn account_key(front: &Front) -> Result<PrivatePkcs8KeyDer<'static>> {
+fn present_account(front: &Front) -> Result<&front_plan::Account> {
     let stored = front.records.account.as_ref();
-    let stored = stored.context("the account is missing; enable the front again")?;
-    Ok(PrivatePkcs8KeyDer::from_pem_slice(stored.key.as_bytes())?)
+    stored.context("the account is missing; enable the front again")
+}
+
+fn key_of(account: &front_plan::Account) -> Result<PrivatePkcs8KeyDer<'static>> {
+    Ok(PrivatePkcs8KeyDer::from_pem_slice(account.key.as_bytes())?)
 }
 
 fn directory(front: &Front) -> String {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use api_types::v2::{ClusterStatus, RenewedUser, ReplaceCaRequest, User};
+use api_types::v2::{ClusterStatus, FrontStatus, RenewedUser, ReplaceCaRequest, User};
 use clap::Args;
 use client::{Client, ClientError};
 use identity::{KeyPair, UserFile};
@@ -29,7 +29,8 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 No unit stops. Credentials are encrypted again, and join tokens are revoked. The cluster finishes
-even if fleetctl is interrupted; \"fleetctl cluster status\" shows what is left.
+even if fleetctl is interrupted; \"fleetctl cluster status\" shows what is left. Afterwards the
+front gets a new ACME account, and orders its certificates again with new keys.
 
 Machines that are off must join again with a token. If you connect with a user file, fleetctl
 replaces it; all other users must be added again. Remove a machine whose disk has leaked first:
@@ -81,7 +82,9 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         output::print(&format!("{} has your new certificate", old.display()));
     }
     let users = clients[0].users().await;
-    print_what_is_left(&status, &users.context("Unable to list the users")?);
+    // the rest of the output must not depend on it
+    let front = clients[0].front().await.unwrap_or_default();
+    print_what_is_left(&status, &users.context("Unable to list the users")?, &front);
     Ok(())
 }
 
@@ -182,13 +185,16 @@ async fn first_status(clients: &[Client]) -> Result<ClusterStatus, ClientError> 
     status
 }
 
-fn print_what_is_left(status: &ClusterStatus, users: &[User]) {
+fn print_what_is_left(status: &ClusterStatus, users: &[User], front: &FrontStatus) {
     let mut tasks = Vec::from_iter(status.describe_ca_replacement(name));
     for user in users.iter().filter(|user| user.needs_certificate) {
         let command = add_command(user);
         tasks.push(format!("Give {} a new file: {command}", user.name));
     }
     tasks.push("Change the secrets that have leaked: fleetctl credential set NAME".to_owned());
+    if front.domains.iter().any(|domain| domain.expires.is_some()) {
+        tasks.push("The front now orders its certificates again, with a new ACME account and new keys. Have the old certificates revoked, and replace those that you have added yourself.".to_owned());
+    }
     tasks.push("Copy a new backup elsewhere: the older ones have the old CA.".to_owned());
     output::print(&format!("\nLeft to do:\n- {}", tasks.join("\n- ")));
 }

@@ -39,6 +39,7 @@ pub(crate) async fn post(
             return Ok(Json::of(&ReplaceCaResponse { generation, user }));
         }
         check_releases(&api, &list).await?;
+        super::front::request_new_keys(&api, list.ca_generation()).await?;
         let old = read_authority_record(cluster).await?;
         let (authority, mut new) = successor(old, &author).map_err(|it| unusable_authority(&it))?;
         let mut user = None;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use api_types::v2::{FrontSettings, FrontStatus, SiteChange};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use front_plan::{Front, Key, Orders, OwnSite, PREFIX, Records};
+use front_plan::{Front, Key, KeyReplacement, Orders, OwnSite, PREFIX, Records};
 use model::domain::Domain;
 use model::limits::SITE;
 use model::protocol::{FRONT_PORTS, VAULT};
@@ -165,6 +165,17 @@ pub(crate) async fn renew(
     found
         .map(|()| NoContent)
         .ok_or_else(|| ApiError::not_found("no certificate was ordered for this host name"))
+}
+
+/// Has the leader replace the keys of the front, if it has any, after the CA of this generation.
+pub(super) async fn request_new_keys(api: &Api, ca_generation: u32) -> Result<(), ApiError> {
+    if records(api).await?.account.is_none() {
+        return Ok(());
+    }
+    let request =
+        |stored: &mut Option<_>| *stored = Some(KeyReplacement::AwaitsAuthority(ca_generation));
+    let (vault, name) = (api.vault()?, Key::KeyReplacement.name());
+    vault.update(&name, request).await.map_err(ApiError::vault)
 }
 
 /// Describes the front if it is enabled.

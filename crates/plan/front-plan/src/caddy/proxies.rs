@@ -1,0 +1,186 @@
+//! The proxies that pass the requests of one domain to its instances.
+//!
+//! A request goes through up to three stages:
+//!
+//! | stage | instances | connections | gets a request |
+//! |---|---|---|---|
+//! | `local` | those of this machine | kept | first, with `DomainBalance=local` |
+//! | `all` | all | kept | if the local instances are busy; first with other values |
+//! | `last` | all | new | if no instance was reached, or the connection of a safe request broke |
+//!
+//! Only the last stage tries again, and only until it has a connection. It must not keep connections:
+//! if a kept connection ends, Go's HTTP client connects again and reports only the refusal. A request
+//! that crashes its server would then go on to each instance.
+
+use api_types::v2::FrontSettings;
+use model::names;
+use model::routing::Balance;
+use serde_json::{Value, json};
+
+use super::{Edition, either, resolver};
+use crate::routes::LOCAL;
+use crate::sites::SitePath;
+
+/// A local instance is busy while it has this many requests, and for a while after a slow response.
+/// The number is high because Caddy needs a quarter more time for a request that passes two stages.
+const MAX_LOCAL_REQUESTS: u32 = 32;
+const SLOW_RESPONSE: &str = "100ms";
+const BUSY_TIME: &str = "2s";
+
+/// A limit of requests that is never reached. Caddy puts it into a placeholder when it selects an
+/// instance, which shows that the last stage has made an attempt.
+const LAST_STAGE_MARK: u32 = 1_000_000;
+
+/// Too short for a further attempt. With it, a recent Caddy keeps the body of a request for the next
+/// stage.
+const ONE_ATTEMPT: &str = "1ns";
+
+const SAFE_METHODS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
+
+const ERROR: &str = "{http.error.message}";
+
+pub(super) struct Proxies<'a> {
+    pub(super) path: &'a SitePath,
+    pub(super) settings: &'a FrontSettings,
+    pub(super) edition: Edition,
+}
+
+impl Proxies<'_> {
+    pub(super) fn handler(&self) -> Value {
+        let probed = json!({"enabled": false, "probe_interval": "1s"});
+        // Streams of events get no keep-alive probes. That is how the module `connections`
+        // recognizes them.
+        let unprobed = json!({"enabled": false, "probe_interval": -1});
+        let wants_events = json!({"header": {"Accept": ["text/event-stream"]}, "method": ["GET"]});
+        // on a kept connection, Go's client repeats requests with these headers whatever their method
+        let has_key = ["Idempotency-Key", "X-Idempotency-Key"].map(has_header);
+        let last = self.last_stage(&probed);
+        let mut routes = vec![
+            json!({"match": [wants_events], "handle": [self.last_stage(&unprobed)]}),
+            json!({"match": has_key, "handle": [last]}),
+            json!({"handle": [self.first_stages(&last)]}),
+        ];
+        if self.edition == Edition::Early {
+            // Read a small body into a placeholder, so that it is still there for a retry. Caddy 2.6
+            // closes the body when an instance refuses the connection.
+            let is_small =
+                json!({"header_regexp": {"Content-Length": {"pattern": r"^[1-9]\d{0,4}$"}}});
+            let read_body = json!({"handler": "vars", "body": "{http.request.body}"});
+            routes.insert(0, json!({"match": [is_small], "handle": [read_body]}));
+        }
+        json!({"handler": "subroute", "routes": routes})
+    }
+
+    fn first_stages(&self, last: &Value) -> Value {
+        // An orderly end of the connection is left out: the program has then read the request. So is
+        // a request with a body, which has been used up.
+        let mut has_broken = matches(ERROR, "(read|write) tcp");
+        has_broken["method"] = json!(SAFE_METHODS);
+        has_broken["not"] = json!([
+            has_header("Content-Length"),
+            has_header("Transfer-Encoding")
+        ]);
+        let is_unsent = matches(ERROR, "^(dial |no upstreams)");
+        let to_last = json!({"match": [is_unsent, has_broken], "handle": [last]});
+        let all = self.with_kept_connections("", &Value::Null, vec![to_last.clone()]);
+        if self.path.routing.balance != Balance::Local {
+            return all;
+        }
+        let limits = json!({"passive": {
+            "unhealthy_request_count": MAX_LOCAL_REQUESTS,
+            "unhealthy_latency": SLOW_RESPONSE,
+            "fail_duration": BUSY_TIME,
+            "max_fails": 1,
+        }});
+        let to_all = json!({"match": [matches(ERROR, "^no upstreams")], "handle": [all]});
+        self.with_kept_connections(&format!("{LOCAL}."), &limits, vec![to_all, to_last])
+    }
+
+    /// Returns a stage that makes one attempt. After an error, the first matching route of
+    /// `next_stages` continues.
+    fn with_kept_connections(
+        &self,
+        label: &str,
+        limits: &Value,
+        mut next_stages: Vec<Value>,
+    ) -> Value {
+        // A server with one thread serves no other front while a connection is open. So an idle
+        // connection is closed soon, and two equal proxies take turns of two or three seconds.
+        let idle_timeout = if self.path.routing.is_grpc {
+            "1s"
+        } else {
+            "100ms"
+        };
+        let is_first_turn = matches("{time.now.unix}", "[01456]$");
+        let kept = json!({"probe_interval": "1s", "idle_timeout": idle_timeout, "max_idle_conns_per_host": 256});
+        let mut proxy = self.proxy(label, &kept);
+        proxy["load_balancing"]["try_duration"] = json!(ONE_ATTEMPT);
+        proxy["health_checks"] = limits.clone();
+        let mut stage = either(&is_first_turn, std::slice::from_ref(&proxy), &proxy);
+        let cause = match self.edition {
+            Edition::Early => "an instance has got the request, and has sent no valid response",
+            Edition::Recent => ERROR,
+        };
+        let failure =
+            json!({"handler": "error", "status_code": "{http.error.status_code}", "error": cause});
+        next_stages.push(json!({"handle": [failure]}));
+        stage["errors"] = json!({"routes": next_stages});
+        stage
+    }
+
+    fn last_stage(&self, keep_alive: &Value) -> Value {
+        // Caddy stores the limit with the cached answer for a name, so this stage has its own label.
+        // It counts failures by address, and those of the local stage must not count here.
+        let mut proxy = self.proxy("last.", keep_alive);
+        proxy["health_checks"] = json!({"passive": {"unhealthy_request_count": LAST_STAGE_MARK, "max_fails": LAST_STAGE_MARK}});
+        let has_tried = matches(
+            "{http.reverse_proxy.upstream.max_requests}",
+            &format!("^{LAST_STAGE_MARK}$"),
+        );
+        // Retry for long enough that the cluster can notice a failure. Caddy always repeats a failed
+        // connection attempt; the condition lets a request also wait for a first instance.
+        proxy["load_balancing"]["try_duration"] = json!("7s");
+        proxy["load_balancing"]["retry_match"] = json!([{"not": [has_tried]}]);
+        proxy
+    }
+
+    fn proxy(&self, label: &str, keep_alive: &Value) -> Value {
+        let SitePath {
+            dns_name, routing, ..
+        } = self.path;
+        let policy = match routing.balance {
+            Balance::Local | Balance::Spread => json!({"policy": "round_robin"}),
+            // give each domain its own cookie, because the paths of a host name share its cookies
+            Balance::Sticky => json!({"policy": "cookie", "name": format!("fleet-{dns_name:.8}")}),
+        };
+        let mut proxy = json!({
+            "handler": "reverse_proxy",
+            "dynamic_upstreams": {
+                "source": "srv",
+                "name": format!("{label}{dns_name}.{}.", names::DOMAIN),
+                "refresh": "500ms",
+                "resolver": resolver(),
+            },
+            "load_balancing": {"selection_policy": policy},
+            "trusted_proxies": self.settings.trusted_proxies,
+            "transport": {
+                "protocol": "http",
+                "versions": routing.is_grpc.then_some(["h2c", "2"]),
+                "resolver": resolver(),
+                // long enough for one lost packet
+                "dial_timeout": "1500ms",
+                "keep_alive": keep_alive,
+            },
+        });
+        self.edition.keep_streams(&mut proxy);
+        proxy
+    }
+}
+
+fn matches(placeholder: &str, pattern: &str) -> Value {
+    json!({"vars_regexp": {placeholder: {"pattern": pattern}}})
+}
+
+fn has_header(name: &str) -> Value {
+    json!({"header": {name: ["*"]}})
+}

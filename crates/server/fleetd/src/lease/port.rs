@@ -1,0 +1,134 @@
+//! Answers on the cluster's port while no fleetd runs: it sends snapshots to the replicas, and tells
+//! other fronts which ports the units still have.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use api_types::v1::{ErrorBody, ErrorDetail};
+use axum::body::Body;
+use axum::extract::{Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use axum::{Extension, Json, Router};
+use front::RouteKeeper;
+use members::{Caller, ThisMember};
+use tokio::time::{Instant, sleep};
+use volumes::SnapshotSender;
+
+use super::MAX_ABSENCE;
+use super::handoff::Handoff;
+
+const INTERVAL: Duration = Duration::from_millis(50);
+
+/// How long the port stays free after fleetd has ended, for a successor that starts at once.
+const FREE_TIME: Duration = Duration::from_millis(300);
+
+/// The same after a start that has failed. It is longer than `RestartSec=`, because an earlier release
+/// does not wait for the port.
+const FREE_TIME_AFTER_FAILURE: Duration = Duration::from_secs(2);
+
+/// When a machine without volumes opens the port. The routes of other fronts last longer.
+const FRONT_DELAY: Duration = Duration::from_secs(4);
+
+const RESTARTING: &str = "its fleetd is restarting";
+
+/// What the port serves.
+pub(super) struct Services {
+    pub(super) sender: Arc<SnapshotSender>,
+    /// Whether the machine holds a replicated volume.
+    pub(super) has_replicas: AtomicBool,
+    pub(super) routes: Option<RouteKeeper>,
+}
+
+/// Has the port whenever it is needed and no fleetd runs. Returns when a fleetd has run for minutes
+/// without relieving the service, as one of an earlier release does.
+pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
+    let ended_at = Instant::now();
+    let is_needed = || {
+        let has_front = || services.routes.as_ref().is_some_and(RouteKeeper::has_front);
+        services.has_replicas.load(Ordering::Relaxed)
+            || (ended_at.elapsed() > FRONT_DELAY && has_front())
+    };
+    let mut fleetd = fleetd_process(&handoff.lock);
+    let (mut started_at, mut free_since, mut free_time) = (ended_at, ended_at, FREE_TIME);
+    let mut member: Option<ThisMember> = None;
+    loop {
+        let (latest, now) = (fleetd_process(&handoff.lock), Instant::now());
+        if latest != fleetd {
+            (started_at, free_time) = (now, FREE_TIME_AFTER_FAILURE);
+        }
+        if latest != fleetd || Path::new("/proc").join(&latest).exists() {
+            if started_at.elapsed() > 2 * MAX_ABSENCE {
+                return;
+            }
+            (fleetd, free_since, member) = (latest, now, None);
+        } else if member.is_none() && free_since.elapsed() >= free_time && is_needed() {
+            (free_since, member) = (now, open(handoff, services));
+        }
+        sleep(INTERVAL).await;
+    }
+}
+
+/// The process ID of the latest fleetd. It takes its lock before it opens the port.
+fn fleetd_process(lock: &Path) -> String {
+    let text = std::fs::read_to_string(lock).unwrap_or_default();
+    text.trim().to_owned()
+}
+
+fn open(handoff: &Handoff, services: &Arc<Services>) -> Option<ThisMember> {
+    let (address, port) = (handoff.cluster_listen, handoff.cluster_port);
+    let opened = ThisMember::open(&handoff.identity, &handoff.machine, address, port);
+    let member = opened
+        .inspect_err(|error| tracing::warn!(%error, "cannot answer on the cluster's port"))
+        .ok()??;
+    let router = Router::new()
+        .route(volumes::SESSION_PATH, post(session))
+        .route(front::ANSWER_PATH, get(held_ports))
+        .fallback(async || refusal(RESTARTING));
+    member
+        .port
+        .serve_api(router.with_state(Arc::clone(services)));
+    Some(member)
+}
+
+async fn held_ports(
+    State(services): State<Arc<Services>>,
+    Extension(caller): Extension<Caller>,
+) -> Response {
+    let (Caller::Machine(_), Some(routes)) = (caller, &services.routes) else {
+        return refusal(RESTARTING);
+    };
+    match routes.answer().await {
+        Ok(answer) => Json(answer).into_response(),
+        Err(error) => refusal(&error.to_string()),
+    }
+}
+
+async fn session(
+    State(services): State<Arc<Services>>,
+    Extension(caller): Extension<Caller>,
+    Query(query): Query<BTreeMap<String, String>>,
+    input: Body,
+) -> Response {
+    let session = query.get("session").map(|text| serde_json::from_str(text));
+    let (Caller::Machine(machine), Some(Ok(session))) = (caller, session) else {
+        return refusal(RESTARTING);
+    };
+    match services.sender.serve(session, machine, input).await {
+        Ok(output) => output.into_response(),
+        Err(error) => refusal(&format!("{error:#}")),
+    }
+}
+
+fn refusal(message: &str) -> Response {
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+    let error = ErrorDetail {
+        code: status.as_u16(),
+        message: message.to_owned(),
+    };
+    (status, Json(ErrorBody { error })).into_response()
+}

@@ -13,8 +13,9 @@ impl Machine {
     ///
     /// # Errors
     /// The download fails.
-    pub fn unpack(&self, package: &str) -> Result<()> {
-        let archives = self.shared_storage().join(package);
+    pub fn unpack(&self, packages: &str) -> Result<()> {
+        let folder = packages.replace(' ', "+");
+        let archives = self.shared_storage().join(&folder);
         fs::create_dir_all(archives.join("partial"))?;
         let mut download = Command::new("apt-get");
         download.args([
@@ -24,14 +25,14 @@ impl Machine {
             "--yes",
             "--no-install-recommends",
             "-oDebug::NoLocking=1",
-            package,
         ]);
+        download.args(packages.split(' '));
         shell::read(download.arg(format!("-oDir::Cache::archives={}", archives.display())))?;
         // the excluded directories are the host's
         let unpack = "for file in /mnt/shared/$0/*.deb; do dpkg-deb --fsys-tarfile $file | tar -xC / \
                       --keep-directory-symlink --exclude=./etc/dbus-1 --exclude=./etc/polkit-1 \
                       --exclude=./etc/pam.d; done; ldconfig; systemctl daemon-reload";
-        self.read(["sh", "-ec", unpack, package]).map(drop)
+        self.read(["sh", "-ec", unpack, &folder]).map(drop)
     }
 
     /// Copies the database of installed packages from the machine's release, so that `apt-get` can

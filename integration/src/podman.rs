@@ -56,6 +56,32 @@ pub(crate) fn configure(root: &Path, release: &Release) -> Result<()> {
     )
 }
 
+/// What stands in for the scripts of the packages. The container `/srv/box` has only busybox.
+const SET_UP_UNPACKED: &str = "
+    for name in iptables ip6tables iptables-restore ip6tables-restore; do
+        ln -sf xtables-nft-multi /usr/sbin/$name
+    done
+    install -D /usr/bin/busybox /srv/box/bin/busybox
+    mkdir -p /var/tmp";
+
+impl Machine {
+    /// Gives a machine with the host's system the host's podman, and the root file system `/srv/box`
+    /// with busybox. The lab must [permit containers](Lab::with_docker).
+    ///
+    /// # Errors
+    /// A package cannot be downloaded or unpacked.
+    pub fn unpack_podman(&self) -> Result<()> {
+        self.unpack("podman crun netavark aardvark-dns iptables")?;
+        // this crun would raise a limit to filter the devices of a cgroup, which a machine may not do
+        let own = "cgroups=\"disabled\"\n[network]\nnetwork_backend=\"netavark\"\n";
+        self.write_file(
+            "/etc/containers/containers.conf",
+            format!("{CONFIGURATION}{own}"),
+        )?;
+        self.read(["sh", "-ec", SET_UP_UNPACKED]).map(drop)
+    }
+}
+
 /// The registry of a lab [with podman](Lab::with_podman). Dropping it stops it; its images remain.
 #[derive(Debug)]
 pub struct ImageRegistry(Child);

@@ -1,5 +1,6 @@
 //! The front with Debian's Caddy, and updates that start before they stop. Pebble is the authority.
 
+mod harm;
 mod routing;
 
 use std::process::Command;
@@ -271,7 +272,6 @@ fn sites_have_paths_and_their_own_directives_and_certificates() -> Result<()> {
             "backup saved",
             "front disable --yes",
             "restore --yes saved",
-            "replace-ca --yes",
             "front enable",
         ] {
             cluster.fleetctl(&format!("cluster {command}"))?;
@@ -282,8 +282,47 @@ fn sites_have_paths_and_their_own_directives_and_certificates() -> Result<()> {
     })
 }
 
+fn a_new_ca_brings_a_new_account_and_new_keys() -> Result<()> {
+    run_story("front-leak", 1, Backing::EmbeddedStore, |cluster| {
+        let (lab, m1) = (&cluster.lab, cluster.machine("m1")?);
+        let wait_for_certificate = |count: usize| {
+            let issued = || Ok(format!("<{}>", issued_certificates(lab)?));
+            wait_for_text(&[&format!("<{count}>")], issued)?;
+            routing::expect(cluster, "m1", SHOP, "v1")
+        };
+        let proof = || {
+            get(
+                lab,
+                m1,
+                "http://shop.example.com/.well-known/acme-challenge/any",
+            )
+        };
+        enable(cluster)?;
+        deploy(cluster, "v1")?;
+        cluster.fleetctl("cluster backup saved")?;
+        let leaked = proof()?;
+        let said = cluster.fleetctl("cluster replace-ca --yes")?;
+        ensure!(said.contains("new ACME account"), "{said}");
+        wait_for_certificate(2)?;
+        let second = proof()?;
+        ensure!(second != leaked);
+        let closed = "previous account at the certificate authority is closed";
+        wait_for_text(&[closed], || m1.journal("fleet"))?;
+
+        // the backup has the account that was closed
+        cluster.fleetctl("cluster restore --yes saved")?;
+        cluster.fleetctl("cluster front renew shop.example.com")?;
+        wait_for_output(cluster, "cluster status", "the account is closed")?;
+        let is_third = || proof().map(|proof| (proof != leaked && proof != second).to_string());
+        wait_for_text(&["true"], is_third)?;
+        cluster.fleetctl("cluster front renew shop.example.com")?;
+        wait_for_certificate(3).map(drop)
+    })
+}
+
 mod long {
     crate::support::tests! {
+        a_new_ca_brings_a_new_account_and_new_keys,
         planned_changes_cost_no_request,
         sites_have_paths_and_their_own_directives_and_certificates,
     }

@@ -15,7 +15,11 @@ const API: &str =
 
 /// Boots one machine for each uplink, in no cluster.
 fn rent(name: &str, uplinks: &[Uplink]) -> Result<Lab> {
-    let mut lab = Lab::unique(name)?.with_router(uplinks)?;
+    boot_rented(Lab::unique(name)?, uplinks)
+}
+
+fn boot_rented(lab: Lab, uplinks: &[Uplink]) -> Result<Lab> {
+    let mut lab = lab.with_router(uplinks)?;
     let fleet = Fleet::built()?.disabled();
     lab.boot_with(uplinks.len(), |machine| machine.install(&fleet))?;
     Ok(lab)

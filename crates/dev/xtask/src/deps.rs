@@ -51,7 +51,13 @@ pub(crate) const MAIN_STORIES: Packages = &[
 ];
 
 /// What `cargo xtask chaos --everyday` runs.
-pub(crate) const EVERYDAY: Packages = &["caddy", "postgresql", "python3-psycopg2", "redis-server"];
+pub(crate) const EVERYDAY: Packages = &[
+    "busybox-static",
+    "caddy",
+    "postgresql",
+    "python3-psycopg2",
+    "redis-server",
+];
 
 /// What the other short stories add.
 pub(crate) const SHORT_STORIES: Packages = &[

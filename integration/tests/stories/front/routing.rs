@@ -28,10 +28,21 @@ fn deploy(cluster: &Cluster, name: &str, options: &str) -> Result<()> {
 }
 
 /// Waits for a text in the answer of a front, or in curl's complaint.
-fn expect(cluster: &Cluster, machine: &str, request: &str, text: &str) -> Result<String> {
+pub(super) fn expect(
+    cluster: &Cluster,
+    machine: &str,
+    request: &str,
+    text: &str,
+) -> Result<String> {
     wait_for_text(&[text], || {
         get(&cluster.lab, cluster.machine(machine)?, request).or_else(|error| Ok(error.to_string()))
     })
+}
+
+/// Sends requests for longer than a route lasts. All of them must succeed.
+fn outlast_the_routes(cluster: &Cluster, machine: &str, url: &str) -> Result<String> {
+    let requests = format!("--fail-early --rate 2/s {url}/[1-40]");
+    get(&cluster.lab, cluster.machine(machine)?, &requests)
 }
 
 fn wait_until_keys_are_gone(cluster: &Cluster, machine: &str) -> Result<()> {
@@ -41,7 +52,7 @@ fn wait_until_keys_are_gone(cluster: &Cluster, machine: &str) -> Result<()> {
 }
 
 #[test]
-fn the_front_closes_without_its_fleetd_and_serves_without_a_quorum() -> Result<()> {
+fn the_front_serves_without_its_fleetd_and_without_a_quorum() -> Result<()> {
     run_story("front-closes", 2, Backing::EmbeddedStore, |cluster| {
         let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
         enable(cluster)?;
@@ -59,7 +70,7 @@ fn the_front_closes_without_its_fleetd_and_serves_without_a_quorum() -> Result<(
         m2.read(["test", "!", "-e", "/run/fleet/names/zone.json"])?;
         // m1 has the only vote
         m1.freeze("fleetd")?;
-        expect(cluster, "m1", "http://site.test", REFUSED)?;
+        outlast_the_routes(cluster, "m1", "http://site.test")?;
         m2.read(["systemctl", "stop", "fleet:front"])?;
         expect(cluster, "m2", "--data order http://site.test", "site@m2")?;
         m1.thaw("fleetd")?;
@@ -67,6 +78,58 @@ fn the_front_closes_without_its_fleetd_and_serves_without_a_quorum() -> Result<(
         m2.read(["systemctl", "stop", "fleet.socket", "fleet"])?;
         expect(cluster, "m2", "http://site.test", REFUSED)?;
         wait_until_keys_are_gone(cluster, "m2")
+    })
+}
+
+#[test]
+fn a_typo_on_all_machines_closes_no_front_while_a_unit_has_its_port() -> Result<()> {
+    run_story("front-typo", 2, Backing::EmbeddedStore, |cluster| {
+        enable(cluster)?;
+        let place = format!("MachineID={}", cluster.machine("m1")?.id());
+        deploy(cluster, "site", &place)?;
+        expect(cluster, "m2", "http://site.test", "site@m1")?;
+        let port = cluster.fleetctl("list-endpoints site --no-legend --fields=endpoint")?;
+        let port = port.trim().rsplit(':').next().unwrap_or_default();
+        for machine in ["m1", "m2"] {
+            let typo =
+                "echo agent_ttl=15sek >>/etc/fleet/fleet.conf; systemctl restart --no-block fleet";
+            shell(cluster, machine, typo)?;
+        }
+        outlast_the_routes(cluster, "m2", "http://site.test")?;
+        expect(cluster, "m1", "http://site.test", "site@m1")?;
+        let stranger =
+            format!("systemctl stop site; systemd-run caddy respond --listen :{port} stranger");
+        shell(cluster, "m1", &stranger)?;
+        for machine in ["m1", "m2"] {
+            expect(cluster, machine, "http://site.test", REFUSED)?;
+        }
+        Ok(())
+    })
+}
+
+fn a_front_that_shuts_down_answers_or_refuses() -> Result<()> {
+    run_story("front-down", 2, Backing::EmbeddedStore, |cluster| {
+        let (m1, m2) = (cluster.machine("m1")?, cluster.machine("m2")?);
+        enable(cluster)?;
+        deploy(cluster, "site", &format!("MachineID={}", m1.id()))?;
+        // a slow stop keeps fleetd, and so the front, running after the shutdown has begun
+        let slow = format!(
+            "[Service]\nExecStart=/bin/sleep infinity\nExecStop=/bin/sleep 3\n[X-Fleet]\nMachineID={}\n",
+            m2.id()
+        );
+        cluster.start("slow.service", &slow)?;
+        expect(cluster, "m2", "http://site.test", "site@m1")?;
+        m2.read(["systemctl", "start", "--no-block", "poweroff.target"])?;
+        let visits = "--fail-early --max-time 10 --rate 10/s http://site.test/[1-9999]";
+        let end = get(&cluster.lab, m2, visits)
+            .err()
+            .map(|error| error.to_string());
+        ensure!(
+            end.as_ref()
+                .is_some_and(|end| !end.contains("returned error")),
+            "{end:?}"
+        );
+        Ok(())
     })
 }
 
@@ -99,7 +162,17 @@ fn a_front_boots_without_a_quorum_and_ends_with_its_membership() -> Result<()> {
         expect(cluster, "m3", "http://site.test", "site@")?;
         cluster.fleetctl("cluster remove --force m3")?;
         expect(cluster, "m3", "http://site.test", REFUSED)?;
-        wait_until_keys_are_gone(cluster, "m3")
+        wait_until_keys_are_gone(cluster, "m3")?;
+        let copies = "find /var/lib/fleet -name '*.backup' -o -name '*.redb' | wc -l";
+        ensure!(shell(cluster, "m1", copies)? != "0");
+        wait_for_text(&["none"], || {
+            shell(cluster, "m3", &format!("test $({copies}) = 0 && echo none"))
+        })?;
+        let status = || m3.read(["fleetctl", "cluster", "status"]);
+        wait_for_text(&["This machine was removed from the cluster"], status)?;
+        let token = cluster.fleetctl("cluster token")?;
+        shell(cluster, "m3", token.lines().last().unwrap_or_default())?;
+        cluster.wait_for_votes()
     })
 }
 
@@ -219,6 +292,7 @@ fn sites_work_behind_a_balancer_and_beside_a_refused_site() -> Result<()> {
 mod long {
     crate::support::tests! {
         a_front_boots_without_a_quorum_and_ends_with_its_membership,
+        a_front_that_shuts_down_answers_or_refuses,
         units_choose_how_they_get_requests,
         sites_work_behind_a_balancer_and_beside_a_refused_site,
     }

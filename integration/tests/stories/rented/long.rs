@@ -7,7 +7,7 @@ mod virtual_machine;
 use anyhow::{Result, ensure};
 use integration::{Lab, Uplink};
 
-use super::{expect, form, join, rent, sh, start_api};
+use super::{boot_rented, expect, form, join, rent, sh, start_api};
 use crate::eventually::wait_for_text;
 use crate::support::{SLEEP, stderr_of};
 

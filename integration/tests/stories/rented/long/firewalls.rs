@@ -1,9 +1,9 @@
 //! `docs/guides/firewall.md` with the real programs, which exist only on the machines.
 
 use anyhow::{Context, Result, ensure};
-use integration::{Lab, Uplink};
+use integration::{Lab, Machine, Uplink};
 
-use super::{expect, form, open_shop, outside, rent, sh};
+use super::{boot_rented, expect, form, open_shop, outside, rent, sh};
 use crate::support::guide;
 
 /// The firewalls of `m1` to `m3`, and what stands in for the scripts of their packages.
@@ -31,8 +31,24 @@ const ONLY_CLUSTER_PORT: [&str; 3] = [
     "sed -i 's/ip saddr .*/th dport 7443 accept/' /etc/nftables.conf; systemctl reload nftables",
 ];
 
+/// For each firewall, a command that reloads it. The last is that of Debian's own `nftables.conf`.
+const RELOADS: [&str; 3] = [
+    "ufw reload",
+    "firewall-cmd --reload",
+    "sed -i '1i flush ruleset' /etc/nftables.conf; systemctl restart nftables",
+];
+
+/// A container on each machine, which serves the machine's name.
+const BOX: &str = "[Service]\nType=notify\nNotifyAccess=all\n\
+    ExecStart=/usr/bin/podman run --rm --replace --name box --sdnotify=conmon --hostname %H \
+    --publish ${PORT_HTTP}:80 --rootfs /srv/box /bin/busybox httpd -f -h /etc\nTimeoutStopSec=2\n\
+    [X-Fleet]\nGlobal=yes\nPort=http:auto\nDomain=http://box.test\nDomainBalance=spread\nUpdateSettleSec=0\n";
+
 fn with_firewalls(name: &str) -> Result<Lab> {
-    let lab = rent(name, &[Uplink::Public; 3])?;
+    install_firewalls(rent(name, &[Uplink::Public; 3])?)
+}
+
+fn install_firewalls(lab: Lab) -> Result<Lab> {
     for (machine, (firewall, set_up)) in lab.machines().iter().zip(FIREWALLS) {
         machine.unpack("netbase")?;
         machine.unpack(firewall)?;
@@ -78,4 +94,47 @@ fn the_network_needs_only_the_clusters_port() -> Result<()> {
         &["All 6 paths"],
     )
     .map(drop)
+}
+
+#[test]
+fn containers_work_behind_them_and_after_their_reloads() -> Result<()> {
+    let lab = Lab::unique("firewalls-box")?.with_docker()?;
+    let lab = install_firewalls(boot_rented(lab, &[Uplink::Public; 3])?)?;
+    let m1 = lab.machine("m1")?;
+    let readme = include_str!("../../../../../README.md").lines();
+    let rules = readme.filter_map(|line| {
+        line.strip_prefix("    all# ")
+            .filter(|it| it.contains("ufw"))
+    });
+    let rules = Vec::from_iter(rules).join("\n");
+    sh(
+        m1,
+        &format!("ufw --force reset\n{rules}\nufw --force enable"),
+    )?;
+    for (machine, commands) in lab.machines().iter().zip(ONLY_CLUSTER_PORT).skip(1) {
+        sh(machine, commands)?;
+    }
+    lab.machines().iter().try_for_each(Machine::unpack_podman)?;
+    form(&lab, "--network --closed")?;
+    m1.write_file("/root/box/box.service", BOX)?;
+    sh(
+        m1,
+        "fleetctl cluster front enable --authority https://127.0.0.1:9/dir; fleetctl apply /root/box",
+    )?;
+    let check = || {
+        lab.machines().iter().try_for_each(|machine| {
+            let visit = "curl -sf --noproxy '*' -m 3 -H Host:box.test localhost/hostname?[1-6]";
+            expect(machine, visit, &["m1", "m2", "m3"])?;
+            let from_inside = "for endpoint in $(fleetctl list-endpoints box --no-legend --fields=endpoint); do
+                timeout 3 podman exec box /bin/busybox wget -qO- http://$endpoint/hostname || echo no $endpoint
+            done";
+            let others = lab.machines().iter().filter(|other| other.id() != machine.id());
+            expect(machine, from_inside, &Vec::from_iter(others.map(Machine::name))).map(drop)
+        })
+    };
+    check().context("before the reloads")?;
+    for (machine, reload) in lab.machines().iter().zip(RELOADS) {
+        sh(machine, reload)?;
+    }
+    check()
 }

@@ -5,15 +5,17 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use integration::{Lab, Machine};
 
+pub(super) const CONTAINER: &str = "box.service";
 pub(super) const POSTGRES: &str = "postgres.service";
 pub(super) const REDIS: &str = "redis.service";
 pub(super) const SITE: [&str; 3] = ["web@1.service", "web@2.service", "web@3.service"];
 
 /// The units that run all the time.
-pub(super) const SERVICES: [&str; 5] = [POSTGRES, REDIS, SITE[0], SITE[1], SITE[2]];
+pub(super) const SERVICES: [&str; 6] = [CONTAINER, POSTGRES, REDIS, SITE[0], SITE[1], SITE[2]];
 
 /// The names and contents of the unit files.
-pub(super) const UNIT_FILES: [(&str, &str); 5] = [
+pub(super) const UNIT_FILES: [(&str, &str); 6] = [
+    (CONTAINER, include_str!("application/box.service")),
     ("web@.service", include_str!("application/web@.service")),
     (POSTGRES, include_str!("application/postgres.service")),
     (REDIS, include_str!("application/redis.service")),

@@ -1,4 +1,4 @@
-"""Asks the site, and writes numbers to PostgreSQL and Redis, at the addresses in argv.
+"""Asks both sites, and writes numbers to PostgreSQL and Redis, at the addresses in argv.
 
 Prints a line for each request: the service, "ok" or "failed", the time of that outcome, and the number.
 """
@@ -31,7 +31,7 @@ def rotated(first):
     return ADDRESSES[first:] + ADDRESSES[:first]
 
 
-def visit(number):
+def visit(host, number):
     """Like a browser, tries the next address if a connection is refused or has no route."""
     for address in rotated(number):
         try:
@@ -42,13 +42,17 @@ def visit(number):
             continue
         try:
             with connection:
-                connection.sendall(b"GET / HTTP/1.0\r\nHost: example.com\r\n\r\n")
+                connection.sendall(b"GET / HTTP/1.0\r\nHost: %s\r\n\r\n" % host)
                 head, _, body = connection.makefile("rb").read().partition(b"\r\n\r\n")
                 # Caddy answers for an unknown domain with an empty page
                 return head[8:13] == b" 200 " and body.isdigit()
         except OSError:
             return False
     return False
+
+
+def log_visit(service, host, number):
+    log(service, visit(host, number), number)
 
 
 class Postgres:
@@ -106,4 +110,5 @@ def write_forever(service, connect):
 for writer in ("postgres", Postgres), ("redis", Redis):
     threading.Thread(target=write_forever, args=writer, daemon=True).start()
 for number in numbers():
-    threading.Thread(target=lambda it: log("site", visit(it), it), args=[number], daemon=True).start()
+    for site in ("site", b"example.com"), ("container", b"box.example.com"):
+        threading.Thread(target=log_visit, args=[*site, number], daemon=True).start()

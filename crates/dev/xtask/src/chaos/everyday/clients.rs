@@ -92,7 +92,7 @@ impl Clients {
             if let Some(previous) = self.last_success.insert(request.service, request.time) {
                 figures.pause = figures.pause.max(request.time.saturating_sub(previous));
             }
-            if request.service != Service::Site {
+            if !Service::SITES.contains(&request.service) {
                 let confirmed = self.confirmed.entry(request.service).or_default();
                 confirmed.insert(request.number);
             }

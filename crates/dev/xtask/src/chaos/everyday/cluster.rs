@@ -19,7 +19,7 @@ pub(super) struct ClusterSide {
 
 impl ClusterSide {
     pub(super) fn boot(machines: usize, programs: Programs) -> Result<ClusterSide> {
-        let lab = Lab::unique("everyday")?;
+        let lab = Lab::unique("everyday")?.with_docker()?;
         let cluster = Cluster::boot(lab, machines, Backing::EmbeddedStore, programs.first())?;
         Ok(ClusterSide { cluster, programs })
     }

@@ -58,7 +58,7 @@ static KINDS: [Row; 27] = [
     (Kind::Journald, "journald", None, "a restart of journald"),
     (Kind::Networkd, "networkd", None, "a restart of networkd"),
     (Kind::Resolved, "resolved", None, "a restart of resolved"),
-    (Kind::Needrestart, "needrestart", None, "a restart of all of Flotilla's services"),
+    (Kind::Needrestart, "needrestart", None, "a restart of Caddy and all of Flotilla's services"),
     (Kind::FleetdRestart, "fleetd-restart", None, "systemctl restart fleet"),
     (Kind::FleetdSlowRestart, "fleetd-slow-restart", Some(12..=12), "the same, with a delay of N s"),
     (Kind::FleetdCrash, "fleetd-crash", None, "SIGKILL for fleetd"),

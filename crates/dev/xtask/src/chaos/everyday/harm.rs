@@ -4,31 +4,40 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
-use super::application::{POSTGRES, REDIS};
+use super::application::{CONTAINER, POSTGRES, REDIS};
 use super::event::Kind;
 
-/// The name of a figure, and how to read it.
-type Criterion = (&'static str, fn(&Figures) -> usize);
-
-/// The figures in which the cluster must not exceed the plain server. The others are only printed.
-const CRITERIA: &[Criterion] = &[
-    ("lost writes", |it| it.lost),
-    ("restarts", |it| it.restarts),
-];
+/// Which failed requests to a site fail a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Visits {
+    /// Any beyond those of the plain server.
+    Counted,
+    /// Only those in an event that costs the plain server none. The length of an outage depends on the
+    /// load of the host.
+    Untimed,
+}
 
 /// A service of the application. The three instances of the site count together.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Service {
     Site,
+    Container,
     Postgres,
     Redis,
 }
 
 impl Service {
-    pub(super) const ALL: [Service; 3] = [Service::Site, Service::Postgres, Service::Redis];
+    pub(super) const ALL: [Service; 4] = [
+        Service::Site,
+        Service::Container,
+        Service::Postgres,
+        Service::Redis,
+    ];
+    pub(super) const SITES: [Service; 2] = [Service::Site, Service::Container];
 
     pub(super) fn of_unit(unit: &str) -> Service {
         match unit {
+            CONTAINER => Service::Container,
             POSTGRES => Service::Postgres,
             REDIS => Service::Redis,
             _ => Service::Site,
@@ -38,7 +47,7 @@ impl Service {
 
 impl fmt::Display for Service {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(["site", "postgres", "redis"][*self as usize])
+        f.write_str(["site", "container", "postgres", "redis"][*self as usize])
     }
 }
 
@@ -67,7 +76,7 @@ impl Figures {
 
 /// What one event has done to each service of one side.
 #[derive(Debug, Default)]
-pub(super) struct Harm([Figures; 3]);
+pub(super) struct Harm([Figures; Service::ALL.len()]);
 
 impl Harm {
     pub(super) fn of(&mut self, service: Service) -> &mut Figures {
@@ -75,11 +84,19 @@ impl Harm {
     }
 
     /// Describes each figure in which this harm exceeds that of the plain server.
-    pub(super) fn beyond(&self, plain: &Harm) -> Vec<String> {
+    pub(super) fn beyond(&self, plain: &Harm, visits: Visits) -> Vec<String> {
         let mut excesses = Vec::new();
         for service in Service::ALL {
-            for (name, figure) in CRITERIA {
-                let [own, plain] = [self, plain].map(|harm| figure(&harm.0[service as usize]));
+            let [own, plain] = [self, plain].map(|harm| harm.0[service as usize]);
+            let mut figures = vec![
+                ("lost writes", own.lost, plain.lost),
+                ("restarts", own.restarts, plain.restarts),
+            ];
+            if Service::SITES.contains(&service) && (visits == Visits::Counted || plain.failed == 0)
+            {
+                figures.push(("failed requests", own.failed, plain.failed));
+            }
+            for (name, own, plain) in figures {
                 if own > plain {
                     excesses.push(format!(
                         "{name} of {service}: {own}, on the plain server {plain}"
@@ -152,7 +169,7 @@ impl fmt::Display for Table {
 
 #[cfg(test)]
 mod tests {
-    use super::{Harm, Service};
+    use super::{Harm, Service, Visits};
 
     #[test]
     fn a_restart_of_one_service_does_not_excuse_that_of_another() {
@@ -160,10 +177,10 @@ mod tests {
         plain.of(Service::Site).restarts = 3;
         cluster.of(Service::Site).restarts = 1;
         cluster.of(Service::Site).extra_copies = 1;
-        assert!(cluster.beyond(&plain).is_empty());
+        assert!(cluster.beyond(&plain, Visits::Counted).is_empty());
         cluster.of(Service::Redis).restarts = 1;
         assert_eq!(
-            cluster.beyond(&plain),
+            cluster.beyond(&plain, Visits::Counted),
             ["restarts of redis: 1, on the plain server 0"]
         );
     }

@@ -3,7 +3,7 @@
 //!
 //! | file | purpose |
 //! |---|---|
-//! | `application` | the units: a site, PostgreSQL, Redis and a timer |
+//! | `application` | the units: a site, a container with another site, PostgreSQL, Redis and a timer |
 //! | `side`, `cluster`, `plain` | the two places where the application runs |
 //! | `system` | what the machines of both sides need for the events |
 //! | `event` | the kinds of events and the sequence of a seed |
@@ -40,7 +40,7 @@ use super::interrupt::Interrupt;
 use crate::{build, deps, previous_release};
 use cluster::ClusterSide;
 use event::{Event, Kind};
-use harm::Table;
+use harm::{Table, Visits};
 use measure::Meter;
 use plain::PlainSide;
 use side::{Side, in_parallel};
@@ -92,6 +92,7 @@ struct Day {
     /// The kinds that `events` may have.
     kinds: Vec<Kind>,
     begins_with_upgrade: bool,
+    visits: Visits,
 }
 
 impl Day {
@@ -102,6 +103,7 @@ impl Day {
             duration,
             kinds: Kind::all().collect(),
             begins_with_upgrade: true,
+            visits: Visits::Counted,
         }
     }
 
@@ -116,6 +118,7 @@ impl Day {
             events: Box::new(events.into_iter()),
             duration: Duration::MAX,
             begins_with_upgrade: kinds.first() == Some(&Kind::Upgrade),
+            visits: Visits::Counted,
             kinds,
         })
     }
@@ -150,7 +153,11 @@ pub(crate) fn run_short() -> Result<()> {
         .split(',')
         .map(str::parse)
         .collect::<Result<_>>()?;
-    compare(Day::listed(events)?, Programs::present(Fleet::built()?), 3)
+    let day = Day {
+        visits: Visits::Untimed,
+        ..Day::listed(events)?
+    };
+    compare(day, Programs::present(Fleet::built()?), 3)
 }
 
 /// Plays a random seed for long enough to include every kind, with the programs that are built already.
@@ -212,7 +219,7 @@ fn play_day(day: Day, sides: [&dyn Side; 2]) -> Result<()> {
             _ if interrupt.received() => break,
             Ok([cluster, plain]) => {
                 note(&format!("cluster: {cluster}\nplain:   {plain}"));
-                for excess in cluster.beyond(plain) {
+                for excess in cluster.beyond(plain, day.visits) {
                     note(&format!("WORSE: {excess}"));
                     failures.push(format!("{event}: {excess}"));
                 }
@@ -235,6 +242,6 @@ fn play_day(day: Day, sides: [&dyn Side; 2]) -> Result<()> {
     }
     ensure!(failures.is_empty(), "failures:\n{}", failures.join("\n"));
     ensure!(!interrupt.received(), "interrupted before the end");
-    println!("  no lost write and no restart that the plain server does not have");
+    println!("  no lost write, restart or failed visit that the plain server does not have");
     Ok(())
 }

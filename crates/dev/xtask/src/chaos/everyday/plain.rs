@@ -8,8 +8,8 @@ use super::application::{
 };
 use super::side::Side;
 
-const CADDYFILE: &str =
-    "http://example.com {\n\treverse_proxy 127.0.0.1:8081 127.0.0.1:8082 127.0.0.1:8083\n}\n";
+const CADDYFILE: &str = "http://example.com {\n\treverse_proxy 127.0.0.1:8081 127.0.0.1:8082 127.0.0.1:8083\n}\n\
+     http://box.example.com {\n\treverse_proxy 127.0.0.1:8080\n}\n";
 
 const PORTS: &str = "[Service]\nEnvironment=PORT_HTTP=808%i\n";
 
@@ -24,7 +24,7 @@ pub(super) struct PlainSide {
 
 impl PlainSide {
     pub(super) fn boot() -> Result<PlainSide> {
-        let mut lab = Lab::unique("everyday-plain")?;
+        let mut lab = Lab::unique("everyday-plain")?.with_docker()?;
         lab.boot(1)?;
         let machine = lab.machine("m1")?.clone();
         Ok(PlainSide { lab, machine })
@@ -69,6 +69,7 @@ impl Side for PlainSide {
             self.write_unit(name, text)?;
         }
         self.write_unit("web@.service.d/port.conf", PORTS)?;
+        self.write_unit("box.service.d/port.conf", &PORTS.replace("%i", "0"))?;
         for instance in SITE {
             machine.write_file(file_of(instance, "site.py"), SITE_PROGRAM)?;
             machine.write_file(file_of(instance, "version"), FIRST_VERSION)?;

@@ -50,6 +50,9 @@ table inet filter {
 }
 END";
 
+/// podman's manual asks for this after each reload. A cluster does it by itself.
+const RESTORE_CONTAINERS: &str = "podman network reload --all";
+
 /// The machines share the host's processors, so the load is small and ends by itself.
 const BUSY: &str = r#"
     for _ in 1 2; do systemd-run --quiet --collect --wait timeout "$0" sh -c 'while :; do :; done' & done
@@ -95,6 +98,7 @@ pub(super) fn play(side: &dyn Side, event: Event, number: u32) -> Result<Option<
         Kind::Journald => run("systemctl restart systemd-journald.service"),
         Kind::Networkd => run("systemctl restart systemd-networkd.service"),
         Kind::Resolved => run("systemctl restart systemd-resolved.service"),
+        Kind::Needrestart if !side.has_flotilla() => run("systemctl restart caddy.service"),
         Kind::Needrestart => read(NEEDRESTART).map(|output| note(&output)),
         Kind::FleetdRestart => run("systemctl restart fleet.service"),
         Kind::FleetdSlowRestart => run(SLOW_RESTART),
@@ -103,7 +107,8 @@ pub(super) fn play(side: &dyn Side, event: Event, number: u32) -> Result<Option<
         Kind::Link => disconnect(std::slice::from_ref(machine), time),
         Kind::Switch => disconnect(lab.machines(), time),
         Kind::SwitchMinute => disconnect(lab.machines(), Duration::from_secs(60)),
-        Kind::Firewall => run(FIREWALL),
+        Kind::Firewall if side.has_flotilla() => run(FIREWALL),
+        Kind::Firewall => run(FIREWALL).and_then(|()| run(RESTORE_CONTAINERS)),
         Kind::Reboot => shut_down(machine).and_then(|()| machine.boot()),
         Kind::Shutdown => return shut_down_in_any_order(lab, parameter).map(Some),
         Kind::ShutdownHolderLast => return shut_down_holder_last(machine, &others, time).map(Some),
@@ -128,7 +133,6 @@ fn is_about_flotilla(kind: Kind) -> bool {
         kind,
         Kind::Upgrade
             | Kind::Reinstall
-            | Kind::Needrestart
             | Kind::FleetdRestart
             | Kind::FleetdSlowRestart
             | Kind::FleetdCrash

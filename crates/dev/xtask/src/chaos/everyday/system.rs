@@ -1,4 +1,4 @@
-//! Gives the machines of a lab what the events need: networkd, resolved, and a disk that can be slow.
+//! Gives the machines of a lab what the events need: networkd, resolved, podman, and a disk that can be slow.
 
 use std::fs;
 use std::process::Command;
@@ -21,7 +21,7 @@ const SET_UP: &str = "
     systemctl start systemd-networkd.service
     if systemctl --quiet is-active fleet.service; then systemctl restart fleet.service; fi";
 
-/// Prepares all machines. `with_resolved` downloads a package.
+/// Prepares all machines, with packages that it downloads.
 pub(super) fn prepare(lab: &Lab, with_resolved: bool) -> Result<()> {
     let first = lab.machines().first().context("the lab is empty")?;
     let source = first.shared_storage().join("slow-disk.c");
@@ -43,6 +43,7 @@ pub(super) fn prepare(lab: &Lab, with_resolved: bool) -> Result<()> {
             machine.install_resolved("")?;
             machine.read("systemctl add-wants multi-user.target systemd-resolved".split(' '))?;
         }
+        machine.unpack_podman()?;
         machine.read(["sh", "-ec", SET_UP])?;
     }
     Ok(())

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use axum::Router;
@@ -13,6 +14,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Semaphore, SetOnce};
 use tokio::time::timeout;
+use tokio_rustls::LazyConfigAcceptor;
+use tokio_rustls::rustls::server::Acceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -67,6 +70,8 @@ struct Port {
     clients: Clients,
     member_slots: Semaphore,
     user_slots: Semaphore,
+    /// Whether a client must ask for this very machine.
+    needs_machine_name: AtomicBool,
 }
 
 /// Listens on a port of all addresses, or of one and of the loopback interface, where units reach
@@ -125,6 +130,7 @@ impl ClusterPort {
                 clients: Clients::default(),
                 member_slots: Semaphore::new(MAX_MEMBER_CONNECTIONS),
                 user_slots: Semaphore::new(MAX_USER_CONNECTIONS),
+                needs_machine_name: AtomicBool::new(false),
             }),
             connections: TaskTracker::new(),
             closing: CancellationToken::new(),
@@ -140,6 +146,12 @@ impl ClusterPort {
     /// The number of the port.
     pub fn number(&self) -> u16 {
         self.number
+    }
+
+    /// Ends the handshake of each client for which any member will do, such as fleetctl. It then turns to
+    /// the next member, which it would not do after a response.
+    pub fn require_machine_name(&self) {
+        self.port.needs_machine_name.store(true, Ordering::Relaxed);
     }
 
     /// Serves the HTTP API from now on. Later calls have no effect.
@@ -318,7 +330,18 @@ impl Port {
                 return Err(io::Error::other("the client does not use TLS"));
             }
             let tls = self.connector.identity.loaded().acceptor.clone();
-            tls.accept(stream).await
+            if !self.needs_machine_name.load(Ordering::Relaxed) {
+                return tls.accept(stream).await;
+            }
+            let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
+            if begun
+                .client_hello()
+                .server_name()
+                .is_none_or(|name| name == identity::MEMBER_NAME)
+            {
+                return Err(io::Error::other("the client asks for any member"));
+            }
+            begun.into_stream(Arc::clone(tls.config())).await
         };
         match timeout(HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => Some(stream),

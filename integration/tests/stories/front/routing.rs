@@ -97,6 +97,9 @@ fn a_typo_on_all_machines_closes_no_front_while_a_unit_has_its_port() -> Result<
         }
         outlast_the_routes(cluster, "m2", "http://site.test")?;
         expect(cluster, "m1", "http://site.test", "site@m1")?;
+        // a failed handshake sends fleetctl to the next member
+        let any_member = "--insecure https://member.fleet.internal:7443";
+        expect(cluster, "m1", any_member, "curl: (35)")?;
         let stranger =
             format!("systemctl stop site; systemd-run caddy respond --listen :{port} stranger");
         shell(cluster, "m1", &stranger)?;

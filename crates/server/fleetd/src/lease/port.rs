@@ -85,6 +85,7 @@ fn open(handoff: &Handoff, services: &Arc<Services>) -> Option<ThisMember> {
     let member = opened
         .inspect_err(|error| tracing::warn!(%error, "cannot answer on the cluster's port"))
         .ok()??;
+    member.port.require_machine_name();
     let router = Router::new()
         .route(volumes::SESSION_PATH, post(session))
         .route(front::ANSWER_PATH, get(held_ports))

@@ -24,6 +24,10 @@ const BODY_TIME: Duration = Duration::from_millis(250);
 /// ones stay in the queue even after a repair.
 const IGNORED_REQUEST_AGE: Range<u64> = 5_000..60_000;
 
+/// What a client of HTTP/2 sends first, with empty settings (RFC 9113, section 3.4).
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const PREFACE_LIMIT: Duration = Duration::from_secs(10);
+
 const COMMAND_LIMIT: Duration = Duration::from_secs(2);
 
 /// Sends the request of the unit's health check. Without one, the unit's own machine looks at what has
@@ -45,27 +49,41 @@ pub(crate) async fn check(site: &SiteCheck) -> Condition {
 
 /// The status is left to the health check. A program may allow that request only from its own machine.
 async fn responds(address: SocketAddr, request: &SiteRequest) -> io::Result<bool> {
-    let SiteRequest {
-        seconds,
-        host,
-        path,
-    } = request;
-    let text = format!(
-        "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetd-health-check\r\nAccept: */*\r\nConnection: close\r\n\r\n"
-    );
+    match request {
+        SiteRequest::Get {
+            seconds,
+            host,
+            path,
+        } => {
+            let text = format!(
+                "GET {path} HTTP/1.1\r\nHost: {host}\r\nUser-Agent: fleetd-health-check\r\nAccept: */*\r\nConnection: close\r\n\r\n"
+            );
+            let limit = Duration::from_secs(*seconds);
+            Ok(exchange(address, text.as_bytes(), limit).await? == *b"HTTP/")
+        }
+        SiteRequest::Http2Preface => {
+            // a server begins with its settings: a frame of the type 4, without flags
+            let frame = exchange(address, HTTP2_PREFACE, PREFACE_LIMIT).await?;
+            Ok(matches!(frame, [_, _, _, 4, 0]))
+        }
+    }
+}
+
+/// Sends a request, and returns the first bytes of the response.
+async fn exchange(address: SocketAddr, request: &[u8], limit: Duration) -> io::Result<[u8; 5]> {
     let mut beginning = [0; 5];
     let exchange = async {
         let mut stream = TcpStream::connect(address).await?;
-        stream.write_all(text.as_bytes()).await?;
+        stream.write_all(request).await?;
         stream.read_exact(&mut beginning).await.map(|_| stream)
     };
-    let mut stream = timeout(Duration::from_secs(*seconds), exchange).await??;
+    let mut stream = timeout(limit, exchange).await??;
     _ = timeout(
         BODY_TIME,
         tokio::io::copy(&mut stream, &mut tokio::io::sink()),
     )
     .await;
-    Ok(beginning == *b"HTTP/")
+    Ok(beginning)
 }
 
 async fn ignores_visitors(port: u16) -> io::Result<bool> {
@@ -107,7 +125,7 @@ mod tests {
     #[tokio::test]
     async fn any_response_counts_and_an_open_port_does_not() -> io::Result<()> {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let request = |seconds| SiteRequest {
+        let request = |seconds| SiteRequest::Get {
             seconds,
             host: "localhost".to_owned(),
             path: "/".to_owned(),
@@ -122,6 +140,24 @@ mod tests {
         };
         assert!(tokio::try_join!(responds(address, &patient), forbid)?.0);
         assert!(responds(address, &request(1)).await.is_err());
+        Ok(())
+    }
+
+    #[tokio::test]
+    async fn a_site_for_grpc_must_answer_in_http2() -> io::Result<()> {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let answers: [(&[u8], _); 2] = [
+            (b"\0\0\0\x04\0\0\0\0\0", true),
+            (b"HTTP/1.1 400 Bad Request\r\n\r\n", false),
+        ];
+        for (answer, counts) in answers {
+            let serve = async {
+                let (mut client, _) = listener.accept().await?;
+                client.write_all(answer).await.map(|()| client)
+            };
+            let check = responds(listener.local_addr()?, &SiteRequest::Http2Preface);
+            assert_eq!(tokio::try_join!(check, serve)?.0, counts);
+        }
         Ok(())
     }
 

@@ -3,10 +3,12 @@
 //! Without them, published ports hang, and containers reach neither their name server nor other machines.
 
 use std::io;
+use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use os::command;
 use os::program::{Run, find, service};
+use serde::Deserialize;
 use tokio::time::sleep;
 
 use crate::{COMMAND_TIMEOUT, nftables};
@@ -53,20 +55,71 @@ async fn restore() -> io::Result<bool> {
     eprintln!(
         "<4>the firewall rules of containers were flushed: running \"podman network reload\""
     );
-    let podman = find("podman")?.display().to_string();
     for _ in 0..MAX_ATTEMPTS {
-        // this service lacks podman's privileges
-        let line = [&podman, "network", "reload", "--all"];
-        let mut reload = service(
-            "systemd-run",
-            "Restore the firewall rules of containers",
-            &[],
-            &line,
-        );
-        reload.start()?.wait(RELOAD_TIMEOUT).await?.checked()?;
+        podman(&["network", "reload", "--all"]).await?;
         if has_rules().await? {
+            if let Err(error) = reset_stranded_connections().await {
+                eprintln!("<4>cannot reset the connections that have missed containers: {error}");
+            }
             return Ok(true);
         }
     }
     Ok(false)
+}
+
+/// Without the rules, a connection to a published port ends at the socket with which podman reserves
+/// the port, and never gets an answer. After a reset, the front and other clients try again.
+async fn reset_stranded_connections() -> io::Result<()> {
+    let containers: Vec<Container> =
+        serde_json::from_str(&podman(&["ps", "--format=json"]).await?)?;
+    let ports = containers.iter().flat_map(|it| it.ports.iter().flatten());
+    let filters = Vec::from_iter(ports.filter_map(PublishedPorts::socket_filter));
+    // in batches, because the kernel limits the size of a filter
+    for batch in filters.chunks(50) {
+        command!("ss", "-4Htn", "--kill", "state", "established")
+            .arg(batch.join(" or "))
+            .run(COMMAND_TIMEOUT)
+            .await?;
+    }
+    Ok(())
+}
+
+/// Runs podman as a service, because this one lacks its privileges.
+async fn podman(arguments: &[&str]) -> io::Result<String> {
+    let program = find("podman")?.display().to_string();
+    let line = [&[program.as_str()], arguments].concat();
+    let description = "Restore the firewall rules of containers";
+    service("systemd-run", description, &[], &line)
+        .run(RELOAD_TIMEOUT)
+        .await
+}
+
+/// An entry of `podman ps --format=json`.
+#[derive(Deserialize)]
+struct Container {
+    #[serde(rename = "Ports")]
+    ports: Option<Vec<PublishedPorts>>,
+}
+
+#[derive(Deserialize)]
+struct PublishedPorts {
+    /// Empty for all addresses.
+    host_ip: String,
+    host_port: u32,
+    /// The number of consecutive ports.
+    range: u32,
+    protocol: String,
+}
+
+impl PublishedPorts {
+    /// Selects the machine's own IPv4 sockets with these ports, in the syntax of ss(8).
+    fn socket_filter(&self) -> Option<String> {
+        let address = match self.host_ip.as_str() {
+            "" | "0.0.0.0" => String::new(),
+            address => format!("src {} and ", address.parse::<Ipv4Addr>().ok()?),
+        };
+        let (first, last) = (self.host_port, self.host_port + self.range.max(1) - 1);
+        (self.protocol == "tcp" && first > 0)
+            .then(|| format!("( {address}sport >= :{first} and sport <= :{last} )"))
+    }
 }

@@ -156,4 +156,13 @@ impl LeaveLimits {
             jobs: Duration::MAX,
         }
     }
+
+    /// The limits before the shutdown of a cluster's last machine. Neither its units nor their
+    /// clients have anywhere to go.
+    pub fn of_last_machine() -> LeaveLimits {
+        LeaveLimits {
+            handover: Duration::ZERO,
+            ..LeaveLimits::before_shutdown()
+        }
+    }
 }

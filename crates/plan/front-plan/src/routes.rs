@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use model::condition::{ConditionStatus, Conditions, Subject};
+use model::condition::{ConditionStatus, Conditions, Subject, UNANSWERED};
 use model::content::Digest;
 use model::endpoints::Availability;
 use model::names::{Target, Zone, machine_addresses};
@@ -37,7 +37,9 @@ pub struct Instance {
     pub machine: MachineId,
     addresses: Vec<IpAddr>,
     port: u16,
-    stops_soon: bool,
+    /// Whether other instances are preferred to it.
+    #[serde(rename = "stops_soon")]
+    is_reserve: bool,
     /// The version of the unit. Only the records tell it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<Hash>,
@@ -100,7 +102,7 @@ struct Route {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {
     Ready,
-    /// The instance runs, but it stops soon, or no fleetd checks its health.
+    /// The instance runs, but it stops soon, ignores requests, or no fleetd checks its health.
     #[serde(rename = "StopsSoon")]
     Reserve,
     /// The machine does not answer, or nothing shows that the unit still has the port.
@@ -127,11 +129,21 @@ impl Instance {
                     own => own.iter().map(|address| address.ip()).collect(),
                 },
                 port,
-                stops_soon: availability != Availability::Ready,
+                is_reserve: availability != Availability::Ready,
                 version: None,
             })
         });
         instances.collect()
+    }
+
+    /// Puts the instance in reserve if its own machine has found that it ignores requests. Other
+    /// machines may see only that its port is open.
+    pub(crate) fn note_own_checks(&mut self, conditions: &Conditions) {
+        let is_ignoring = conditions.iter().any(|(subject, condition)| {
+            matches!(subject, Subject::Site(site) if self.endpoints().any(|own| own == site.address))
+                && condition.reason == UNANSWERED
+        });
+        self.is_reserve |= is_ignoring;
     }
 
     fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
@@ -168,7 +180,7 @@ impl Answer {
 impl Route {
     fn new(instance: &Instance, own: &Machine, expires: Duration) -> Route {
         Route {
-            rank: if instance.stops_soon {
+            rank: if instance.is_reserve {
                 Rank::Reserve
             } else {
                 Rank::Ready
@@ -304,6 +316,12 @@ impl Routes {
         !self.has_domains
             || has(ConditionStatus::True)
             || (has(ConditionStatus::Unknown) && !has(ConditionStatus::False))
+    }
+
+    /// Whether no route leads to another machine.
+    pub fn are_all_local(&self) -> bool {
+        let mut routes = self.by_domain.values().flatten();
+        routes.all(|route| route.is_local)
     }
 
     /// Whether the front listens.

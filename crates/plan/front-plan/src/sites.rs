@@ -136,6 +136,9 @@ impl Front {
                     Instance::of(cluster, copy.machine, &copy.requirements, copy.availability);
                 for instance in &mut instances {
                     instance.version = Some(copy.state.hash);
+                    if let Some(conditions) = cluster.conditions.get(&copy.machine.id) {
+                        instance.note_own_checks(conditions);
+                    }
                 }
                 instances
             });

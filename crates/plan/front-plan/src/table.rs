@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 
+use model::condition::Subject;
 use model::domain::Domain;
 use model::requirements::{DOMAIN, SECTION};
 use model::routing::Routing;
@@ -43,9 +44,10 @@ pub fn name_of(machine: &MachineId) -> String {
 
 /// Whether [`Front::new`] may read a record.
 pub fn depends_on(change: &RecordChange) -> bool {
-    use RecordChange::{File, Machine, Metadata, ScheduleHeader, Unit, UnitState};
+    use RecordChange::{Condition, File, Machine, Metadata, ScheduleHeader, Unit, UnitState};
     match change {
         File(_, Some(record)) => record.file.values(SECTION, DOMAIN).next().is_some(),
+        Condition(_, subject, _) => matches!(subject, Subject::Site(_)),
         other => matches!(
             other,
             File(..) | Machine(..) | Metadata(..) | ScheduleHeader(..) | Unit(..) | UnitState(..)

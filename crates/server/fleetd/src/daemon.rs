@@ -26,7 +26,7 @@ use api::{Credentials, Listener};
 use checks::Inspector;
 use members::{ClusterHandle, ClusterPort, OwnAddress};
 use model::Machine;
-use records::Registry;
+use records::{RecordKind, Registry};
 use systemd::{Systemd, Tools};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, timeout};
@@ -100,6 +100,15 @@ pub enum Shutdown {
     HandOver,
     /// As [`Shutdown::HandOver`], before the machine shuts down: running jobs may end first.
     MachineShutdown,
+}
+
+/// Whether the cluster has other machines, which could take over from one that leaves.
+#[derive(Clone, Copy)]
+enum Successors {
+    Some,
+    None,
+    /// The records are out of reach, so no unit moves.
+    Unknown,
 }
 
 /// A running daemon.
@@ -315,16 +324,19 @@ impl Daemon {
     /// cluster.
     #[boxed::future]
     pub async fn stop(self, shutdown: Shutdown) {
-        let limits = match shutdown {
-            Shutdown::KeepUnits => None,
-            Shutdown::HandOver => Some(LeaveLimits::within(UNIT_STOP_TIMEOUT)),
-            Shutdown::MachineShutdown => Some(LeaveLimits::before_shutdown()),
-        };
-        if limits.is_some() {
+        let mut successors = Successors::Unknown;
+        if shutdown != Shutdown::KeepUnits {
             self.resign.cancel();
             // without an answer from etcd, the leadership ends with the lease
-            let _ = timeout(RESIGN_TIMEOUT, self.components.engine.join()).await;
+            let resigned = timeout(RESIGN_TIMEOUT, self.components.engine.join());
+            (_, successors) = tokio::join!(resigned, self.successors());
         }
+        let limits = match (shutdown, successors) {
+            (Shutdown::KeepUnits, _) => None,
+            (Shutdown::HandOver, _) => Some(LeaveLimits::within(UNIT_STOP_TIMEOUT)),
+            (Shutdown::MachineShutdown, Successors::None) => Some(LeaveLimits::of_last_machine()),
+            (Shutdown::MachineShutdown, _) => Some(LeaveLimits::before_shutdown()),
+        };
         self.components.engine.stop().await;
         self.components.agent.stop().await;
         let may_leave = match (limits, &self.volumes) {
@@ -334,7 +346,12 @@ impl Daemon {
         };
         self.components.membership.stop().await;
         if let Some(names) = self.names.as_ref().filter(|_| limits.is_some()) {
-            front::leave(names, shutdown == Shutdown::MachineShutdown).await;
+            let departure = match (shutdown, successors) {
+                (Shutdown::MachineShutdown, Successors::Some) => front::Departure::Shutdown,
+                (Shutdown::MachineShutdown, _) => front::Departure::ShutdownWithoutHandover,
+                _ => front::Departure::Stop,
+            };
+            front::leave(names, departure).await;
         }
         if may_leave {
             self.agent.fence().end_lease();
@@ -345,6 +362,16 @@ impl Daemon {
             .is_err()
         {
             tracing::debug!("closing API connections whose clients do not read");
+        }
+    }
+
+    async fn successors(&self) -> Successors {
+        let own = self.registration.borrow().machine.id.clone();
+        let machines = self.registry.snapshot(&[RecordKind::Machines]);
+        match timeout(RESIGN_TIMEOUT, machines).await {
+            Ok(Ok(cluster)) if cluster.machines.keys().any(|id| *id != own) => Successors::Some,
+            Ok(Ok(_)) => Successors::None,
+            _ => Successors::Unknown,
         }
     }
 

@@ -196,6 +196,13 @@ async fn start(action: &str, [http, https]: [u16; 2]) -> io::Result<()> {
     ))
 }
 
+/// Ends Caddy without waiting for its requests. It has no state to save.
+pub(crate) async fn end_at_once() {
+    if let Err(error) = systemctl(&["kill", "--signal=QUIT", SERVICE.0]).await {
+        tracing::debug!(%error, "cannot end the front");
+    }
+}
+
 /// Stops Caddy and deletes the private keys, if this machine has a front. Logs a failure.
 #[boxed::future]
 pub async fn uninstall() {

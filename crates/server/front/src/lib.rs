@@ -11,11 +11,13 @@
 //! | `keeper` | renews them while fleetd is down or hangs |
 //! | `server` | gives this machine's Caddy the sites that it accepts, and reports |
 //! | `guard` | the service that stops Caddy when the routes expire |
+//! | `departure` | closes the front when the machine leaves |
 //! | `caddy` | drives the program and its service |
 //! | `issuer` | orders certificates, and replaces their keys after a leak |
 //! | `keys` | creates the account, and checks certificates |
 
 mod caddy;
+mod departure;
 mod follow;
 pub mod guard;
 mod issuer;
@@ -39,11 +41,12 @@ use records::Registry;
 use tokio::sync::watch;
 
 pub use caddy::{adapt, http_port, uninstall};
+pub use departure::{Departure, leave};
 pub use follow::Follower;
 pub use front_plan::routes::{Answer, Instance};
 pub use keeper::RouteKeeper;
 pub use keys::{check_certificate, new_account};
-pub use router::{ANSWER_PATH, leave, written_routes};
+pub use router::{ANSWER_PATH, written_routes};
 
 /// How often Caddy is checked, and certificates that have become due are noticed.
 const INTERVAL: Duration = Duration::from_secs(10);

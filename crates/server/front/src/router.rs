@@ -14,8 +14,6 @@ use front_plan::{Front, Sites};
 use futures_util::future::join_all;
 use members::ClusterHandle;
 use model::MachineId;
-use os::command;
-use os::program::Run;
 use records::Registry;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -181,31 +179,6 @@ pub(crate) async fn ask_all<'a, F: Future<Output = io::Result<Answer>>>(
     let answers = sites.machines.iter().zip(answers);
     let answers = answers.filter_map(|(id, answer)| Some((id.clone(), answer.ok()?.ok()?)));
     answers.collect()
-}
-
-/// Closes the front of a machine that has handed its units over. It deletes the private keys unless the
-/// machine shuts down: a stopped fleetd would not learn of its removal from the cluster.
-#[boxed::future]
-pub async fn leave(names: &NameFiles, shuts_down: bool) {
-    if let Some(mut routes) = written_routes(names) {
-        // let the guard stop Caddy, because `systemctl stop` would wait until fleetd has ended
-        routes.open_until = Duration::ZERO;
-        if let Err(error) = names.write_routes(&routes) {
-            tracing::warn!(%error, "cannot close the front before its routes expire");
-        }
-    }
-    if shuts_down || caddy::saved_sites().is_none() {
-        return;
-    }
-    // ask systemd as well: without logind, nothing announces a shutdown
-    let state = command!("systemctl", "show", "--property=SystemState")
-        .run(PATIENCE)
-        .await;
-    if state.is_ok_and(|state| !state.contains("stopping"))
-        && let Err(error) = caddy::delete_keys()
-    {
-        tracing::error!(%error, "cannot delete the keys of the front");
-    }
 }
 
 /// The routes that this machine's Caddy reads.

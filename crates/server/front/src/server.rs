@@ -61,6 +61,9 @@ pub(crate) async fn run(
     mut duty: watch::Receiver<Duty>,
 ) {
     let mut server = Server::default();
+    if caddy::saved_sites().is_some() {
+        server.examine_program().await;
+    }
     while duty.changed().await.is_ok() {
         let Duty { task, records } = duty.borrow_and_update().clone();
         let mut rest = Duration::ZERO;
@@ -122,6 +125,14 @@ fn announce_ports(conditions: &OwnConditions, ports: &[u16]) {
 }
 
 impl Server {
+    /// Finds Caddy's edition while the machine joins, so that the front opens sooner after a boot.
+    async fn examine_program(&mut self) {
+        if let Ok(program) = Program::find() {
+            self.edition = program.edition().await.ok();
+            self.program = Some(program);
+        }
+    }
+
     async fn save(&mut self, sites: &Sites) {
         let next = (sites.version.clone(), sites.machines.clone());
         if next != self.saved {

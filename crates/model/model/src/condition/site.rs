@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use crate::endpoints::UnitCopy;
 use crate::requirements::Probe;
 
-/// The check of one instance. Its text is `VERSION,ADDRESS`, and `,SECONDS,HOST,PATH` for a request.
+/// The check of one instance. Its text is `VERSION,ADDRESS`, followed by `,SECONDS,HOST,PATH` or
+/// `,h2` if it has a request.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SiteCheck {
     /// The beginning of the hash of the unit file. A result says nothing about the next version,
@@ -18,15 +19,20 @@ pub struct SiteCheck {
     pub request: Option<SiteRequest>,
 }
 
-/// The request of a unit's `HealthCheck=`. Any response to it shows that the instance is reached.
+/// What a front sends to an instance. Any response in the same protocol shows that it is reached.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SiteRequest {
-    /// For how many seconds the health check itself would accept silence.
-    pub seconds: u64,
-    /// The header `Host`.
-    pub host: String,
-    /// The path, with the query.
-    pub path: String,
+pub enum SiteRequest {
+    /// The request of the unit's `HealthCheck=`.
+    Get {
+        /// For how many seconds the health check itself would accept silence.
+        seconds: u64,
+        /// The header `Host`.
+        host: String,
+        /// The path, with the query.
+        path: String,
+    },
+    /// The beginning of an HTTP/2 connection, for `DomainProtocol=grpc`.
+    Http2Preface,
 }
 
 impl SiteCheck {
@@ -39,7 +45,7 @@ impl SiteCheck {
                 address: server,
                 path,
                 is_tls: false,
-            } if server.port == address.port() => Some(SiteRequest {
+            } if server.port == address.port() => Some(SiteRequest::Get {
                 seconds: check
                     .timeout
                     .saturating_mul(check.failures)
@@ -50,10 +56,15 @@ impl SiteCheck {
             }),
             _ => None,
         });
+        let preface = copy
+            .requirements
+            .routing
+            .is_grpc
+            .then_some(SiteRequest::Http2Preface);
         SiteCheck {
             version: format!("{:.8}", copy.state.hash.to_string()),
             address,
-            request,
+            request: preface.or(request),
         }
     }
 
@@ -62,7 +73,8 @@ impl SiteCheck {
         let ([version, address], rest) = parts.split_first_chunk()?;
         let request = match rest {
             [] => None,
-            [seconds, host, path] => Some(SiteRequest {
+            ["h2"] => Some(SiteRequest::Http2Preface),
+            [seconds, host, path] => Some(SiteRequest::Get {
                 seconds: seconds.parse().ok()?,
                 host: (*host).to_owned(),
                 path: (*path).to_owned(),
@@ -80,8 +92,14 @@ impl SiteCheck {
 impl fmt::Display for SiteCheck {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{},{}", self.version, self.address)?;
-        self.request.iter().try_for_each(|request| {
-            write!(f, ",{},{},{}", request.seconds, request.host, request.path)
-        })
+        match &self.request {
+            None => Ok(()),
+            Some(SiteRequest::Http2Preface) => f.write_str(",h2"),
+            Some(SiteRequest::Get {
+                seconds,
+                host,
+                path,
+            }) => write!(f, ",{seconds},{host},{path}"),
+        }
     }
 }

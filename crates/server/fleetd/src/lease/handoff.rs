@@ -120,6 +120,11 @@ impl LeaseService {
         Ok(LeaseService { _lock: file })
     }
 
+    /// Whether a fleetd has asked the service to take its place, and has not dismissed it.
+    pub(crate) fn is_engaged() -> bool {
+        std::path::Path::new(PATH).exists()
+    }
+
     /// Lets the lease end with fleetd.
     pub(crate) fn dismiss() {
         if let Err(error) = os::file::remove(PATH) {

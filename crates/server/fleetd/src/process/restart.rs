@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
+use front::RouteKeeper;
 use guard::GuardFiles;
 use members::{OpenError, ThisMember};
 use model::{Machine, MachineId};
@@ -92,8 +93,9 @@ impl Process {
         }
     }
 
-    /// Renews the lease of the previous fleetd until the result is dropped. The rest of the start waits
-    /// for systemd, which may take long. A fleetd before 1.6.0 has left no service that does this.
+    /// Renews the lease and the routes of the previous fleetd until the result is dropped. The rest of
+    /// the start waits for systemd, which may take long. A fleetd before 1.6.0 has left no service
+    /// that does this.
     pub(super) fn renew_inherited_lease(
         &self,
         registry: &Registry,
@@ -108,10 +110,21 @@ impl Process {
             addresses: AddressFiles::new(&directories.addresses),
             uptime: Arc::new(systemd::uptime),
         };
+        let names = directories.names.clone();
+        let keeper = names.filter(|_| !LeaseService::is_engaged()).map(|names| {
+            let (identity, receipts) = (self.paths.identity.clone(), directories.receipts.clone());
+            RouteKeeper::new(machine.clone(), names, identity, receipts)
+        });
+        let keep_routes = async move {
+            if let Some(keeper) = keeper {
+                keeper.run().await;
+            }
+        };
         let (registry, machine) = (registry.clone(), machine.clone());
         AbortOnDropHandle::new(tokio::spawn(async move {
             if machine.rejoined {
-                let _ = timeout(MAX_ABSENCE, lease::bridge(&registry, &machine, &grants)).await;
+                let keep_lease = timeout(MAX_ABSENCE, lease::bridge(&registry, &machine, &grants));
+                let _ = tokio::join!(keep_lease, keep_routes);
             }
         }))
     }

@@ -7,6 +7,7 @@ use integration::wait_for;
 
 use super::application::{SERVICES, fill_databases, last_tick};
 use super::clients::Clients;
+use super::cue::Cue;
 use super::event::Event;
 use super::harm::Harm;
 use super::play::play;
@@ -43,10 +44,10 @@ impl<'a> Meter<'a> {
     }
 
     /// Returns the harm since the previous event was measured, so that none goes unnoticed.
-    pub(super) fn measure(&mut self, event: Event, number: u32) -> Result<Harm> {
+    pub(super) fn measure(&mut self, event: Event, number: u32, cue: &Cue) -> Result<Harm> {
         let name = self.side.name();
-        let all_off =
-            play(self.side, event, number).with_context(|| format!("{name}: the event failed"))?;
+        let all_off = play(self.side, event, number, cue)
+            .with_context(|| format!("{name}: the event failed"))?;
         self.wait_for_recovery()
             .with_context(|| format!("{name}: no recovery"))?;
         self.collect(all_off).context(name)

@@ -7,7 +7,7 @@
 //! | `side`, `cluster`, `plain` | the two places where the application runs |
 //! | `system` | what the machines of both sides need for the events |
 //! | `event` | the kinds of events and the sequence of a seed |
-//! | `play` | causes an event on one side |
+//! | `play`, `cue` | cause an event on one side, in step with the other |
 //! | `upgrade` | the programs before and after the upgrade, and their installation |
 //! | `clients`, `client.py` | the clients outside of the machines, and their log |
 //! | `restarts` | counts restarts in the machines' journals |
@@ -17,6 +17,7 @@
 mod application;
 mod clients;
 mod cluster;
+mod cue;
 mod event;
 mod harm;
 mod measure;
@@ -39,6 +40,7 @@ use super::evidence::{note, save_machines};
 use super::interrupt::Interrupt;
 use crate::{build, deps, previous_release};
 use cluster::ClusterSide;
+use cue::Cue;
 use event::{Event, Kind};
 use harm::{Table, Visits};
 use measure::Meter;
@@ -213,7 +215,9 @@ fn play_day(day: Day, sides: [&dyn Side; 2]) -> Result<()> {
             break;
         }
         note(&format!("---- {event} ----"));
-        let harms = in_parallel(&mut meters, |meter| meter.measure(event, number));
+        let harms = in_parallel(meters.iter_mut().zip(Cue::pair()), |(meter, cue)| {
+            meter.measure(event, number, &cue)
+        });
         match harms.as_deref() {
             // Ctrl-C also interrupts the clients and the commands of the event
             _ if interrupt.received() => break,

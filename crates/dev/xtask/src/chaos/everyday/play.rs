@@ -8,6 +8,7 @@ use integration::{Lab, Machine, wait_for};
 use testkit::Rng;
 
 use super::application::{POSTGRES, REDIS, machine_of};
+use super::cue::Cue;
 use super::event::{Event, Kind, Target};
 use super::side::{Side, in_parallel};
 use super::system::SLOW_DISK_FILE;
@@ -65,7 +66,12 @@ const SLOW_GENERATOR: &str = "/run/systemd/system-generators/slow";
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(300);
 
 /// Plays the event with this number. If all machines were off, returns that time since the epoch.
-pub(super) fn play(side: &dyn Side, event: Event, number: u32) -> Result<Option<Duration>> {
+pub(super) fn play(
+    side: &dyn Side,
+    event: Event,
+    number: u32,
+    cue: &Cue,
+) -> Result<Option<Duration>> {
     if is_about_flotilla(event.kind) && !side.has_flotilla() {
         return Ok(None);
     }
@@ -110,7 +116,7 @@ pub(super) fn play(side: &dyn Side, event: Event, number: u32) -> Result<Option<
         Kind::Firewall if side.has_flotilla() => run(FIREWALL),
         Kind::Firewall => run(FIREWALL).and_then(|()| run(RESTORE_CONTAINERS)),
         Kind::Reboot => shut_down(machine).and_then(|()| machine.boot()),
-        Kind::Shutdown => return shut_down_in_any_order(lab, parameter).map(Some),
+        Kind::Shutdown => return shut_down_in_any_order(lab, parameter, cue).map(Some),
         Kind::ShutdownHolderLast => return shut_down_holder_last(machine, &others, time).map(Some),
         Kind::Busy => run(BUSY),
         Kind::SlowDisk => run(&format!(
@@ -179,23 +185,23 @@ fn shut_down(machine: &Machine) -> Result<()> {
     })
 }
 
-fn shut_down_in_any_order(lab: &Lab, seed: u64) -> Result<Duration> {
+/// The plain server goes down with the cluster's last machine, and boots with the last one.
+fn shut_down_in_any_order(lab: &Lab, seed: u64, cue: &Cue) -> Result<Duration> {
     let (mut rng, mut machines) = (Rng::new(seed), Vec::from_iter(lab.machines()));
-    let mut shuffled = |verb: &str| {
+    let mut in_turn = |verb: &str, step: fn(&Machine) -> Result<()>| {
         rng.shuffle(&mut machines);
         if machines.len() > 1 {
             let names = Vec::from_iter(machines.iter().map(|it| it.name()));
             note(&format!("{verb} {}", names.join(", ")));
         }
-        machines.clone()
+        let (last, others) = machines.split_last().context("the lab is empty")?;
+        others.iter().copied().try_for_each(step)?;
+        cue.meet();
+        step(last)
     };
-    shuffled("shutting down")
-        .into_iter()
-        .try_for_each(shut_down)?;
+    in_turn("shutting down", shut_down)?;
     let all_off = now()?;
-    shuffled("booting")
-        .into_iter()
-        .try_for_each(Machine::boot)?;
+    in_turn("booting", Machine::boot)?;
     Ok(all_off)
 }
 

@@ -62,6 +62,7 @@ mod new_addresses;
 mod openapi;
 mod packages;
 mod placement;
+mod plain_systemd;
 mod postgres_ha;
 mod power_fencing;
 mod provisioning;

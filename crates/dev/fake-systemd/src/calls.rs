@@ -6,9 +6,8 @@ use std::sync::{Arc, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use model::Ending;
 use model::run::Run;
-use systemd::{ChangeQueue, Job, JobResult, Status, Systemd, SystemdError};
+use systemd::{ChangeQueue, Job, JobResult, RunEnd, Status, Systemd, SystemdError};
 use unitfile::{UnitName, UnitType};
 
 use crate::disk::LoadState;
@@ -126,8 +125,24 @@ impl Systemd for FakeSystemd {
         })
     }
 
-    async fn endings(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, Ending>> {
-        let endings = self.ask("endings", names, Manager::take_ending)?;
+    async fn queued_job(&self, name: &UnitName) -> Result<Option<Job>> {
+        let jobs = &mut self.reach("queued-job")?.jobs;
+        Ok(jobs.has(name).then(|| jobs.subscribe(name)))
+    }
+
+    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
+        let (time, result) = self.manager().logged_starts.get(name)?.clone();
+        (time >= since).then_some(result)
+    }
+
+    async fn endings(
+        &self,
+        units: &BTreeMap<UnitName, SystemTime>,
+    ) -> Result<BTreeMap<UnitName, RunEnd>> {
+        let names = Vec::from_iter(units.keys().cloned());
+        let endings = self.ask("endings", &names, |manager, name| {
+            manager.take_ending(name, units[name])
+        })?;
         self.manager().collect_garbage();
         Ok(endings)
     }
@@ -217,10 +232,11 @@ impl Systemd for FakeSystemd {
         Ok(changed?.into_keys().collect())
     }
 
-    async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>> {
-        let manager = self.reach("in-memory")?;
-        let in_memory = names.iter().filter(|it| manager.units.contains_key(*it));
-        Ok(in_memory.cloned().collect())
+    async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeMap<UnitName, Status>> {
+        self.ask("in-memory", names, |manager, name| {
+            let load = manager.units.get(name)?.loaded.state;
+            Some(manager.status_with(name, load))
+        })
     }
 
     async fn instances(&self, template: &UnitName) -> Result<BTreeMap<UnitName, Status>> {

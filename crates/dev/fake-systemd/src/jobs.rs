@@ -259,6 +259,9 @@ impl Manager {
             (_, JobResult::Done) => &[Requisite],
             _ => &[Requires, Requisite, BindsTo],
         };
+        if self.jobs.starts(name) {
+            self.log_start(name, result);
+        }
         self.remove_job(name, result);
         for dependent in self.dependents(name, needed_by) {
             if self.jobs.get(&dependent).is_some_and(|job| !job.stops()) {

@@ -15,7 +15,7 @@
 //! | `outcome` | endings and runs |
 //!
 //! Not modeled: timeouts, the times in `OnCalendar=`, `Conflicts=`, `OnFailure=`, ordering cycles, aliases, and
-//! the journal.
+//! the journal apart from the results of starts.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};

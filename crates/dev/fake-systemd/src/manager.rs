@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, SystemTime};
 
-use systemd::{ChangeQueue, Status};
+use systemd::{ChangeQueue, JobResult, Status};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -38,6 +38,8 @@ pub(crate) struct Manager {
     pub(crate) guard_files: guard::GuardFiles,
     booted_at: Instant,
     pub(crate) ended_invocations: Vec<EndedInvocation>,
+    /// The end of each unit's latest start job, as the journal has it.
+    pub(crate) logged_starts: BTreeMap<UnitName, (SystemTime, JobResult)>,
     last_id: u64,
 }
 
@@ -63,6 +65,7 @@ impl Manager {
             },
             booted_at: Instant::now(),
             ended_invocations: Vec::new(),
+            logged_starts: BTreeMap::new(),
             last_id: 0,
         }
     }
@@ -123,6 +126,10 @@ impl Manager {
         } else {
             self.disk.load(name).state
         };
+        self.status_with(name, load)
+    }
+
+    pub(crate) fn status_with(&self, name: &UnitName, load: LoadState) -> Status {
         let (active, sub) = self.state(name).names(name.unit_type());
         Status {
             load: load.as_str().to_owned(),

@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use model::Ending;
 use model::run::{Run, RunResult};
+use systemd::{JobResult, RunEnd};
 use unitfile::UnitName;
 
 use crate::definition::ServiceType;
@@ -16,36 +17,50 @@ const SAME_STOP: Duration = Duration::from_secs(5);
 
 impl Manager {
     /// Returns the ending of an inactive unit without a job, and lets systemd forget the unit.
-    pub(crate) fn take_ending(&mut self, name: &UnitName) -> Option<Ending> {
+    pub(crate) fn take_ending(&mut self, name: &UnitName, since: SystemTime) -> Option<RunEnd> {
         if self.state(name) != State::Dead || self.jobs.has(name) {
             return None;
         }
         let definition = self.definition(name);
         let unit = self.unit(name);
-        let was_referenced = std::mem::take(&mut unit.is_referenced);
+        unit.is_referenced = false;
         let attempt = unit.attempt.as_ref();
-        if let Some(condition) = attempt.and_then(|it| it.unmet_condition.clone()) {
-            return Some(Ending::Skipped(condition));
-        }
-        // without a reference, systemd may have forgotten the run
-        let may_have_run = attempt.is_some() || !was_referenced;
-        if may_have_run && !definition.service.remain_after_exit {
-            if definition.service.service_type == ServiceType::Oneshot {
-                return Some(Ending::Finished);
-            }
-            if attempt.is_some_and(|it| it.has_exited) {
-                return Some(Ending::Exited);
-            }
-        }
-        if attempt.is_none() && !was_referenced && !definition.conditions.is_empty() {
-            // systemd may have forgotten that it has skipped the unit
-            return None;
-        }
-        Some(match self.stopped_dependency(name) {
-            Some(dependency) => Ending::DependencyStopped(dependency),
-            None if definition.stop_when_unneeded => Ending::Finished,
-            None => Ending::Stopped,
+        let is_seen = attempt.is_some_and(|it| it.ended.unwrap_or(it.started) >= since);
+        let is_job = definition.service.service_type == ServiceType::Oneshot;
+        let by_itself = match attempt.and_then(|it| it.unmet_condition.clone()) {
+            Some(condition) => Some(Ending::Skipped(condition)),
+            None if definition.service.remain_after_exit => None,
+            None if is_job => Some(Ending::Finished),
+            None => attempt
+                .is_some_and(|it| it.has_exited)
+                .then_some(Ending::Exited),
+        };
+        let dependency = self.stopped_dependency(name);
+        let is_unneeded = definition.stop_when_unneeded && dependency.is_none();
+        let otherwise = dependency.map_or(Ending::Stopped, Ending::DependencyStopped);
+        let stopped = if is_unneeded {
+            Ending::Finished
+        } else {
+            otherwise.clone()
+        };
+        Some(match by_itself.unwrap_or(stopped) {
+            ending if is_seen => RunEnd::Seen(ending),
+            if_started => RunEnd::Unseen {
+                if_started,
+                otherwise,
+            },
         })
+    }
+
+    pub(crate) fn log_start(&mut self, name: &UnitName, result: &JobResult) {
+        let attempt = self.unit(name).attempt.as_ref();
+        let is_skipped = attempt.is_some_and(|it| it.unmet_condition.is_some());
+        let result = match result {
+            JobResult::Done if is_skipped => JobResult::Skipped,
+            result => result.clone(),
+        };
+        self.logged_starts
+            .insert(name.clone(), (SystemTime::now(), result));
     }
 
     fn stopped_dependency(&self, name: &UnitName) -> Option<UnitName> {

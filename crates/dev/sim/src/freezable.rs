@@ -7,9 +7,8 @@ use std::time::SystemTime;
 
 use async_trait::async_trait;
 use fake_systemd::FakeSystemd;
-use model::Ending;
 use model::run::Run;
-use systemd::{ChangeQueue, Job, JobResult, Status, Systemd, SystemdError};
+use systemd::{ChangeQueue, Job, JobResult, RunEnd, Status, Systemd, SystemdError};
 use tokio::sync::watch;
 use unitfile::UnitName;
 
@@ -101,11 +100,20 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.restarts(names)).await
     }
 
+    async fn queued_job(&self, name: &UnitName) -> Result<Option<Job>, SystemdError> {
+        self.when_running(self.inner.queued_job(name)).await
+    }
+
+    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
+        self.when_running(self.inner.logged_start(name, since))
+            .await
+    }
+
     async fn endings(
         &self,
-        names: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, Ending>, SystemdError> {
-        self.when_running(self.inner.endings(names)).await
+        units: &BTreeMap<UnitName, SystemTime>,
+    ) -> Result<BTreeMap<UnitName, RunEnd>, SystemdError> {
+        self.when_running(self.inner.endings(units)).await
     }
 
     async fn state_times(
@@ -139,7 +147,10 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.need_reload(names)).await
     }
 
-    async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError> {
+    async fn in_memory(
+        &self,
+        names: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
         self.when_running(self.inner.in_memory(names)).await
     }
 

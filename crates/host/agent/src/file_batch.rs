@@ -70,6 +70,8 @@ impl FileBatch {
         let claimed = self.claim(agent, &mut results).await;
         let must_reload = self.must_reload || (!claimed.is_empty() && agent.fence.needs_reload());
         let mut changed = results.changed();
+        let mut written = changed.clone();
+        written.retain(|name| results.is_written(name));
         // count these units as changed: an earlier batch may have ended between the change of a
         // port and the reload
         changed.extend(
@@ -77,9 +79,12 @@ impl FileBatch {
                 .iter()
                 .map(|version| version.spec.names.record.clone()),
         );
-        match reload::reload_if_needed(systemd, &agent.counters, &changed, &new_links, must_reload)
-            .await
-        {
+        let changes = reload::Changes {
+            written,
+            all: &changed,
+            new_links: &new_links,
+        };
+        match reload::reload_if_needed(systemd, &agent.counters, changes, must_reload).await {
             Ok(true) => agent.fence.reloaded(),
             Ok(false) => {}
             // fail the claimed units too: without the reload, systemd would not stop them with the

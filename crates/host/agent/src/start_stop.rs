@@ -3,19 +3,23 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use agent_plan::{Failure, StartResult, UnitEvent, Version};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::requirements::can_reload;
-use systemd::{Job as Queued, JobResult, Status, Systemd, SystemdError};
+use systemd::{Hold, Job as Queued, JobResult, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
+use tokio::time::sleep;
 use unitfile::UnitName;
 
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
 use crate::task_result::TaskResult;
+
+/// Pause after systemd did not answer.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// A unit to stop.
 pub(crate) struct Stop {
@@ -31,9 +35,8 @@ pub(crate) struct StartStop {
 }
 
 impl StartStop {
-    /// Stops units concurrently. Sockets, timers and paths are first, so that they do not start their
-    /// services again.
-    pub(crate) async fn stop_units(&self, stops: Vec<Stop>) {
+    /// Stops units in the order of a shutdown. `related` are the units that systemd stops with them.
+    pub(crate) async fn stop_units(&self, stops: Vec<Stop>, related: BTreeSet<UnitName>) {
         let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
         for unit in versions.iter().map(|version| &version.spec.names.record) {
             // mark the unit before the stop: if this process ends first, the next agent must know
@@ -47,13 +50,33 @@ impl StartStop {
             .runs
             .observe(self.agent.systemd(), &versions)
             .await;
-        let is_trigger = |stop: &Stop| stop.version.spec.kind.activated_unit().is_some();
-        let (triggers, others): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_trigger);
+        // a stop during a pause could not be clean, and the other units do not wait for its end
+        let is_paused = |stop: &Stop| self.agent.fence.is_paused(&stop.version.spec.names.record);
+        let (paused, mut stops): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_paused);
+        // sockets, timers and paths are first, so that they do not start their services again
+        stops.sort_by_key(|stop| !is_trigger(&stop.version));
         let requested_at = SystemTime::now();
-        let queued = join_all(triggers.iter().map(|stop| self.queue_stop(stop))).await;
-        let triggers = triggers.into_iter().zip(queued.into_iter().map(Some));
-        let all = triggers.chain(others.into_iter().map(|stop| (stop, None)));
+        let hold = self
+            .hold(stops.iter().map(|stop| &stop.version), related)
+            .await;
+        let queued = join_all(stops.iter().map(|stop| self.queue_stop(stop))).await;
+        drop(hold);
+        let stops = stops.into_iter().zip(queued.into_iter().map(Some));
+        let all = stops.chain(paused.into_iter().map(|stop| (stop, None)));
         run_all(all.map(|(stop, queued)| self.stop_unit(stop, queued, requested_at))).await;
+    }
+
+    /// Lets systemd see the jobs of a batch together. A single job is one transaction already.
+    async fn hold(
+        &self,
+        batch: impl ExactSizeIterator<Item = &Arc<Version>>,
+        mut related: BTreeSet<UnitName>,
+    ) -> Hold {
+        if batch.len() < 2 {
+            return Hold::default();
+        }
+        related.extend(batch.map(|version| version.spec.names.systemd.clone()));
+        self.agent.systemd.hold_jobs(&related).await
     }
 
     async fn queue_stop(&self, stop: &Stop) -> Result<Queued, SystemdError> {
@@ -71,10 +94,12 @@ impl StartStop {
         requested_at: SystemTime,
     ) {
         let names = &stop.version.spec.names;
-        self.agent.fence.await_end_of_pause(&names.record).await;
         let queued = match queued {
             Some(queued) => queued,
-            None => self.queue_stop(&stop).await,
+            None => {
+                self.agent.fence.await_end_of_pause(&names.record).await;
+                self.queue_stop(&stop).await
+            }
         };
         let mut stopped = self.wait_until_down(&stop, queued).await;
         // add the cause from the journal, such as "umount: /srv: target is busy."
@@ -101,7 +126,14 @@ impl StartStop {
     ) -> Result<Status, Failure> {
         let names = &stop.version.spec.names;
         let stop_failed = |error| systemd_failure("stop", &error);
-        let result = queued.map_err(stop_failed)?.result().await;
+        let mut result = queued.map_err(stop_failed)?.result().await;
+        while result == JobResult::Lost {
+            result = match self.find_job(&names.systemd).await {
+                Some(queued) => queued.result().await,
+                // it has ended, and the status tells how
+                None => JobResult::Done,
+            };
+        }
         let status = self
             .agent
             .systemd
@@ -118,38 +150,49 @@ impl StartStop {
         }
     }
 
-    /// Starts units concurrently. Sockets, timers and paths are first: systemd refuses a socket whose
-    /// service runs, and forgets the run of a job that no timer refers to.
-    pub(crate) async fn start_units(&self, versions: Vec<Arc<Version>>) {
+    /// Starts units in the order of a boot. `related` are the units that systemd starts with them.
+    pub(crate) async fn start_units(
+        &self,
+        mut versions: Vec<Arc<Version>>,
+        related: BTreeSet<UnitName>,
+    ) {
         let names = Vec::from_iter(
             versions
                 .iter()
                 .map(|version| version.spec.names.systemd.clone()),
         );
-        let in_memory = self.agent.systemd.in_memory(&names).await;
-        let in_memory = &in_memory.unwrap_or_else(|_| BTreeSet::from_iter(names));
-        let is_trigger = |version: &Arc<Version>| version.spec.kind.activated_unit().is_some();
-        let (triggers, others): (Vec<_>, Vec<_>) = versions.into_iter().partition(is_trigger);
-        let queued = join_all(
-            triggers
-                .iter()
-                .map(|trigger| self.queue_start(trigger, in_memory)),
-        )
-        .await;
-        let triggers = triggers.iter().zip(queued);
-        tokio::join!(
-            run_all(triggers.map(|(version, queued)| self.report_outcome(version, queued))),
-            run_all(
-                others
-                    .iter()
-                    .map(|version| self.start_unit(version, in_memory))
-            )
-        );
+        let in_memory = match self.agent.systemd.in_memory(&names).await {
+            Ok(found) => BTreeSet::from_iter(found.into_keys()),
+            Err(_) => BTreeSet::from_iter(names),
+        };
+        // sockets, timers and paths are first: systemd refuses a socket whose service runs, and
+        // forgets the run of a job that no timer refers to
+        versions.sort_by_key(|version| !is_trigger(version));
+        let hold = self.hold(versions.iter(), related).await;
+        let starts = versions
+            .iter()
+            .map(|version| self.queue_start(version, &in_memory));
+        let queued = join_all(starts).await;
+        drop(hold);
+        let started = versions.iter().zip(queued);
+        run_all(started.filter_map(|(version, queued)| Some(self.follow_start(version, queued?))))
+            .await;
     }
 
-    async fn start_unit(&self, version: &Version, in_memory: &BTreeSet<UnitName>) {
-        let queued = self.queue_start(version, in_memory).await;
-        self.report_outcome(version, queued).await;
+    /// Follows a start that an earlier agent has requested.
+    pub(crate) async fn adopt_start(&self, version: &Version) {
+        self.follow_start(version, Queued::ended(JobResult::Lost))
+            .await;
+    }
+
+    /// Returns the job of a unit after its result was lost. Waits until systemd answers.
+    async fn find_job(&self, name: &UnitName) -> Option<Queued> {
+        loop {
+            match self.agent.systemd.queued_job(name).await {
+                Err(error) if error.is_transient() => sleep(RETRY_PAUSE).await,
+                found => return found.ok().flatten(),
+            }
+        }
     }
 
     /// Asks systemd to start a unit, and reports whether it has accepted that.
@@ -161,6 +204,7 @@ impl StartStop {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
+        let requested_at = SystemTime::now();
         let start = if in_memory.contains(&names.systemd) {
             self.agent.systemd.start(&names.systemd)
         } else {
@@ -168,7 +212,10 @@ impl StartStop {
         };
         let (queued, result) = match start.await {
             Ok(queued) => {
-                let marked = self.agent.files.mark_launched(&names.record);
+                let marked = self
+                    .agent
+                    .files
+                    .mark_launched_at(&names.record, requested_at);
                 (Some(queued), marked.map_err(Failure::from))
             }
             Err(error) => (None, Err(systemd_failure("start", &error))),
@@ -177,17 +224,25 @@ impl StartStop {
         queued
     }
 
-    async fn report_outcome(&self, version: &Version, queued: Option<Queued>) {
-        let Some(queued) = queued else {
-            return;
-        };
-        let names = &version.spec.names;
-        let result = match self
-            .agent
-            .systemd
-            .start_outcome(&names.systemd, queued)
-            .await
-        {
+    /// Reports how a start ends. If its result is lost with the connection, systemd may still have
+    /// the job. Otherwise the journal has its result.
+    async fn follow_start(&self, version: &Version, queued: Queued) {
+        let (systemd, names) = (self.agent.systemd(), &version.spec.names);
+        let since = self.agent.files.marked_at(&names.record);
+        let mut result = systemd.start_outcome(&names.systemd, queued).await;
+        while result == JobResult::Lost {
+            let queued = match self.find_job(&names.systemd).await {
+                Some(queued) => queued,
+                None => match systemd.logged_start(&names.systemd, since).await {
+                    Some(result) => Queued::ended(result),
+                    None => break,
+                },
+            };
+            result = systemd
+                .start_outcome(&names.systemd, queued.requested_at(since))
+                .await;
+        }
+        let result = match result {
             JobResult::Done => StartResult::Succeeded,
             JobResult::Failed(reason) => StartResult::Failed(reason),
             JobResult::Canceled | JobResult::Skipped | JobResult::Lost => StartResult::Inconclusive,
@@ -226,6 +281,10 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
         tracing::warn!(unit = %names.record, reason, "reload failed");
     }
     TaskResult::of_units([(names.record.clone(), UnitEvent::ReloadEnded(result))])
+}
+
+fn is_trigger(version: &Version) -> bool {
+    version.spec.kind.activated_unit().is_some()
 }
 
 /// Runs futures concurrently. They are first polled in their order.

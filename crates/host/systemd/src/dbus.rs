@@ -10,8 +10,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use async_trait::async_trait;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
+use model::ActiveState;
 use model::run::Run;
-use model::{ActiveState, Ending};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::sync::{Mutex, Semaphore};
@@ -23,8 +23,8 @@ use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD
 use crate::journal::{self, Subject};
 use crate::references::References;
 use crate::{
-    ChangeQueue, Execution, Job, JobResult, Status, Systemd, SystemdError, TimerStamps,
-    instance_pattern, object_path,
+    ChangeQueue, Execution, Hold, Job, JobResult, RunEnd, Status, Systemd, SystemdError,
+    TimerStamps, instance_pattern, object_path,
 };
 
 /// Maximum number of concurrent start and stop calls. They keep PID 1 busy, and other clients still
@@ -76,6 +76,24 @@ impl Systemd for DbusSystemd {
         self.queue_start(name, false).await
     }
 
+    async fn hold_jobs(&self, names: &BTreeSet<UnitName>) -> Hold {
+        let held = self.connection.repeat_after_loss(|| self.hold(names)).await;
+        held.unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot order the units that change together");
+            Hold::default()
+        })
+    }
+
+    async fn queued_job(&self, name: &UnitName) -> Result<Option<Job>, SystemdError> {
+        self.find_job(name).await
+    }
+
+    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
+        // the semaphore is never closed
+        let _permit = self.journal_readers.acquire().await.ok();
+        journal::logged_start(self.bus(), name, since).await
+    }
+
     async fn start_outcome(&self, name: &UnitName, job: Job) -> JobResult {
         self.wait_for_start(name, job).await
     }
@@ -108,10 +126,10 @@ impl Systemd for DbusSystemd {
 
     async fn endings(
         &self,
-        names: &[UnitName],
-    ) -> Result<BTreeMap<UnitName, Ending>, SystemdError> {
-        let calls = names.iter().cloned().map(|name| async move {
-            let ending = self.ending(&name).await?;
+        units: &BTreeMap<UnitName, SystemTime>,
+    ) -> Result<BTreeMap<UnitName, RunEnd>, SystemdError> {
+        let calls = units.clone().into_iter().map(|(name, since)| async move {
+            let ending = self.ending(&name, since).await?;
             Ok(ending.map(|ending| (name, ending)))
         });
         collect_concurrently(calls).await
@@ -119,7 +137,10 @@ impl Systemd for DbusSystemd {
 
     async fn remember(&self, names: &[UnitName]) {
         let calls = names.iter().cloned().map(|name| async move {
-            self.add_reference(&name).await;
+            let is_referenced = self.references().contains(&name);
+            if !is_referenced {
+                self.add_reference(&name).await;
+            }
         });
         stream::iter(calls)
             .buffer_unordered(MAX_JOB_CALLS)
@@ -211,12 +232,11 @@ impl Systemd for DbusSystemd {
         collect_concurrently(calls).await
     }
 
-    async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError> {
-        Ok(self
-            .list_matching(&as_strs(names))
-            .await?
-            .into_keys()
-            .collect())
+    async fn in_memory(
+        &self,
+        names: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, Status>, SystemdError> {
+        self.list_matching(&as_strs(names)).await
     }
 
     async fn knows_name(&self, name: &UnitName) -> Result<bool, SystemdError> {
@@ -276,6 +296,10 @@ impl DbusSystemd {
 
     pub(crate) fn bus(&self) -> Bus {
         self.connection.bus
+    }
+
+    pub(crate) fn shared_connection(&self) -> Arc<BusConnection> {
+        Arc::clone(&self.connection)
     }
 
     pub(crate) fn references(&self) -> parking_lot::MutexGuard<'_, References> {
@@ -455,7 +479,7 @@ pub(crate) struct UnitRow {
     _path: OwnedObjectPath,
     _job_id: u32,
     pub(crate) job_type: String,
-    _job_path: OwnedObjectPath,
+    job_path: OwnedObjectPath,
 }
 
 impl UnitRow {

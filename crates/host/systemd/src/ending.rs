@@ -6,6 +6,7 @@
 //! or the unit is stopped.
 
 use std::collections::BTreeSet;
+use std::time::SystemTime;
 
 use futures_util::future::join_all;
 use model::{ActiveState, Ending};
@@ -28,11 +29,25 @@ const PERMANENT_UNITS: [&str; 5] = [
     "user.slice",
 ];
 
+/// What systemd knows about the end of a unit's run.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RunEnd {
+    /// It remembers the run, or that it has skipped the unit.
+    Seen(Ending),
+    /// The unit has not run, or systemd has forgotten that. Only the journal tells these apart.
+    Unseen {
+        /// The ending if the unit's start has succeeded.
+        if_started: Ending,
+        /// The ending if nothing shows that.
+        otherwise: Ending,
+    },
+}
+
 /// A condition or assertion: type, whether it is a trigger, whether it is negated, parameter, and
 /// result (negative if it is not met).
 pub(crate) type Condition = (String, bool, bool, String, i32);
 
-/// Properties of every unit. Times are those of the monotonic clock in microseconds; 0 is never.
+/// Properties of every unit. Times are in microseconds; 0 is never.
 #[derive(Debug, DeserializeDict, Type)]
 #[zbus(signature = "a{sv}", rename_all = "PascalCase")]
 struct UnitProperties {
@@ -41,6 +56,9 @@ struct UnitProperties {
     inactive_exit_timestamp_monotonic: u64,
     inactive_enter_timestamp_monotonic: u64,
     active_exit_timestamp_monotonic: u64,
+    inactive_enter_timestamp: u64,
+    /// systemd sets it at each start, even if the unit has no conditions.
+    condition_timestamp: u64,
     condition_result: bool,
     condition_timestamp_monotonic: u64,
     conditions: Vec<Condition>,
@@ -65,11 +83,7 @@ struct ServiceProperties {
     result: String,
     remain_after_exit: bool,
     exec_main_exit_timestamp_monotonic: u64,
-    exec_condition: Vec<ExecCommand>,
 }
-
-/// A command of a service: the program, its arguments, and how its latest run went.
-type ExecCommand = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
 
 impl DbusSystemd {
     /// Keeps a unit in memory until its ending is read, or it is stopped. A failure only means that
@@ -101,9 +115,13 @@ impl DbusSystemd {
         }
     }
 
-    /// Returns how the latest run of a unit ended; none if the unit is up, has failed, or is about to
-    /// start, and if systemd has forgotten whether it has skipped the unit.
-    pub(crate) async fn ending(&self, name: &UnitName) -> Result<Option<Ending>, SystemdError> {
+    /// Returns how the latest run of a unit has ended, unless that was before `since`. None if the unit
+    /// is up, has failed, or is about to start.
+    pub(crate) async fn ending(
+        &self,
+        name: &UnitName,
+        since: SystemTime,
+    ) -> Result<Option<RunEnd>, SystemdError> {
         let path = object_path::path_of_unit(name.as_str());
         let unit: UnitProperties = match self.call(&path, PROPERTIES, "GetAll", &UNIT).await {
             Err(SystemdError::Refused { .. }) => return Ok(None),
@@ -117,30 +135,32 @@ impl DbusSystemd {
             "service" => Some(self.call(&path, PROPERTIES, "GetAll", &SERVICE).await?),
             _ => None,
         };
-        // a failed dependency has cancelled the start; without a reference, systemd may only have
-        // forgotten the run
-        let never_started =
-            unit.condition_timestamp_monotonic == 0 && self.references().contains(name);
-        let has_conditions =
-            !unit.conditions.is_empty() || service.iter().any(|it| !it.exec_condition.is_empty());
-        let may_be_skipped =
-            has_conditions && unit.condition_timestamp_monotonic == 0 && !never_started;
-        let service = service.filter(|_| !never_started);
-        let by_itself = unit
-            .unmet_condition()
-            .or_else(|| service.and_then(|service| service.ending(&unit)));
-        let ending = match by_itself {
-            Some(ending) => ending,
-            None if may_be_skipped => return Ok(None),
-            None => match self.stopped_dependency(&unit).await? {
-                Some(dependency) => Ending::DependencyStopped(dependency),
-                // systemd stops it as soon as no other unit needs it
-                None if unit.stop_when_unneeded => Ending::Finished,
-                None => Ending::Stopped,
-            },
+        let latest = unit.condition_timestamp.max(unit.inactive_enter_timestamp);
+        let is_seen = u128::from(latest) > os::time::since_epoch(since).as_micros();
+        let by_itself = service.and_then(|service| service.ending(&unit));
+        let end = match unit.unmet_condition().or(by_itself) {
+            Some(ending) if is_seen => RunEnd::Seen(ending),
+            by_itself => {
+                let dependency = self.stopped_dependency(&unit).await?;
+                let otherwise = dependency.map_or(Ending::Stopped, Ending::DependencyStopped);
+                // systemd stops such a unit as soon as no other one needs it
+                let is_unneeded = unit.stop_when_unneeded && otherwise == Ending::Stopped;
+                let stopped = if is_unneeded {
+                    Ending::Finished
+                } else {
+                    otherwise.clone()
+                };
+                match by_itself.unwrap_or(stopped) {
+                    ending if is_seen => RunEnd::Seen(ending),
+                    if_started => RunEnd::Unseen {
+                        if_started,
+                        otherwise,
+                    },
+                }
+            }
         };
         self.remove_reference(name).await;
-        Ok(Some(ending))
+        Ok(Some(end))
     }
 
     /// Returns the unit with which `unit` was stopped: one that it depends on, and that was stopped at

@@ -52,6 +52,15 @@ impl Job {
         job
     }
 
+    /// Sets the time from which on the journal explains the job.
+    #[must_use]
+    pub fn requested_at(self, requested_at: SystemTime) -> Job {
+        Job {
+            requested_at,
+            ..self
+        }
+    }
+
     /// Waits for the end of the job.
     pub async fn result(self) -> JobResult {
         self.result.await.unwrap_or(JobResult::Lost)

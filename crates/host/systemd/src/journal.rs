@@ -17,7 +17,7 @@ use unitfile::UnitName;
 
 use crate::Bus;
 pub(crate) use last_line::last_line;
-pub(crate) use logged_run::{has_only_exited_cleanly, logged_run};
+pub(crate) use logged_run::{has_only_exited_cleanly, logged_run, logged_start};
 
 /// Timeout of journalctl. Without its output the explanation is omitted.
 const JOURNALCTL_TIMEOUT: Duration = Duration::from_secs(4);
@@ -33,19 +33,23 @@ const MAX_LENGTH: usize = 200;
 const ROUTINE_MESSAGES: [&str; 10] = [
     STARTING,
     STARTED,
-    "be02cf6855d2428ba40df7e9d022f03d", // Failed to start
+    START_FAILED,
     "de5b426a63be47a7b6ac3eaac82e2f6f", // Stopping
     STOPPED,
     RESTARTED,
     SUCCEEDED,
     FAILED,
     "ae8f7b866b0347b9af31fe1c80b127c0", // Consumed CPU time
-    "0e4284a0caca4bfc81c0bb6786972673", // Skipped
+    SKIPPED,
 ];
 /// The message that a start job has begun. A service with `Type=simple` has none.
 const STARTING: &str = "7d4958e842da4a758f6c1cdc7b36dcc5";
 /// The message that a start job has succeeded.
 const STARTED: &str = "39f53479d3a045ac8e11786248231fbf";
+/// The message that a start job has failed, with `JOB_RESULT=`.
+const START_FAILED: &str = "be02cf6855d2428ba40df7e9d022f03d";
+/// The message that `ExecCondition=` has skipped a service.
+const SKIPPED: &str = "0e4284a0caca4bfc81c0bb6786972673";
 /// The message that a stop job has ended.
 const STOPPED: &str = "9d1aaa27d60140bd96365438aad20286";
 /// The message that a run has ended without an error.
@@ -87,6 +91,8 @@ struct Entry {
     /// The option whose process has exited, such as `ExecStartPre`. Programs may give it any value.
     #[serde(rename = "COMMAND", default)]
     command: serde_json::Value,
+    #[serde(rename = "JOB_RESULT", default)]
+    job_result: serde_json::Value,
     #[serde(rename = "PODMAN_EVENT", default)]
     podman_event: serde_json::Value,
 }
@@ -154,7 +160,7 @@ async fn read_entries(
         .args(["--quiet", "--no-pager", "--reverse"])
         .args([
             "--output=json",
-            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,PODMAN_EVENT,_SOURCE_REALTIME_TIMESTAMP",
+            "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,JOB_RESULT,PODMAN_EVENT,_SOURCE_REALTIME_TIMESTAMP",
         ])
         .args(["--lines", MAX_ENTRIES]);
     let mut process = command.args(period).start().ok()?;

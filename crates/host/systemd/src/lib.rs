@@ -20,7 +20,9 @@
 //!
 //! **Jobs.** [`Systemd::start`] and [`Systemd::stop`] return as soon as the job is queued, and
 //! replace a conflicting job (mode `replace`, as systemctl does). The returned [`Job`] resolves
-//! when the job ends. If the connection is lost meanwhile, it resolves to [`JobResult::Lost`].
+//! when the job ends. If the connection is lost meanwhile, it resolves to [`JobResult::Lost`],
+//! and [`Systemd::queued_job`] or [`Systemd::logged_start`] tell the rest. systemd orders only the
+//! jobs that it has queued, so a caller with several units first takes a [`Hold`].
 //!
 //! **Changes.** Every change of a unit's status puts the unit into the [`ChangeQueue`]. The queue
 //! holds names, not states, so that a burst of signals costs one look-up. After a lost connection
@@ -39,7 +41,6 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
-use model::Ending;
 use model::run::Run;
 use unitfile::UnitName;
 
@@ -52,6 +53,7 @@ mod ending;
 mod error;
 mod execution;
 mod failed_dependency;
+mod hold;
 mod install;
 mod job;
 mod journal;
@@ -70,8 +72,10 @@ pub use connection::Bus;
 pub use control_groups::{ResourceUsage, groups_of, processes_of};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
+pub use ending::RunEnd;
 pub use error::SystemdError;
 pub use execution::Execution;
+pub use hold::Hold;
 pub use job::{Job, JobResult};
 pub use model::Status;
 pub use own_job::OwnJob;
@@ -96,6 +100,19 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     async fn start_unknown(&self, name: &UnitName) -> Result<Job, SystemdError> {
         self.start(name).await
     }
+
+    /// Keeps the jobs of these units from running until the result is dropped. If that fails, they
+    /// run as they are queued.
+    async fn hold_jobs(&self, _names: &BTreeSet<UnitName>) -> Hold {
+        Hold::default()
+    }
+
+    /// Returns the job that systemd has for a unit at present, whoever has asked for it.
+    async fn queued_job(&self, name: &UnitName) -> Result<Option<Job>, SystemdError>;
+
+    /// Returns how the latest start job of a unit has ended, according to the journal. None if it has
+    /// no such entry from `since` on.
+    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult>;
 
     /// Waits until the start of a unit has succeeded or failed; `job` is its start job.
     ///
@@ -126,13 +143,16 @@ pub trait Systemd: Debug + Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Returns how the latest runs of units ended, or why systemd did not start them. Units that are
-    /// up, have failed, or are about to start are left out.
+    /// Returns how the latest runs of units ended, or why systemd did not start them. Each unit has the
+    /// time from which on a run counts. Units that are up, have failed, or are about to start are
+    /// left out.
     ///
-    /// systemd remembers it for units that were [started](Systemd::start) over the present
+    /// systemd remembers the run of a unit that was [started](Systemd::start) over the present
     /// connection, until this method has returned it.
-    async fn endings(&self, names: &[UnitName])
-    -> Result<BTreeMap<UnitName, Ending>, SystemdError>;
+    async fn endings(
+        &self,
+        units: &BTreeMap<UnitName, SystemTime>,
+    ) -> Result<BTreeMap<UnitName, RunEnd>, SystemdError>;
 
     /// Makes systemd remember how the runs of these units end, as for units that were started over
     /// the present connection.
@@ -210,16 +230,19 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     /// (`NeedDaemonReload`). Loads no unit.
     async fn need_reload(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError>;
 
-    /// Returns the units in `names` that systemd has in memory, with one call. Loads no unit, and
-    /// finds none by an alias.
-    async fn in_memory(&self, names: &[UnitName]) -> Result<BTreeSet<UnitName>, SystemdError>;
+    /// Returns the status of those units in `names` that systemd has in memory, with one call. Loads no
+    /// unit, and finds none by an alias.
+    async fn in_memory(
+        &self,
+        names: &[UnitName],
+    ) -> Result<BTreeMap<UnitName, Status>, SystemdError>;
 
     /// Whether a unit in memory has this name, even as an alias. Loads no unit.
     async fn knows_name(&self, name: &UnitName) -> Result<bool, SystemdError> {
         Ok(self
             .in_memory(std::slice::from_ref(name))
             .await?
-            .contains(name))
+            .contains_key(name))
     }
 
     /// Returns the instances of a template that systemd has in memory. Loads no unit.

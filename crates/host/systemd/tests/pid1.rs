@@ -163,7 +163,7 @@ async fn a_name_with_a_backslash_is_found_in_memory() {
     let names = std::slice::from_ref(&unit.name);
     assert!(systemd.in_memory(names).await.unwrap().is_empty());
     end(systemd.start_unknown(&unit.name).await.unwrap()).await;
-    assert!(systemd.in_memory(names).await.unwrap().iter().eq(names));
+    assert!(systemd.in_memory(names).await.unwrap().keys().eq(names));
     let template = unit.name.template().unwrap();
     assert!(systemd.instances(&template).await.unwrap().keys().eq(names));
 }

@@ -19,6 +19,7 @@ use crate::observation::Observation;
 use crate::observe::observe;
 use crate::phase::Phase;
 use crate::plan::Plan;
+use crate::running_jobs::with_stop_dependencies;
 use crate::state::State;
 use crate::time::Time;
 use crate::unit::Unit;
@@ -180,6 +181,39 @@ impl Machine {
     /// Whether fleetd has started the unit, and does not know that it was stopped since.
     pub fn is_launched(&self, name: &UnitName) -> bool {
         self.is(name, |unit| unit.phase.is_launched())
+    }
+
+    /// Whether fleetd has started the unit, and leaves it alone at present.
+    pub fn should_run(&self, name: &UnitName) -> bool {
+        self.is(name, Unit::should_run)
+    }
+
+    /// Returns the machine's units that systemd starts together with these.
+    pub fn started_with<'a>(
+        &'a self,
+        batch: impl Iterator<Item = &'a Version>,
+    ) -> BTreeSet<UnitName> {
+        let (mut found, mut open) = (BTreeSet::new(), Vec::from_iter(batch));
+        while let Some(version) = open.pop() {
+            for name in &version.spec.starts {
+                let other = self.version(name).filter(|_| found.insert(name.clone()));
+                open.extend(other.map(|other| &**other));
+            }
+        }
+        found
+    }
+
+    /// Returns the machine's units that systemd stops together with these.
+    pub fn stopped_with<'a>(&self, batch: impl Iterator<Item = &'a Version>) -> BTreeSet<UnitName> {
+        let batch = BTreeSet::from_iter(batch.map(|version| &version.spec.names.record));
+        let units = &self.state.units;
+        let dependents = units.iter().filter(|(name, unit)| {
+            unit.launch.stops_with.is_some()
+                && with_stop_dependencies(units, name)
+                    .iter()
+                    .any(|needed| batch.contains(needed))
+        });
+        dependents.map(|(name, _)| name.clone()).collect()
     }
 
     /// Returns the version that a unit has, or most likely has.

@@ -156,15 +156,28 @@ impl Driver {
             self.run(|_| async move { TaskResult::Observed(asker.ask(question, units).await) });
         }
         if !stops.is_empty() {
-            let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-            self.spawn(async move { StartStop { agent, results }.stop_units(stops).await });
+            let related = self
+                .machine
+                .stopped_with(stops.iter().map(|stop| &*stop.version));
+            let jobs = self.start_stop();
+            self.spawn(async move { jobs.stop_units(stops, related).await });
         }
         if !batch.is_empty() {
             self.run(|agent| async move { TaskResult::of_units(batch.apply(&agent).await) });
         }
         if !starts.is_empty() {
-            let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
-            self.spawn(async move { StartStop { agent, results }.start_units(starts).await });
+            let related = self
+                .machine
+                .started_with(starts.iter().map(|version| &**version));
+            let jobs = self.start_stop();
+            self.spawn(async move { jobs.start_units(starts, related).await });
+        }
+    }
+
+    pub(super) fn start_stop(&self) -> StartStop {
+        StartStop {
+            agent: Arc::clone(&self.agent),
+            results: self.result_sender(),
         }
     }
 

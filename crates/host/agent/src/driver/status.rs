@@ -5,9 +5,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use agent_plan::{Observation, Reading, UnitEvent};
+use futures_util::future::join_all;
 use model::Ending;
 use model::address::address_of_service;
-use systemd::{ChangedUnits, Status, SystemdError};
+use systemd::{ChangedUnits, JobResult, RunEnd, Status, SystemdError};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -26,14 +27,32 @@ impl Driver {
     pub(super) async fn read_adopted_units(&mut self) {
         let names = Vec::from_iter(self.machine.versions().map(|(name, _)| name.clone()));
         let status = self.read_status(&names).await;
-        let running = status.iter().filter(|(_, status)| status.is_up());
-        let running: Vec<UnitName> = running.map(|(name, _)| name.clone()).collect();
-        self.agent.systemd.remember(&running).await;
+        let running = self.adopt_runs(&status).await;
+        let starting = status
+            .iter()
+            .filter(|(name, status)| status.starting && self.machine.should_run(name));
+        for version in
+            Vec::from_iter(starting.filter_map(|(name, _)| self.machine.version(name).cloned()))
+        {
+            let jobs = self.start_stop();
+            self.spawn(async move { jobs.adopt_start(&version).await });
+        }
         let timed = status.clone();
         self.observe_status(status, &timed).await;
         self.read_start_results(&running).await;
         self.read_restarts(running).await;
         self.read_dependencies().await;
+    }
+
+    /// Makes systemd remember how the present runs end, which it does only for the connection that has
+    /// asked. Returns the units that are up.
+    async fn adopt_runs(&self, status: &Statuses) -> Vec<UnitName> {
+        let running = status.iter().filter(|(_, status)| status.is_up());
+        let running = Vec::from_iter(running.map(|(name, _)| name.clone()));
+        let mut launched = running.clone();
+        launched.retain(|name| self.machine.should_run(name));
+        self.agent.systemd.remember(&launched).await;
+        running
     }
 
     pub(super) async fn read_changed_units(&mut self, changed: ChangedUnits) {
@@ -47,6 +66,9 @@ impl Driver {
         if !names.is_empty() {
             let names = Vec::from_iter(names);
             let status = self.read_status(&names).await;
+            if changed.all {
+                self.adopt_runs(&status).await;
+            }
             let taken = self.with_taken_ports(&status).await;
             let mut timed = status.clone();
             timed.retain(|name, status| {
@@ -94,7 +116,7 @@ impl Driver {
             .iter()
             .filter(|(name, status)| self.machine.needs_ending(name, status));
         let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
-        let mut endings = optional(ended.is_empty(), systemd.endings(&ended)).await;
+        let mut endings = self.read_endings(&ended).await;
         endings.extend(ended.iter().filter_map(|name| stopped.remove_entry(name)));
         for (name, status) in status {
             let ending = endings.remove(&name);
@@ -114,6 +136,32 @@ impl Driver {
             };
             self.observe(Observation::Unit(name, UnitEvent::Read(reading)));
         }
+    }
+
+    /// A run counts only if systemd remembers it, or if the journal has it.
+    async fn read_endings(&self, names: &[UnitName]) -> BTreeMap<UnitName, Ending> {
+        let (systemd, files) = (self.agent.systemd(), &self.agent.files);
+        let since = &BTreeMap::from_iter(
+            names
+                .iter()
+                .map(|name| (name.clone(), files.marked_at(name))),
+        );
+        let ends = optional(names.is_empty(), systemd.endings(since)).await;
+        let endings = ends.into_iter().map(|(name, end)| async move {
+            let ending = match end {
+                RunEnd::Seen(ending) => ending,
+                RunEnd::Unseen {
+                    if_started,
+                    otherwise,
+                } => match systemd.logged_start(&name, since[&name]).await {
+                    Some(JobResult::Done) => if_started,
+                    Some(JobResult::Skipped) => Ending::Skipped("a condition".to_owned()),
+                    _ => otherwise,
+                },
+            };
+            (name, ending)
+        });
+        BTreeMap::from_iter(join_all(endings).await)
     }
 
     /// Resets the services that have failed only because fleetd has stopped a dependency. Updates their

@@ -39,10 +39,14 @@ impl Fence {
         self.guard.is_paused(&unit) || self.guard.is_confirmed(&unit, self.systemd.uptime())
     }
 
-    /// Waits until a unit has continued or was killed. A stop during its pause could not be clean.
+    /// Whether the processes of a unit must stand still.
+    pub(crate) fn is_paused(&self, name: &UnitName) -> bool {
+        self.guard.is_paused(&Resource::Unit(name.clone()))
+    }
+
+    /// Waits until a unit has continued or was killed.
     pub(crate) async fn await_end_of_pause(&self, name: &UnitName) {
-        let unit = Resource::Unit(name.clone());
-        while self.guard.is_paused(&unit) {
+        while self.is_paused(name) {
             sleep(SHORT_INTERVAL).await;
         }
     }

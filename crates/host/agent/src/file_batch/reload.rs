@@ -1,32 +1,39 @@
 //! Decides whether changed unit files need a daemon-reload, which is expensive.
 //!
 //! Tried with systemd 252: systemd finds a new file at the first start of its unit, and a changed
-//! file at the next start if the unit is no longer in memory. A unit in memory reports
-//! `NeedDaemonReload`. systemd does not notice a new link in the `.wants` directory of a unit in
-//! memory, nor its first drop-in, and reports nothing.
+//! file at the next start if the unit is no longer in memory. For a unit in memory,
+//! `NeedDaemonReload` misses the first file of a slice, the first drop-in, a new link in its `.wants`
+//! directory, and any change after the clock was set back.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::Ordering::Relaxed;
 
 use model::UnitSpec;
-use systemd::{Systemd, SystemdError};
+use systemd::{Status, Systemd, SystemdError};
 use unitfile::UnitName;
 
 use crate::counters::Counters;
 use crate::templates::resolve_templates;
 use crate::unit_files::UnitFiles;
 
+/// The units of a batch that systemd may know in an earlier form.
+pub(super) struct Changes<'a> {
+    /// Their files were written. The list is sorted.
+    pub(super) written: Vec<UnitName>,
+    /// Their files were written or removed, or an earlier batch may have changed them.
+    pub(super) all: &'a [UnitName],
+    pub(super) new_links: &'a [PathBuf],
+}
+
 /// Reloads systemd if `must_reload` is true or the changes need it. Returns whether it did.
 pub(super) async fn reload_if_needed(
     systemd: &dyn Systemd,
     counters: &Counters,
-    changed: &[UnitName],
-    new_links: &[PathBuf],
+    changes: Changes<'_>,
     must_reload: bool,
 ) -> Result<bool, SystemdError> {
-    let loaded = resolve_templates(systemd, changed.to_vec()).await?;
-    if !must_reload && !needs_reload(systemd, &loaded, new_links).await? {
+    if !must_reload && !needs_reload(systemd, changes).await? {
         return Ok(false);
     }
     tracing::info!("reloading systemd");
@@ -58,33 +65,23 @@ pub(super) async fn may_miss_drop_ins(
     false
 }
 
-async fn needs_reload(
-    systemd: &dyn Systemd,
-    changed: &[UnitName],
-    new_links: &[PathBuf],
-) -> Result<bool, SystemdError> {
+async fn needs_reload(systemd: &dyn Systemd, changes: Changes<'_>) -> Result<bool, SystemdError> {
+    let changed = resolve_templates(systemd, changes.all.to_vec()).await?;
     if changed.is_empty() {
         return Ok(false);
     }
     // usually no changed unit is in memory, and no further call is needed
-    let in_memory = Vec::from_iter(systemd.in_memory(changed).await?);
-    Ok(!systemd.need_reload(&in_memory).await?.is_empty()
-        || runs_without_file(systemd, &in_memory).await?
-        || has_unnoticed_links(systemd, new_links).await?)
-}
-
-/// Whether a unit is active that systemd has loaded while its file was missing. systemd does not
-/// look for the file again.
-async fn runs_without_file(
-    systemd: &dyn Systemd,
-    in_memory: &[UnitName],
-) -> Result<bool, SystemdError> {
-    if in_memory.is_empty() {
-        return Ok(false);
-    }
-    let status = systemd.status(in_memory).await?;
-    let mut status = status.values();
-    Ok(status.any(|status| status.is_up() && status.load != "loaded"))
+    let in_memory = systemd.in_memory(&changed).await?;
+    let has_earlier_text = |(name, status): (&UnitName, &Status)| {
+        let is_written = |name: &UnitName| changes.written.binary_search(name).is_ok();
+        // systemd looks again for the missing file of a unit that is down
+        let has_missed_file = status.load != "loaded" && status.is_up();
+        has_missed_file || (status.load != "not-found" && is_written(name))
+    };
+    let names = Vec::from_iter(in_memory.keys().cloned());
+    Ok(in_memory.iter().any(has_earlier_text)
+        || !systemd.need_reload(&names).await?.is_empty()
+        || has_unnoticed_links(systemd, changes.new_links).await?)
 }
 
 /// Whether a new link belongs to a unit in memory, which systemd does not notice.

@@ -7,6 +7,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use agent_plan::Phase;
 use model::Ending;
@@ -22,6 +23,26 @@ impl UnitFiles {
     /// Marks a unit as started.
     pub(crate) fn mark_launched(&self, name: &UnitName) -> Result<(), FileError> {
         self.write_launch_mark(name, "")
+    }
+
+    /// Marks a unit whose start was requested at this time. A short job may have ended since.
+    pub(crate) fn mark_launched_at(
+        &self,
+        name: &UnitName,
+        time: SystemTime,
+    ) -> Result<(), FileError> {
+        let path = self.launch_mark(name);
+        let marked = fs::File::create(&path).and_then(|mark| mark.set_modified(time));
+        marked.or_file_error("write", &path)
+    }
+
+    /// Returns the time of a unit's mark. Runs that have ended before it say nothing about the unit.
+    pub(crate) fn marked_at(&self, name: &UnitName) -> SystemTime {
+        let mark = fs::metadata(self.launch_mark(name));
+        let time = mark.and_then(|mark| mark.modified()).ok();
+        // a time in the future shows that the clock was set back
+        time.filter(|time| *time <= SystemTime::now())
+            .unwrap_or(UNIX_EPOCH)
     }
 
     /// Notes that fleetd is about to stop the unit. Does nothing if fleetd has not started it.

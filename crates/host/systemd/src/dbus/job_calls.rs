@@ -3,10 +3,11 @@
 use std::time::SystemTime;
 
 use model::ActiveState;
+use serde::Serialize;
 use unitfile::UnitName;
-use zbus::OwnedObjectPath;
+use zbus::{OwnedObjectPath, Type};
 
-use super::{DbusSystemd, REPLACE};
+use super::{DbusSystemd, REPLACE, UnitRow};
 use crate::connection::{BusConnection, MANAGER, MANAGER_PATH};
 use crate::job::OpenCall;
 use crate::{Job, JobResult, Status, Systemd, SystemdError};
@@ -77,17 +78,41 @@ impl DbusSystemd {
         method: &'static str,
         name: &UnitName,
     ) -> Result<Job, SystemdError> {
+        self.call_for_job(method, &(name.as_str(), REPLACE)).await
+    }
+
+    /// Returns the job that a unit has.
+    pub(super) async fn find_job(&self, name: &UnitName) -> Result<Option<Job>, SystemdError> {
+        let find = || async {
+            let call = JobCall::open(&self.connection);
+            let rows: Vec<UnitRow> = self
+                .call_once(
+                    MANAGER_PATH,
+                    MANAGER,
+                    "ListUnitsByNames",
+                    &vec![name.as_str()],
+                )
+                .await?;
+            let row = rows.iter().find(|row| !row.job_type.is_empty());
+            Ok(row.map(|row| call.succeeded(&row.job_path)))
+        };
+        self.connection.repeat_after_loss(find).await
+    }
+
+    /// Calls a method of the manager whose reply is a job.
+    pub(crate) async fn call_for_job(
+        &self,
+        method: &'static str,
+        arguments: &(impl Serialize + Type + Sync),
+    ) -> Result<Job, SystemdError> {
         // the semaphore is never closed
         let _permit = self.job_calls.acquire().await.ok();
         let call = JobCall::open(&self.connection);
-        let arguments = (name.as_str(), REPLACE);
         let requested_at = SystemTime::now();
         let path: OwnedObjectPath = self
-            .call_once(MANAGER_PATH, MANAGER, method, &arguments)
+            .call_once(MANAGER_PATH, MANAGER, method, arguments)
             .await?;
-        let mut job = call.succeeded(&path);
-        job.requested_at = requested_at;
-        Ok(job)
+        Ok(call.succeeded(&path).requested_at(requested_at))
     }
 }
 

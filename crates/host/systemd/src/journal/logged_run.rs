@@ -6,8 +6,11 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use model::run::{Run, RunResult};
 use unitfile::UnitName;
 
-use super::{Entry, FAILED, JOURNALCTL_TIMEOUT, PROCESS_EXITED, SUCCEEDED, read_entries};
-use crate::Bus;
+use super::{
+    Entry, FAILED, JOURNALCTL_TIMEOUT, PROCESS_EXITED, SKIPPED, START_FAILED, STARTED, SUCCEEDED,
+    read_entries,
+};
+use crate::{Bus, JobResult};
 
 /// Implements [`Systemd::logged_run`](crate::Systemd::logged_run).
 pub(crate) async fn logged_run(bus: Bus, name: &UnitName, period: Range<u64>) -> Option<Run> {
@@ -35,6 +38,38 @@ pub(crate) async fn has_only_exited_cleanly(
             .is_ok_and(|it: u128| it > started.as_micros())
     });
     !ends.is_empty() && ends.iter().all(|entry| entry.id == SUCCEEDED)
+}
+
+/// Implements [`Systemd::logged_start`](crate::Systemd::logged_start).
+pub(crate) async fn logged_start(
+    bus: Bus,
+    name: &UnitName,
+    since: SystemTime,
+) -> Option<JobResult> {
+    let since = since.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let mut arguments = vec![format!("--since=@{}", since.as_secs())];
+    arguments.extend([STARTED, START_FAILED, SKIPPED].map(|id| format!("MESSAGE_ID={id}")));
+    let mut entries = read_entries(bus, name, &arguments, JOURNALCTL_TIMEOUT).await?;
+    entries.retain(|entry| {
+        let sent_at = entry.sent_at.parse::<u128>();
+        sent_at.is_ok_and(|time| time >= since.as_micros())
+    });
+    start_result(&entries)
+}
+
+/// `entries` are sorted from new to old. The job of a skipped unit has the result `done`, and only its
+/// message differs.
+fn start_result(entries: &[Entry]) -> Option<JobResult> {
+    let (latest, earlier) = entries.split_first()?;
+    let text = latest.text();
+    let is_skipped = text.ends_with(" being skipped.")
+        || text.contains(" was skipped because ")
+        || text.contains(" skipped, unmet condition")
+        || (latest.id == STARTED && earlier.first().is_some_and(|entry| entry.id == SKIPPED));
+    if is_skipped || latest.id == SKIPPED {
+        return Some(JobResult::Skipped);
+    }
+    latest.job_result.as_str().map(JobResult::parse)
 }
 
 /// `entries` are sorted from new to old.

@@ -472,8 +472,11 @@ impl<S: Systemd> Fixture<S> {
     }
 
     async fn ending(&self, unit: &UnitName) -> Option<Ending> {
-        let endings = self.systemd.endings(std::slice::from_ref(unit)).await;
-        endings.unwrap().remove(unit)
+        let units = [(unit.clone(), std::time::UNIX_EPOCH)].into();
+        match self.systemd.endings(&units).await.unwrap().remove(unit)? {
+            systemd::RunEnd::Seen(ending) => Some(ending),
+            unseen => panic!("{unit}: {unseen:?}"),
+        }
     }
 
     /// Stops a unit as an administrator of the machine does.

@@ -107,14 +107,18 @@ pub(super) fn keep_withdrawn(draft: &mut Draft<'_>) {
 }
 
 /// Returns the units that leave the machine and that a unit may use to serve a request: those that it
-/// starts, and those that `MachineOf=` keeps with it.
+/// starts or is ordered after, and those that `MachineOf=` keeps with it.
 fn leaving_companions<'a>(units: &'a Units, spec: &UnitSpec) -> Vec<&'a UnitName> {
     let follows = |follower: &UnitSpec, leader: &UnitSpec| {
         let mut peers = follower.requirements.peers.iter();
         peers.any(|peer| glob::matches(&peer.pattern(), leader.names.record.as_str()))
     };
     let is_companion = |other: &UnitSpec| {
-        spec.starts.contains(&other.names.systemd) || follows(spec, other) || follows(other, spec)
+        let name = &other.names.systemd;
+        spec.starts.contains(name)
+            || spec.after.contains(name)
+            || follows(spec, other)
+            || follows(other, spec)
     };
     let leaving = units
         .iter()

@@ -2,10 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::UNIX_EPOCH;
 
 use futures_util::future::{BoxFuture, FutureExt, MaybeDone, maybe_done};
 use model::Ending;
-use systemd::{Job, JobResult, Systemd, SystemdError};
+use systemd::{Job, JobResult, RunEnd, Systemd, SystemdError};
 use unitfile::{UnitName, UnitType};
 
 use super::generate::{Operation, Sequence, set_file};
@@ -70,8 +71,15 @@ impl<'a, S: Systemd> Client<'a, S> {
     }
 
     async fn ending(&self, unit: &UnitName) -> String {
-        let endings = self.systemd.endings(std::slice::from_ref(unit)).await;
-        match endings.unwrap().remove(unit) {
+        let units = BTreeMap::from([(unit.clone(), UNIX_EPOCH)]);
+        let end = self.systemd.endings(&units).await.unwrap().remove(unit);
+        let ending = end.map(|end| match end {
+            RunEnd::Seen(ending)
+            | RunEnd::Unseen {
+                otherwise: ending, ..
+            } => ending,
+        });
+        match ending {
             // the time between two operations tells them apart
             Some(Ending::DependencyStopped(_) | Ending::Stopped) => "stopped".to_owned(),
             ending => format!("{ending:?}"),
@@ -83,7 +91,7 @@ impl<'a, S: Systemd> Client<'a, S> {
         let (systemd, units) = (&self.systemd, self.sequence.units());
         let status = systemd.status(&units).await.unwrap();
         let in_memory = systemd.in_memory(&units).await.unwrap();
-        let mut services = Vec::from_iter(in_memory.iter().cloned());
+        let mut services = Vec::from_iter(in_memory.keys().cloned());
         services.retain(|unit| unit.unit_type() == UnitType::Service);
         let outdated = systemd.need_reload(&services).await.unwrap();
         let restarts = systemd.restarts(&services).await.unwrap();
@@ -102,7 +110,7 @@ impl<'a, S: Systemd> Client<'a, S> {
                 Some(format!("{unit} {} {} {sub}", status.load, status.active)),
                 status.starting.then(|| "starting".to_owned()),
                 queued.get(unit).map(|job| format!("job={job}")),
-                in_memory.contains(unit).then(|| "in-memory".to_owned()),
+                in_memory.contains_key(unit).then(|| "in-memory".to_owned()),
                 outdated.contains(unit).then(|| "needs-reload".to_owned()),
                 restarts.get(unit).map(|count| format!("restarts={count}")),
                 runs.get(unit).map(|run| format!("run={:?}", run.result)),

@@ -201,7 +201,11 @@ fn a_missing_leader_is_reported_through_a_proxy_after_its_pause() -> Result<()> 
             &cluster.try_fleetctl("cluster alarms enable --format ntfy https://hook.invalid/a")?,
             "through the proxy",
         )?;
-        receives(cluster, "hook.invalid:443").map(drop)
+        receives(cluster, "hook.invalid:443")?;
+        // a proxy that is meant for other services does not keep alarms away
+        use_proxy(machine, "http://127.0.0.1:14998")?;
+        cluster.fleetctl("cluster alarms enable --format ntfy http://10.99.0.1:8000/direct")?;
+        receives(cluster, "/direct").map(drop)
     })
 }
 

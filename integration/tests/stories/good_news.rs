@@ -1,23 +1,28 @@
-//! Breaks things at random, reads the status, and tests each piece of good news in it.
+//! Breaks things at random, reads the status, and tests each piece of good news in it, and each "would
+//! stay down".
 //!
-//! Three machines run a site and a replicated database on an etcd with authentication. Each of the two
-//! programs is installed on two of the machines. `STATUS_SEED=N` plays other rounds.
+//! Three machines run two applications on an etcd with authentication: a site, and a replicated database
+//! with a worker and a job that use its directory. Each program is installed on two of the machines.
+//! `STATUS_SEED=N` plays other rounds.
 
 mod claims;
 mod faults;
 
 use anyhow::{Context, Result};
-use integration::{Backing, Cluster, Etcd};
+use integration::{Backing, Cluster, Etcd, wait_for};
 use testkit::Rng;
 
-use self::claims::Claims;
+use self::claims::{Claims, Outlook};
 use self::faults::Fault;
 use crate::etcd_rights;
+use crate::eventually::TIMEOUT;
 use crate::support::{run_story, shell};
 
-/// A service with a program `/srv/NAME` and a user of the same name.
+/// A service with a program `/srv/NAME`.
 struct Service {
     name: &'static str,
+    /// The name of its set and of its user.
+    application: &'static str,
     installed_on: [&'static str; 2],
     script: &'static str,
     options: &'static str,
@@ -25,6 +30,7 @@ struct Service {
 
 const SITE: Service = Service {
     name: "site",
+    application: "site",
     installed_on: ["m1", "m2"],
     script: "echo hello >/run/site/index.html; exec busybox httpd -f -p 8080 -h /run/site",
     options: "RuntimeDirectory=site\n[X-Fleet]\nPort=http:8080\nDomain=http://site.test",
@@ -32,19 +38,36 @@ const SITE: Service = Service {
 
 const DATABASE: Service = Service {
     name: "db",
+    application: "db",
     installed_on: ["m2", "m3"],
     script: "exec sleep infinity",
     options: "StateDirectory=db\nTimeoutStopSec=2\n[X-Fleet]\nVolumeMode=replicate\nVolumeSize=256M",
 };
+
+/// It uses the database's directory, and does not repeat `VolumeMode=`.
+const WORKER: Service = Service {
+    name: "worker",
+    application: "db",
+    installed_on: ["m2", "m3"],
+    script: "exec sleep infinity",
+    options: "StateDirectory=db\n[X-Fleet]\nMachineOf=db.service",
+};
+
+const JOB: &str = "[Service]\nType=oneshot\nWorkingDirectory=/var/lib/db\nExecStart=/bin/ls rows\n\
+                   [X-Fleet]\nMachineOf=db.service\n";
+
+/// The services that share a machine.
+const APPLICATIONS: [&[&Service]; 2] = [&[&SITE], &[&DATABASE, &WORKER]];
 
 impl Service {
     fn unit(&self) -> String {
         format!("{}.service", self.name)
     }
 
-    fn deploy(&self, cluster: &Cluster) -> Result<()> {
+    fn install(&self, cluster: &Cluster) -> Result<()> {
         let Service {
             name,
+            application,
             script,
             options,
             ..
@@ -56,14 +79,15 @@ impl Service {
             shell(
                 cluster,
                 machine,
-                &format!("chmod +x /srv/{name}; useradd --system {name}"),
+                &format!(
+                    "chmod +x /srv/{name}; id {application} || useradd --system {application}"
+                ),
             )?;
         }
         let text = format!(
-            "[Service]\nType=exec\nExecStart=/srv/{name}\nUser={name}\n{options}\nUpdateSettleSec=1\n"
+            "[Service]\nType=exec\nExecStart=/srv/{name}\nUser={application}\n{options}\nUpdateSettleSec=1\n"
         );
-        cluster.write_unit(&format!("{name}/{name}.service"), &text)?;
-        cluster.fleetctl(&format!("apply {name}")).map(drop)
+        cluster.write_unit(&format!("{application}/{name}.service"), &text)
     }
 }
 
@@ -78,32 +102,62 @@ fn set_up(cluster: &Cluster) -> Result<Etcd> {
     cluster.fleetctl("cluster front enable --authority https://127.0.0.1:14999/dir")?;
     shell(cluster, "m1", "mkdir /mnt/shared/backups")?;
     cluster.fleetctl("volume target /mnt/shared/backups --save-key key")?;
-    SITE.deploy(cluster)?;
-    DATABASE.deploy(cluster)?;
+    for service in APPLICATIONS.concat() {
+        service.install(cluster)?;
+    }
+    cluster.write_unit("db/report.service", JOB)?;
+    cluster.write_unit("db/report.timer", "[Timer]\nOnCalendar=yearly\n")?;
+    cluster.fleetctl("apply site")?;
+    cluster.fleetctl("--strict apply db")?;
     cluster.fleetctl("exec db sh -c 'echo first >/var/lib/db/rows'")?;
     cluster.fleetctl("volume backup db")?;
     Ok(etcd)
 }
 
-fn play_round(cluster: &Cluster, etcd: &Etcd, faults: &[Fault], victim: &Service) -> Result<()> {
-    let machine = cluster.machine(&cluster.wait_active(&victim.unit())?)?;
+fn play_round(
+    cluster: &Cluster,
+    etcd: &Etcd,
+    faults: &[Fault],
+    victims: &[&Service],
+) -> Result<()> {
+    let machine = cluster.machine(&cluster.wait_active(&victims[0].unit())?)?;
     for fault in faults {
         fault.cause(cluster, etcd)?;
     }
     let claims = Claims::read(cluster)?;
-    println!("{faults:?}, machine of {}: {claims:?}", victim.name);
+    let outlooks = Vec::from_iter(
+        victims
+            .iter()
+            .filter_map(|service| Some((*service, claims.outlook(service)?))),
+    );
+    let told = Vec::from_iter(
+        outlooks
+            .iter()
+            .map(|(service, outlook)| (service.name, outlook)),
+    );
+    println!("{faults:?}, {told:?}: {claims:?}");
     claims
         .test(cluster)
         .with_context(|| format!("{claims:?}"))?;
-    if claims.survives(victim) {
+    if !outlooks.is_empty() {
         machine.kill()?;
-        claims
-            .test_failover(cluster, victim, machine)
-            .with_context(|| format!("{claims:?}"))?;
+        for (service, outlook) in &outlooks {
+            let tested = match outlook {
+                Outlook::Survives => claims.test_failover(cluster, service, machine),
+                Outlook::StaysDown => claims::test_outage(cluster, service, machine),
+            };
+            tested.with_context(|| format!("{} {outlook:?}: {claims:?}", service.name))?;
+        }
         machine.boot()?;
     }
     for fault in faults {
         fault.repair(cluster, etcd)?;
+    }
+    for service in victims {
+        // systemd does not try a failed service again by itself
+        wait_for("a start", TIMEOUT, || {
+            cluster.fleetctl(&format!("start {}", service.unit()))
+        })?;
     }
     claims::wait_until_healthy(cluster)
 }
@@ -114,7 +168,7 @@ fn play(cluster: &Cluster, seed: u64, rounds: usize) -> Result<()> {
     claims::wait_until_healthy(cluster)?;
     for round in 1..=rounds {
         let faults = Fault::one_or_two(&mut rng);
-        play_round(cluster, &etcd, &faults, rng.pick(&[&SITE, &DATABASE]))
+        play_round(cluster, &etcd, &faults, rng.pick(&APPLICATIONS))
             .with_context(|| format!("round {round} of seed {seed}: {faults:?}"))?;
     }
     Ok(())

@@ -79,7 +79,7 @@ pub(crate) async fn announce(client: &Client, set: &str, has_domains: bool) {
             output::print(&format!("Serving {url}"));
         }
     }
-    output::eprint(&(problem_lines(&front) + &problems::lines(&problems)));
+    output::eprint(&(problem_lines(&front) + &problems::remarks(&problems)));
 }
 
 /// Describes the domains of a unit.

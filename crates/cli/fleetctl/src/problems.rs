@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use api_types::v2::{Problem, ProblemKind, Recheck, Severity};
-use api_types::warning::WarningKind;
+use api_types::warning::{Warning, WarningKind};
 use client::Client;
 use terminal::{format, output, warnings};
 use tokio::time::{Instant, sleep_until};
@@ -61,7 +61,7 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
 pub(crate) async fn warn_of_endpoints(client: &Client, is_listed: impl Fn(&String) -> bool) {
     let mut problems = find(client, &[], None, None).await;
     problems.retain(|problem| problem.units.iter().any(&is_listed));
-    print_endpoint_faults(problems);
+    output::eprint(&lines(&endpoint_faults(problems)));
 }
 
 /// Warns of the fronts that visitors do not reach, and of the listed units that the front does not reach.
@@ -77,12 +77,13 @@ pub(crate) async fn warn_of_sites(client: &Client, is_listed: impl Fn(&String) -
 
 /// After a move: warns of the units that do not answer on their machines. No names mean all units.
 pub(crate) async fn check_endpoints(client: &Client, units: &[String]) {
-    print_endpoint_faults(find(client, units, None, Some(Recheck::All)).await);
+    let problems = find(client, units, None, Some(Recheck::All)).await;
+    output::eprint(&remarks(&endpoint_faults(problems)));
 }
 
-fn print_endpoint_faults(mut problems: Vec<Problem>) {
+fn endpoint_faults(mut problems: Vec<Problem>) -> Vec<Problem> {
     problems.retain(|problem| problem.is_fault() && problem.kind == ProblemKind::Endpoint);
-    output::eprint(&lines(&problems));
+    problems
 }
 
 /// After a change to the machines or their network: tries the paths between them, and warns of each fault.
@@ -122,22 +123,31 @@ pub(crate) async fn check_machines(client: &Client) -> bool {
     messages.is_empty()
 }
 
-/// A warning for each fault and each risk, and a note for the first of the other problems.
+/// A warning for each fault and each risk, and a note for the first of the other problems. `--strict`
+/// counts the faults.
 pub(crate) fn lines(problems: &[Problem]) -> String {
-    let (faults, notes): (Vec<_>, Vec<_>) = problems.iter().partition(|problem| problem.is_fault());
-    let mut text = String::from_iter(
-        faults
+    lines_with(problems, warnings::line)
+}
+
+/// The same after a change that has succeeded. What the checks find then does not fail the command.
+pub(crate) fn remarks(problems: &[Problem]) -> String {
+    lines_with(problems, warnings::remark)
+}
+
+fn lines_with(problems: &[Problem], fault_line: fn(&Warning) -> String) -> String {
+    let warning = |problem: &Problem| WarningKind::ClusterProblem.says(&problem.message);
+    let with = |severity| {
+        problems
             .iter()
-            .map(|fault| warnings::line(&WarningKind::ClusterProblem.says(&fault.message))),
-    );
-    // not subject to --strict, under which such units have always been accepted
-    let (risks, notes): (Vec<_>, Vec<_>) = notes
-        .into_iter()
-        .partition(|problem| problem.severity == Severity::Risk);
-    text.extend(
-        risks
+            .filter(move |problem| problem.severity == severity)
+    };
+    let mut text =
+        String::from_iter(with(Severity::Fault).map(|fault| fault_line(&warning(fault))));
+    text.extend(with(Severity::Risk).map(|risk| warnings::remark(&warning(risk))));
+    let notes = Vec::from_iter(
+        problems
             .iter()
-            .map(|risk| WarningKind::ClusterProblem.says(&risk.message).line + "\n"),
+            .filter(|problem| problem.severity > Severity::Risk),
     );
     text.extend(
         notes

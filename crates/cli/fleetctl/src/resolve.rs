@@ -15,7 +15,7 @@ use local_units::credentials::CredentialVersions;
 use local_units::files::LocalTrees;
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use local_units::quadlets::LocalQuadlets;
-use local_units::variables::check_replacement;
+use local_units::variables::keep_values;
 use model::requirements::instance_file;
 use model::{DesiredState, requirements};
 use terminal::{output, warnings};
@@ -245,6 +245,7 @@ impl<'a> Resolver<'a> {
                 argument.text
             );
         };
+        let file = keep_values(self.client, name, file).await?;
         if !self.differs(name, status, &file).await {
             output::print(&format!(
                 "Found same Unit({name}) in Registry, nothing to do"
@@ -259,7 +260,6 @@ impl<'a> Resolver<'a> {
             )));
             return Ok(FileAction::CannotReplace);
         }
-        check_replacement(self.client, name, &file).await?;
         Ok(FileAction::Submit(file))
     }
 

@@ -12,7 +12,8 @@ use client::Client;
 use model::deployment::VariableNames;
 use terminal::warnings;
 use unit_directory::{
-    FileKind, Placeholder, SourceFile, Unset, Variables, environment_warnings, placeholders,
+    FileKind, Placeholder, SourceFile, Unset, Variables, environment_warnings, fill_from_stored,
+    placeholders,
 };
 use unitfile::{UnitFile, UnitName};
 
@@ -153,34 +154,46 @@ pub async fn remembered_variables(
     }))
 }
 
-/// Warns before a unit is replaced with a file whose placeholders `apply` has filled.
-pub async fn check_replacement(
+/// Gives the new file of a unit the values that `apply` has filled in. Warns of a value that is not found.
+pub async fn keep_values(
     client: &Client,
     unit: &UnitName,
-    file: &UnitFile,
-) -> anyhow::Result<()> {
-    let found = own_placeholders(&SourceFile {
-        content: file.to_string().into_bytes(),
-        kind: FileKind::Unit(unit.clone()),
-        path: PathBuf::new(),
-        link_target: None,
-        parts: Vec::new(),
-    });
-    if found.is_empty() {
-        return Ok(());
+    file: UnitFile,
+) -> anyhow::Result<UnitFile> {
+    let placeholders_of = |file: &UnitFile| {
+        own_placeholders(&SourceFile {
+            content: file.to_string().into_bytes(),
+            kind: FileKind::Unit(unit.clone()),
+            path: PathBuf::new(),
+            link_target: None,
+            parts: Vec::new(),
+        })
+    };
+    if placeholders_of(&file).is_empty() {
+        return Ok(file);
     }
     // a server without this list has no sets either
     let units = client.unit_summaries().await.unwrap_or_default();
     let Some(own) = units.iter().find(|it| it.name == unit.as_str()) else {
-        return Ok(());
+        return Ok(file);
     };
     let known = remembered_variables(client, |set| set == own.set).await?;
-    if let Some(Placeholder { name, .. }) = found.iter().find(|it| known.contains(&it.name)) {
+    let stored = client.unit(unit.as_str()).await?;
+    let stored = stored
+        .and_then(|unit| client::unit_file(&unit).ok())
+        .unwrap_or_default();
+    let file = fill_from_stored(&file, &stored, |name| known.contains(name));
+    if let Some(Placeholder { name, .. }) = placeholders_of(&file)
+        .iter()
+        .find(|it| known.contains(&it.name))
+    {
         warnings::warn(&WarningKind::LiteralPlaceholder.says(format!(
-"{unit}: {{{{{name}}}}} is taken literally, but had a value in the last apply of set {}; \
-             use \"fleetctl apply --var {name}=VALUE\"", own.set)));
+            "{unit}: {{{{{name}}}}} is taken literally, but had a value in the last apply of set {}; \
+             use \"fleetctl apply --var {name}=VALUE\"",
+            own.set
+        )));
     }
-    Ok(())
+    Ok(file)
 }
 
 /// The placeholders of a file, without the words of Go's templates.

@@ -50,7 +50,14 @@ pub fn line(warning: &Warning) -> String {
     if policy().refuses(warning) {
         refusing().extend(warning.kind);
         format!("{warning}\n")
-    } else if policy().allows(warning) {
+    } else {
+        remark(warning)
+    }
+}
+
+/// Returns the line of a warning that `--strict` does not count. Empty if the warning is allowed.
+pub fn remark(warning: &Warning) -> String {
+    if policy().allows(warning) {
         String::new()
     } else {
         format!("{}\n", warning.line)

@@ -18,7 +18,7 @@
 //! | follow and publish the copies of files | [`Registry::watch_copies`], [`Membership::publish_copies`] |
 //! | follow and write the records of volumes | [`Registry::watch_volumes`], [`Membership::put_volume`] |
 //! | note and publish what this machine has checked | [`Registry::own_conditions`], [`Membership::publish_conditions`] |
-//! | follow and write the table of the front | [`Registry::watch_front_table`], [`Registry::front_table_writer`] |
+//! | follow and write the tables of the front and of the names | [`Registry::watch_table`], [`Registry::table_writer`] |
 //! | read events | [`Registry::list_events`], [`Registry::watch_events`] |
 //!
 //! Every write compares what entitles its writer: the revision of the unit that the API has read,
@@ -41,7 +41,6 @@ mod epoch;
 mod error;
 mod events;
 mod fencing;
-mod front_table;
 mod holders;
 mod identity;
 mod inherited_lease;
@@ -58,6 +57,7 @@ mod runs;
 mod schedule;
 mod snapshot;
 mod store_condition;
+mod tables;
 mod transfer;
 mod unit_states;
 mod units;
@@ -81,7 +81,6 @@ pub use etcd_access::{
 };
 pub use events::{EventBatch, EventList, EventRecord, EventTrimmer, EventWatch, MAX_EVENT_RECORDS};
 pub use fencing::{FenceLock, LossWatch};
-pub use front_table::{TableWatch, TableWriter};
 pub use holders::HolderWatch;
 pub use identity::{
     AccessList, AccessListWatch, AuthorityRecord, CaReplacementRecord, CredentialRecord,
@@ -97,6 +96,7 @@ pub use rollouts::StoredRollout;
 pub use runs::RunLogs;
 pub use schedule::ScheduleWatch;
 pub use snapshot::{RecordKind, UnitSnapshot};
+pub use tables::{TableWatch, TableWriter};
 pub use units::{Precondition, UnitEvents, UnitWrite, WriteOutcome};
 pub use unresponsive::LeaseMonitor;
 pub use volumes::VolumeWatch;

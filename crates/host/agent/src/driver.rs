@@ -28,6 +28,7 @@ use crate::agent::{Agent, AgentError};
 use crate::clock::Clock;
 use crate::health::Checks;
 use crate::task_result::TaskResult;
+use crate::turn::Turns;
 use claims::ClaimTask;
 use fetches::Fetch;
 use tasks::Tasks;
@@ -42,6 +43,9 @@ pub(crate) struct Driver {
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
     pub(crate) clock: Clock,
     tasks: Tasks,
+    /// systemd must get the jobs of one plan before those of the next, which may have to wait for them.
+    starts: Turns,
+    stops: Turns,
     fetches: BTreeMap<UnitName, Fetch>,
     claim_tasks: BTreeMap<UnitName, ClaimTask>,
     checks: Checks,
@@ -74,6 +78,8 @@ impl Driver {
             known_files: BTreeMap::new(),
             clock: Clock::new(),
             tasks: Tasks::new(),
+            starts: Turns::default(),
+            stops: Turns::default(),
             fetches: BTreeMap::new(),
             claim_tasks: BTreeMap::new(),
             checks: Checks::default(),

@@ -61,6 +61,7 @@ mod sites;
 mod start_stop;
 mod task_result;
 mod templates;
+mod turn;
 mod unit_context;
 mod unit_files;
 mod volumes;

@@ -17,6 +17,7 @@ use unitfile::UnitName;
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
 use crate::task_result::TaskResult;
+use crate::turn::Turn;
 
 /// Pause after systemd did not answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
@@ -36,7 +37,12 @@ pub(crate) struct StartStop {
 
 impl StartStop {
     /// Stops units in the order of a shutdown. `related` are the units that systemd stops with them.
-    pub(crate) async fn stop_units(&self, stops: Vec<Stop>, related: BTreeSet<UnitName>) {
+    pub(crate) async fn stop_units(
+        &self,
+        stops: Vec<Stop>,
+        related: BTreeSet<UnitName>,
+        mut turn: Turn,
+    ) {
         let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
         for unit in versions.iter().map(|version| &version.spec.names.record) {
             // mark the unit before the stop: if this process ends first, the next agent must know
@@ -55,12 +61,13 @@ impl StartStop {
         let (paused, mut stops): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_paused);
         // sockets, timers and paths are first, so that they do not start their services again
         stops.sort_by_key(|stop| !is_trigger(&stop.version));
+        turn.begin().await;
         let requested_at = SystemTime::now();
         let hold = self
             .hold(stops.iter().map(|stop| &stop.version), related)
             .await;
         let queued = join_all(stops.iter().map(|stop| self.queue_stop(stop))).await;
-        drop(hold);
+        drop((hold, turn));
         let stops = stops.into_iter().zip(queued.into_iter().map(Some));
         let all = stops.chain(paused.into_iter().map(|stop| (stop, None)));
         run_all(all.map(|(stop, queued)| self.stop_unit(stop, queued, requested_at))).await;
@@ -155,6 +162,7 @@ impl StartStop {
         &self,
         mut versions: Vec<Arc<Version>>,
         related: BTreeSet<UnitName>,
+        mut turn: Turn,
     ) {
         let names = Vec::from_iter(
             versions
@@ -168,12 +176,13 @@ impl StartStop {
         // sockets, timers and paths are first: systemd refuses a socket whose service runs, and
         // forgets the run of a job that no timer refers to
         versions.sort_by_key(|version| !is_trigger(version));
+        turn.begin().await;
         let hold = self.hold(versions.iter(), related).await;
         let starts = versions
             .iter()
             .map(|version| self.queue_start(version, &in_memory));
         let queued = join_all(starts).await;
-        drop(hold);
+        drop((hold, turn));
         let started = versions.iter().zip(queued);
         run_all(started.filter_map(|(version, queued)| Some(self.follow_start(version, queued?))))
             .await;

@@ -9,7 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::time::Duration;
 
-use model::condition::{Condition, REFUSED, TAKEN};
+use model::condition::{Cause, Condition};
 use nix::sys::socket::{MsgFlags, recv, setsockopt, sockopt};
 use socket2::{Domain, Socket, Type};
 use tokio::task::spawn_blocking;
@@ -30,7 +30,7 @@ pub(crate) async fn check_endpoint(address: SocketAddr) -> Condition {
 /// Whether packets reach a port, and the port is free. Without a listener, the machine refuses the connection.
 pub(crate) async fn check_path(address: SocketAddr) -> Condition {
     on_thread(move || match knock(address) {
-        Ok(()) => Condition::failed(TAKEN),
+        Ok(()) => Condition::caused_by(Cause::PortTaken),
         Err(error) if error.kind() == ErrorKind::ConnectionRefused => Condition::passed(),
         Err(error) => describe(&error),
     })
@@ -78,7 +78,7 @@ fn describe(error: &io::Error) -> Condition {
 
 fn explain_refusal(address: SocketAddr) -> Condition {
     if !is_own(address) {
-        return Condition::failed(REFUSED);
+        return Condition::caused_by(Cause::Refused);
     }
     let port = address.port();
     let loopback: [IpAddr; 2] = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()];
@@ -92,7 +92,7 @@ fn explain_refusal(address: SocketAddr) -> Condition {
             "it listens at {ip}; let its program listen on all addresses"
         )),
         None if has_udp_socket(port) => Condition::unknown("it uses UDP"),
-        None => Condition::failed(REFUSED),
+        None => Condition::caused_by(Cause::Refused),
     }
 }
 
@@ -138,7 +138,7 @@ mod tests {
                 .starts_with("it listens at 127.0.0.1")
         );
         assert!(check_path(other).await.is_true());
-        assert_eq!(check_path(address).await.reason, TAKEN);
+        assert_eq!(check_path(address).await.cause(), Cause::PortTaken);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use std::net::SocketAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use model::condition::{Condition, SiteCheck, SiteRequest, UNANSWERED};
+use model::condition::{Cause, Condition, SiteCheck, SiteRequest};
 use os::command;
 use os::program::Run;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -43,7 +43,7 @@ pub(crate) async fn check(site: &SiteCheck) -> Condition {
     if answers {
         Condition::passed()
     } else {
-        Condition::failed(UNANSWERED)
+        Condition::caused_by(Cause::Unanswered)
     }
 }
 

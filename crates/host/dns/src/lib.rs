@@ -17,7 +17,8 @@
 //! | module | runs in | |
 //! |---|---|---|
 //! | `units` | fleetd | installs the sockets and services |
-//! | `publish` | fleetd | writes the zone after each change of the records, once the machine uses the names |
+//! | `publish` | fleetd | writes the file of the zone, once the machine uses the names |
+//! | `table` | the leader's fleetd | derives the zone from the records, for all machines |
 //! | `mounts` | fleetd | keeps the resolv.conf of services in step with the machine's |
 //! | `link` | the services | connects the machine to the relay |
 //! | `server`, `datagram`, `stream` | the services | receives queries over UDP and TCP |
@@ -37,6 +38,7 @@ mod reply;
 pub mod resolv_conf;
 mod server;
 mod stream;
+mod table;
 mod units;
 mod view;
 mod view_files;
@@ -51,6 +53,7 @@ pub use mounts::follow_resolv_conf;
 pub use publish::{publish_zone, wait_until_used};
 pub use reply::{Query, Role, Transport};
 pub use server::serve;
+pub use table::keep_table;
 pub use units::{NameUnits, ON_DEMAND_UNITS, SERVER_SOCKET, is_alias};
 pub use view::View;
 pub use view_files::UnitView;

@@ -1,15 +1,18 @@
-//! Writes the zone after each change of the records.
+//! Writes the file of the zone, once the machine uses the names.
 //!
-//! That takes all records of the cluster, so it begins only when the machine uses the names.
+//! The zone comes from the leader's [table](model::names::table). While no leader keeps that, the machine
+//! derives it from all records.
 
 use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
 use model::names::Zone;
+use model::names::table::{DEMAND, Entry};
+use model::protocol::NAMES_TABLE;
 use os::file_watch::{AddWatchFlags, FileWatch};
-use records::Registry;
-use tokio::time::{Instant, sleep};
+use records::{Registry, TableWatch};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::NameFiles;
 
@@ -42,23 +45,78 @@ pub async fn wait_until_used(files: &NameFiles) -> io::Result<()> {
 /// Keeps the file of the zone up to date. While the store does not answer, the file stays as it is.
 #[boxed::future]
 pub async fn publish_zone(registry: Registry, files: NameFiles) -> Infallible {
-    let (mut mirror, mut written) = (registry.mirror().await, None);
+    let mut file = ZoneFile {
+        files,
+        written: None,
+    };
+    let mut table: TableWatch<Entry> = registry.watch_table("").await;
+    loop {
+        while table.is_sealed() {
+            let started = Instant::now();
+            let is_written = file.write(Zone::from_table(&table.entries));
+            sleep(pause_since(started)).await;
+            let _ = timeout(patience(is_written), table.changed()).await;
+        }
+        let is_demanded = table.entries.contains_key(DEMAND);
+        tokio::select! {
+            never = follow_records(&registry, &mut file, is_demanded) => match never {},
+            () = async { while !table.is_sealed() { table.changed().await } } => {}
+        }
+    }
+}
+
+async fn follow_records(
+    registry: &Registry,
+    file: &mut ZoneFile,
+    mut is_demanded: bool,
+) -> Infallible {
+    let mut mirror = registry.mirror().await;
     loop {
         let started = Instant::now();
-        let zone = Zone::of(mirror.cluster());
-        // a store without any machine has lost its records, but the units keep running
-        let is_meaningful = !mirror.cluster().machines.is_empty();
-        if is_meaningful && written.as_ref() != Some(&zone) {
-            if let Err(error) = files.write_zone(&zone) {
-                tracing::warn!(%error, "cannot write the DNS zone; retrying");
-                sleep(RETRY_PAUSE).await;
-                // the records may have changed meanwhile, or may never change again
-                let _ = tokio::time::timeout(MIN_PAUSE, mirror.changed()).await;
-                continue;
-            }
-            written = Some(zone);
+        let is_written = zone_of(mirror.cluster()).is_none_or(|zone| file.write(zone));
+        sleep(pause_since(started)).await;
+        if !is_demanded && mirror.cluster().machine_without(NAMES_TABLE).is_none() {
+            is_demanded = registry.demand_names_table().await.is_ok();
         }
-        sleep(MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR)).await;
-        while mirror.changed().await.is_empty() {}
+        let changed = async { while mirror.changed().await.is_empty() {} };
+        let _ = timeout(patience(is_written), changed).await;
+    }
+}
+
+/// None for a store without any machine: it has lost its records, but the units keep running.
+pub(crate) fn zone_of(cluster: &model::Cluster) -> Option<Zone> {
+    (!cluster.machines.is_empty()).then(|| Zone::of(cluster))
+}
+
+/// How long to collect changes after the work that has begun at a time.
+pub(crate) fn pause_since(started: Instant) -> Duration {
+    MIN_PAUSE.max(started.elapsed() * PAUSE_FACTOR)
+}
+
+/// How long to wait for a change. A failed write is repeated without one.
+fn patience(is_written: bool) -> Duration {
+    if is_written {
+        Duration::MAX
+    } else {
+        RETRY_PAUSE
+    }
+}
+
+struct ZoneFile {
+    files: NameFiles,
+    written: Option<Zone>,
+}
+
+impl ZoneFile {
+    /// Returns whether the file has the zone.
+    fn write(&mut self, zone: Zone) -> bool {
+        if self.written.as_ref() != Some(&zone) {
+            if let Err(error) = self.files.write_zone(&zone) {
+                tracing::warn!(%error, "cannot write the DNS zone; retrying");
+                return false;
+            }
+            self.written = Some(zone);
+        }
+        true
     }
 }

@@ -21,6 +21,9 @@ use rustls::{ClientConfig, RootCertStore};
 const TIMEOUT: Duration = Duration::from_secs(20);
 const MAX_RESPONSE_BYTES: usize = 1 << 20;
 
+/// The status codes with which proxies refuse a request, or say that they cannot pass it on.
+const PROXY_FAILURES: [u16; 6] = [403, 407, 500, 502, 503, 504];
+
 /// A client for `http://` and `https://`. It follows no redirect.
 #[derive(Clone)]
 pub struct Client {
@@ -57,7 +60,8 @@ impl Client {
         })
     }
 
-    /// Follows the variables `https_proxy`, `http_proxy` and `no_proxy`, in lower or upper case.
+    /// Follows the variables `https_proxy`, `http_proxy` and `no_proxy`, in lower or upper case. A request
+    /// that the proxy does not deliver is sent directly: the variables may be meant for other services.
     #[must_use]
     pub fn with_proxies(self) -> Client {
         Client {
@@ -72,17 +76,32 @@ impl Client {
     /// No complete response arrives. The error names only the host: a path may be secret.
     #[boxed::future]
     pub async fn send(&self, mut request: Request<Bytes>) -> Result<Response<Bytes>> {
-        let mut host = request.uri().host().unwrap_or_default().to_owned();
         let agent = HeaderValue::from_static(concat!("flotilla/", env!("CARGO_PKG_VERSION")));
         request.headers_mut().insert(USER_AGENT, agent);
         if let Some(login) = basic_login(request.uri()) {
             request.headers_mut().insert(AUTHORIZATION, login);
         }
-        let proxy = if self.uses_proxies {
-            proxy::for_url(request.uri())?
-        } else {
-            None
+        let through_proxy = match self.uses_proxies.then(|| proxy::for_url(request.uri())) {
+            None | Some(Ok(None)) => return self.exchange(None, request).await,
+            Some(Ok(proxy)) => self.exchange(proxy, request.clone()).await,
+            Some(Err(error)) => Err(error),
         };
+        // without TLS, the proxy answers in the server's place
+        let is_plain = request.uri().scheme_str() == Some("http");
+        match &through_proxy {
+            Ok(response) if !is_plain || !PROXY_FAILURES.contains(&response.status().as_u16()) => {
+                through_proxy
+            }
+            _ => self.exchange(None, request).await.or(through_proxy),
+        }
+    }
+
+    async fn exchange(
+        &self,
+        proxy: Option<Uri>,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>> {
+        let mut host = request.uri().host().unwrap_or_default().to_owned();
         if let Some(name) = proxy.as_ref().and_then(Uri::host) {
             host += &format!(" through the proxy {name}");
         }

@@ -170,7 +170,9 @@ impl Volumes {
                 Some(Access::Waiting(reason) | Access::Revoked(reason)) => {
                     bail!("volume {name}: {reason}")
                 }
-                None => bail!("machine {} does not have {name}", self.machine.short()),
+                None | Some(Access::Elsewhere) => {
+                    bail!("machine {} does not have {name}", self.machine.short())
+                }
             }
         }
         Ok(())

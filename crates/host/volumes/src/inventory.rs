@@ -9,6 +9,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use model::condition::Subject;
 use model::volume::{
     DATA_DIRECTORY, Inventory, InventoryEntry, STATE_DIRECTORY, VolumeName, VolumeRecords,
 };
@@ -21,7 +22,7 @@ use crate::ledger::Entries;
 use crate::machine::Lock;
 use crate::place::{Layout, Place, Volume, podman_volumes};
 use crate::task::{Task, Upkeep, is_installed};
-use crate::{Volumes, images, unix_time};
+use crate::{Volumes, images, outside_links, unix_time};
 
 /// The most directories that are listed although no unit of the cluster has used them.
 const MAX_UNUSED: usize = 500;
@@ -280,7 +281,16 @@ fn scan(
             watch(&place.work);
         }
         let old = place.old_directories();
+        let is_managed = |path: &Path| {
+            path.starts_with(images::DIRECTORY)
+                || records.contain(&Subject::File(path.to_string_lossy().into_owned()))
+        };
+        let outside_link = entry
+            .custody
+            .held
+            .and_then(|_| outside_links::find(&place.directory, is_managed));
         let found = InventoryEntry {
+            outside_link,
             unit: entry.unit,
             used: entry.used,
             absent,

@@ -14,7 +14,7 @@
 //! | `machine` | what all parts share, and the loop that runs them |
 //! | `ledger` | the machine's notes about its volumes, on its disk |
 //! | `place`, `images`, `files` | where a volume is, and its image; walks through its files |
-//! | `inventory` | finds the volumes on the disks, and publishes them |
+//! | `inventory`, `outside_links` | finds the volumes on the disks, and publishes them; data that they only link to |
 //! | `keeper` | follows the plan for one managed volume |
 //! | `in_sync` | records which replicas keep up |
 //! | `replication` | waits for replicas, before a shutdown and after a restore |
@@ -44,6 +44,7 @@ mod ledger;
 mod machine;
 mod operation;
 mod other_writers;
+mod outside_links;
 mod place;
 mod progress;
 mod protocol;

@@ -261,7 +261,7 @@ impl Shared {
         let options = assigned.filter_map(|user| user.version.spec.requirements.volumes.as_ref());
         let modes = options.clone().map(|options| options.mode);
         Demand {
-            mode: modes.max_by_key(|mode| (mode.is_managed(), mode.size())),
+            mode: model::volume::VolumeMode::strongest(modes),
             keep_replaced: options.filter_map(|options| options.keep_replaced).max(),
             has_units: !users.is_empty(),
             is_up: users.iter().any(|user| user.is_up),

@@ -10,20 +10,16 @@ mod cluster;
 mod content;
 mod credential;
 mod deployment;
-mod diagnosis;
 mod event;
-mod exceptions;
 pub mod exec;
 mod explanation;
 mod extensible;
-mod external_etcd;
-mod fault_tolerance;
 mod front;
 mod journal;
 mod load;
 mod machine;
 mod member_report;
-mod naming;
+pub mod naming;
 mod network;
 mod operation;
 mod order;
@@ -56,7 +52,9 @@ pub use cluster::{
     Member, RecoverStatus, Role, SignInLink, SignInRequest, StoreRole, Token, TokenRequest, User,
     UserRequest, UserResponse, missed_new_members,
 };
-pub use content::{CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload};
+pub use content::{
+    CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload, describe_missing_copies,
+};
 pub use credential::{Credential, CredentialChange, NewCredential, PutCredentials};
 pub use deployment::{
     ApplyRequest, Deployment, DeploymentCredential, DeploymentUnit, Difference, DirectoryFile,

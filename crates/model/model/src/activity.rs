@@ -11,8 +11,14 @@ use crate::{DesiredState, Health, HealthStatus, UnitState};
 pub use names::ActivityError;
 
 /// The [`crash`](UnitState::crash) of a service that has ended without an error, and that systemd
-/// restarts. It has not crashed, but a rollout must notice it all the same.
+/// restarts. It has not crashed, but a rollout must notice it all the same. All releases
+/// know it by this text, so it must not change.
 pub const CLEAN_EXIT: &str = "exited without an error, and is restarted because of Restart=";
+
+/// Whether a [`crash`](UnitState::crash) is [`CLEAN_EXIT`].
+pub fn is_clean_exit(crash: &str) -> bool {
+    crash == CLEAN_EXIT
+}
 
 /// The SubState of a service while `ExecStartPost=` runs.
 const START_POST: &str = "start-post";

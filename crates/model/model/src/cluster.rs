@@ -10,7 +10,7 @@ use crate::condition::{Checker, Checks, Conditions, Subject};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
-use crate::operation::Operation;
+use crate::operation::{self, Operation};
 use crate::rollout::RolloutProgress;
 use crate::volume::VolumeRecords;
 use crate::{
@@ -127,6 +127,31 @@ impl Cluster {
     /// Applies a record change to the snapshot.
     pub fn apply(&mut self, change: RecordChange) {
         self.apply_tracked(change, &mut ChangeSet::All);
+    }
+
+    /// The operation that has emptied a machine, for as long as the machine stays drained.
+    pub fn finished_drain(&self, machine: &MachineId) -> Option<&Operation> {
+        let cordon = self.cordons.get(machine)?;
+        let drains = self.operations.values().filter(|operation| {
+            operation.kind == operation::Kind::Drain && operation.subject == machine.as_str()
+        });
+        // a reboot drains without an operation of this kind, and announces a grace
+        let is_for_good = cordon.drain.is_some() && cordon.grace.is_zero();
+        let latest = drains.max_by_key(|operation| operation.number)?;
+        (is_for_good && latest.state == operation::State::Succeeded).then_some(latest)
+    }
+
+    /// The offline machine to which `MachineID=` binds a unit.
+    pub fn awaited_machine(&self, unit: &UnitName) -> Option<&MachineId> {
+        let requirements = self.units.get(unit)?.requirements.as_ref()?;
+        requirements.machine_id.as_ref()?;
+        let mut known = self
+            .lost_machines
+            .keys()
+            .chain(self.volumes.inventories.keys());
+        known.find(|id| {
+            !self.machines.contains_key(*id) && requirements.other_machine_id(id).is_none()
+        })
     }
 
     /// Applies a record change to the snapshot, and adds the affected items to `changes`.

@@ -9,26 +9,19 @@ mod site;
 mod subject;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
 use crate::encoding::is_default;
 use crate::requirements::AUTO_PORT_RANGE;
+use crate::volume::{VolumeName, VolumeRecords};
 use crate::{Cluster, Ending, MachineId, Requirements, UnitState};
 
 pub use needs::{ENGINES, Need, needs};
 pub use site::{SiteCheck, SiteRequest};
 pub use subject::Subject;
-
-/// The reason of an endpoint that refuses connections. Its program may still be starting.
-pub const REFUSED: &str = "connection refused";
-
-/// The reason of a site whose port takes connections, although no program serves them.
-pub const UNANSWERED: &str = "its port is open, but requests get no response";
-
-/// The reason of a path whose port is not free.
-pub const TAKEN: &str = "another program listens on it";
 
 /// This port stands for all that `Port=NAME:auto` may get. `fleetctl cluster check` uses the last ones.
 pub const ANY_AUTO_PORT: u16 = AUTO_PORT_RANGE.end - 100;
@@ -49,6 +42,9 @@ pub struct Condition {
     /// What the machine has found, in one line; empty if the status is true.
     #[serde(skip_serializing_if = "is_default")]
     pub reason: String,
+    /// The failure, if something depends on its kind. Releases before 1.6.0 do not set it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub cause: Cause,
     /// Since when the condition has its status, in seconds since the Unix epoch.
     pub since: u64,
     /// When the status last ceased to be true; 0 if it has not been true since fleetd started.
@@ -71,7 +67,52 @@ pub enum ConditionStatus {
     Unknown,
 }
 
+/// The failures of a check on which decisions depend.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum Cause {
+    /// An endpoint refuses connections. Its program may still be starting.
+    Refused,
+    /// The port of a site takes connections, although no program serves them.
+    Unanswered,
+    /// The port of a path is not free.
+    PortTaken,
+    /// Any other failure, or none.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// Earlier releases tell a cause only by these reasons, and expect them from this one.
+const REASONS: [(Cause, &str); 3] = [
+    (Cause::Refused, "connection refused"),
+    (
+        Cause::Unanswered,
+        "its port is open, but requests get no response",
+    ),
+    (Cause::PortTaken, "another program listens on it"),
+];
+
 impl Condition {
+    /// The result of a check that has failed in a known way.
+    pub fn caused_by(cause: Cause) -> Self {
+        let known = REASONS.iter().find(|(known, _)| *known == cause);
+        Condition {
+            cause,
+            ..Condition::failed(known.map_or("", |(_, reason)| reason))
+        }
+    }
+
+    /// Why the check has failed, whichever release has made it.
+    pub fn cause(&self) -> Cause {
+        let by_reason = REASONS.iter().find(|(_, reason)| *reason == self.reason);
+        match (self.cause, by_reason) {
+            (Cause::Other, Some((cause, _))) => *cause,
+            (cause, _) => cause,
+        }
+    }
+
     /// The result of a check that has passed.
     pub fn passed() -> Self {
         Condition::new(ConditionStatus::True, "")
@@ -128,6 +169,20 @@ pub enum Checker {
     Machine(MachineId),
 }
 
+impl VolumeRecords {
+    /// Whether a subject is a path within a managed volume.
+    pub fn contain(&self, subject: &Subject) -> bool {
+        let (Subject::Program(path) | Subject::File(path) | Subject::Writable(path)) = subject
+        else {
+            return false;
+        };
+        let directories = Path::new(path).ancestors().filter_map(Path::to_str);
+        directories
+            .filter_map(VolumeName::path)
+            .any(|name| self.managed(&name).is_some())
+    }
+}
+
 impl UnitState {
     /// When the unit has last shown that it can start on its machine; none if it does not work.
     pub fn worked_at(&self) -> Option<u64> {
@@ -160,9 +215,11 @@ impl Cluster {
         Some(&unit.needs.iter().find(is_lacking)?.subject)
     }
 
-    /// Whether a subject is a unit of the cluster, which no machine needs to have in advance.
+    /// Whether the cluster brings a subject along, so that no machine needs to have it in advance: one
+    /// of its units, or a path within a managed volume.
     pub fn supplies(&self, subject: &Subject) -> bool {
         matches!(subject, Subject::Unit(name) if self.units.contains_key(name))
+            || self.volumes.contain(subject)
     }
 
     /// Whether a unit has disproved a need: it has started on a machine that lacked it. A drop-in of the

@@ -37,6 +37,7 @@
 
 pub mod activity;
 pub mod address;
+pub mod boot_order;
 pub mod ca_replacement;
 pub mod change;
 mod change_set;

@@ -15,6 +15,7 @@
 mod explain;
 mod labels;
 mod resolution;
+pub mod table;
 mod view;
 mod zone;
 

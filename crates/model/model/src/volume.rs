@@ -24,8 +24,8 @@ pub use lineage::{Lineage, State};
 pub use name::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeName, VolumeNameError};
 pub use protection::{Directory, Level, Protection};
 pub use records::{
-    CopyFailure, InSync, Inventory, InventoryEntry, OldDirectory, OldKind, Replica, Transfer,
-    VolumeChange, VolumeRecord, VolumeRecords,
+    CopyFailure, InSync, Inventory, InventoryEntry, OldDirectory, OldKind, OutsideLink, Replica,
+    Transfer, VolumeChange, VolumeRecord, VolumeRecords,
 };
 pub use refusal::VolumeRefusal;
 pub use size::{Shortfall, shortfalls, shortfalls_of};
@@ -35,8 +35,14 @@ pub use writers::{Closing, OtherWriter};
 /// How long the directory that a move has left behind is kept.
 pub const KEEP_MOVED: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// What the event `volume-changed` says of a move, the only change that keeps all writes.
+/// What the event `volume-changed` says of a move. Stored events have this text, so it must not change.
 pub const HAS_MOVED: &str = "has moved from machine";
+
+/// Whether the reason of an event `volume-changed` is a move, the only change that keeps all writes.
+pub fn is_move(reason: &str) -> bool {
+    let without_machine = reason.rsplit_once(' ');
+    without_machine.is_some_and(|(text, _)| text.ends_with(HAS_MOVED))
+}
 
 /// The number of replicas of a replicated volume, if there are enough machines.
 pub const REPLICAS: usize = 2;
@@ -108,6 +114,13 @@ impl VolumeMode {
         matches!(self, VolumeMode::Follow | VolumeMode::Replicate { .. })
     }
 
+    /// The mode that counts for a volume whose units name these.
+    pub fn strongest(modes: impl IntoIterator<Item = Self>) -> Option<Self> {
+        modes
+            .into_iter()
+            .max_by_key(|mode| (mode.is_managed(), mode.size()))
+    }
+
     /// The size of a replicated volume.
     pub fn size(self) -> Option<u64> {
         match self {
@@ -136,6 +149,8 @@ pub enum Access {
     Waiting(String),
     /// The units must stop, for this reason.
     Revoked(String),
+    /// Other machines have the volume and its replicas. Only a global unit may use a directory of that name.
+    Elsewhere,
 }
 
 /// The names in one line.

@@ -7,6 +7,7 @@ use model::UnitSpec;
 use model::volume::{Access, VolumeName};
 
 use crate::state::State;
+use crate::unit::Unit;
 use crate::version::Version;
 use crate::wait::Wait;
 
@@ -61,21 +62,42 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
     state.volumes = volumes;
 }
 
-/// Why a unit must not start because of its volumes.
+/// Why a unit must not start because of its volumes. A timer, socket or path unit waits with the unit
+/// that it would start.
 pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
-    volume_wait(&state.volumes, spec)
+    let spec_of = |name| Some(&state.units.get(name)?.starting_version()?.spec);
+    let spec = spec.kind.activated_unit().and_then(spec_of).unwrap_or(spec);
+    // any unit of the machine may name the mode
+    let is_managed = |name: &VolumeName| {
+        let versions = state.units.values().filter_map(Unit::starting_version);
+        let mut managed =
+            versions.filter_map(|version| version.spec.requirements.managed_volumes());
+        !spec.requirements.global && managed.any(|volumes| volumes.names.contains(name))
+    };
+    wait_for_access(&state.volumes, spec, is_managed)
 }
 
 /// Why no process may run in the context of a unit because of its volumes.
 pub fn volume_wait(access: &BTreeMap<VolumeName, Access>, spec: &UnitSpec) -> Option<Wait> {
+    wait_for_access(access, spec, |_| false)
+}
+
+fn wait_for_access(
+    access: &BTreeMap<VolumeName, Access>,
+    spec: &UnitSpec,
+    is_managed_by_other: impl Fn(&VolumeName) -> bool,
+) -> Option<Wait> {
     let is_managed = spec.requirements.managed_volumes().is_some();
     let mut names = spec.requirements.volume_names().iter();
     names.find_map(|name| {
         let reason = match access.get(name) {
             Some(Access::Granted) => return None,
             Some(Access::Waiting(reason) | Access::Revoked(reason)) => reason.as_str(),
-            None if is_managed => "looking for its data",
-            None => return None,
+            Some(Access::Elsewhere) if !spec.requirements.global => {
+                "its data is on another machine"
+            }
+            None if is_managed || is_managed_by_other(name) => "looking for its data",
+            Some(Access::Elsewhere) | None => return None,
         };
         Some(Wait::Volume(name.clone(), reason.to_owned()))
     })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use model::condition::{Condition, REFUSED, Subject, UNANSWERED};
+use model::condition::{Cause, Condition, Subject};
 use model::domain::Domain;
 use model::{Cluster, MachineId};
 use unitfile::{Hash, UnitName};
@@ -84,9 +84,9 @@ fn judge(cluster: &Cluster, probe: &EndpointProbe<'_>) -> Option<Reach> {
     };
     let failure =
         |cause: &str| format!("the front does not reach it at {}: {cause}", probe.address);
-    Some(if is_reached && own.reason != UNANSWERED {
+    Some(if is_reached && own.cause() != Cause::Unanswered {
         Reach::Reached
-    } else if [REFUSED, UNANSWERED].contains(&own.reason.as_str())
+    } else if matches!(own.cause(), Cause::Refused | Cause::Unanswered)
         && probe.copy.requirements.health_check.is_none()
     {
         Reach::MayBeStarting(failure(&own.reason))

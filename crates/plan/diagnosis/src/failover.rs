@@ -6,7 +6,7 @@ use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Problem, ProblemKind, Severity};
-use model::condition::{ANY_AUTO_PORT, Condition, Subject, TAKEN};
+use model::condition::{ANY_AUTO_PORT, Cause, Condition, Subject};
 use model::requirements::AUTO_PORT_RANGE;
 use model::{Cluster, MachineId, Readiness, Refusal, Rollout, pending_reason};
 use scheduler::{Explainer, Failover, FailoverOutcome};
@@ -23,38 +23,35 @@ pub(crate) fn stranded_units(
     is_selected: &dyn Fn(&UnitName) -> bool,
     failures: usize,
 ) -> Vec<Problem> {
-    let selected = cluster.targets.iter().filter(|(unit, _)| is_selected(unit));
-    let failing = BTreeSet::from_iter(selected.map(|(_, id)| id));
-    let machines_of_service = LazyCell::new(|| {
-        let mut machines: BTreeMap<UnitName, BTreeSet<&MachineId>> = BTreeMap::new();
-        for (unit, id) in cluster
-            .targets
-            .iter()
-            .filter(|(unit, id)| works(cluster, unit, id))
-        {
-            machines
-                .entry(Rollout::service(unit))
-                .or_default()
-                .insert(id);
-        }
-        machines
-    });
+    let spare = LazyCell::new(|| services_with_spare_copies(cluster, failures));
+    let has_spare_copies = |unit: &UnitName| spare.contains(&Rollout::service(unit));
+    let selected = Vec::from_iter(
+        cluster
+            .units
+            .values()
+            .filter(|unit| is_selected(&unit.name)),
+    );
+    let placed = selected
+        .iter()
+        .filter_map(|unit| cluster.targets.get(&unit.name));
+    let global = selected
+        .iter()
+        .filter(|unit| unit.is_global(false) && !has_spare_copies(&unit.name));
+    let copies = global
+        .filter_map(|unit| cluster.unit_states.get(&unit.name))
+        .flatten();
+    let failing = BTreeSet::from_iter(placed.chain(copies.map(|(id, _)| id)));
     let mut problems = Vec::new();
-    let mut failovers = explainer.rehearse_failures(&|id| failing.contains(id), failures);
+    let mut failovers = explainer.forecast(cluster, failing, failures);
     failovers.retain(|failover| failover.units.iter().any(is_selected));
     for failover in failovers {
         let Some((severity, text)) = judge(cluster, &failover, failures) else {
             continue;
         };
         // one instance on each machine is a normal set-up, and the others serve meanwhile
-        let has_spare_instances = |unit| {
-            machines_of_service
-                .get(&Rollout::service(unit))
-                .is_some_and(|machines| machines.len() > failures)
-        };
         let units = Vec::from_iter(failover.units.iter().filter(|unit| {
             works(cluster, unit, &failover.from)
-                && (severity == Severity::Fault || !has_spare_instances(unit))
+                && (severity == Severity::Fault || !has_spare_copies(unit))
         }));
         if !units.is_empty() {
             let message = format!(
@@ -70,6 +67,44 @@ pub(crate) fn stranded_units(
         }
     }
     problems
+}
+
+/// The services that keep their `MinReady=`, or one copy, when any `failures` of machines take theirs along.
+fn services_with_spare_copies(cluster: &Cluster, failures: usize) -> BTreeSet<UnitName> {
+    let mut services: BTreeMap<UnitName, (usize, BTreeMap<&MachineId, usize>)> = BTreeMap::new();
+    for (unit, states) in &cluster.unit_states {
+        let (minimum, copies) = services.entry(Rollout::service(unit)).or_default();
+        *minimum = min_ready(cluster, unit).unwrap_or(1).max(*minimum);
+        let is_assigned = |id: &MachineId| {
+            cluster
+                .schedule
+                .get(id)
+                .is_some_and(|units| units.contains_key(unit))
+        };
+        for (id, _) in states
+            .into_iter()
+            .filter(|(id, _)| is_assigned(id) && works(cluster, unit, id))
+        {
+            *copies.entry(id).or_default() += 1;
+        }
+    }
+    services.retain(|_, (minimum, copies)| {
+        let mut counts = Vec::from_iter(copies.values().copied());
+        counts.sort_unstable();
+        counts.iter().rev().skip(failures).sum::<usize>() >= *minimum
+    });
+    services.into_keys().collect()
+}
+
+fn min_ready(cluster: &Cluster, unit: &UnitName) -> Option<usize> {
+    cluster
+        .units
+        .get(unit)?
+        .requirements
+        .as_ref()?
+        .min_ready?
+        .try_into()
+        .ok()
 }
 
 /// Without a leader, no unit fails over.
@@ -94,7 +129,18 @@ fn works(cluster: &Cluster, unit: &UnitName, id: &MachineId) -> bool {
 
 fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Severity, String)> {
     match &failover.outcome {
-        FailoverOutcome::NoReplica => None,
+        FailoverOutcome::NoReplica(_) => None,
+        FailoverOutcome::Ends => {
+            let text = match min_ready(cluster, failover.units.first()?) {
+                Some(minimum @ 2..) => format!("could fall below MinReady={minimum}"),
+                _ if failures > 1 => "could lose its last copy".to_owned(),
+                _ => "would stay down".to_owned(),
+            };
+            Some((
+                Severity::Limit,
+                format!("{text}: it is global, and no further machine fits"),
+            ))
+        }
         FailoverOutcome::Sticky => {
             Some((Severity::Limit, "would wait for it (Sticky=yes)".to_owned()))
         }
@@ -166,7 +212,8 @@ fn describe_path(cluster: &Cluster, probe: &PathProbe<'_>) -> Option<String> {
         let found = cluster.condition(id, &Subject::Path(probe.address))?;
         found.is_false().then_some((id, found))
     });
-    let (taken, blocked): (Vec<_>, Vec<_>) = failures.partition(|(_, found)| found.reason == TAKEN);
+    let (taken, blocked): (Vec<_>, Vec<_>) =
+        failures.partition(|(_, found)| found.cause() == Cause::PortTaken);
     let port = match probe.address.port() {
         ANY_AUTO_PORT => format!(
             "a port from {} to {}",

@@ -14,18 +14,28 @@
 //! | `open_ports` | Does a unit listen in public without having said so? |
 //! | `lost_writes` | Has a failover lost writes? |
 //! | `failover` | Would each unit work again after the failure of its machine? |
+//! | `volumes` | What would that failure leave of each volume? |
+//! | [`status`] | Is the cluster writable, and which machines may fail? |
+//! | [`overview`] | Which jobs, services and deployments need attention? |
+//! | [`alarms`] | Which of all that is worth a message? |
 
+pub mod alarms;
 mod backends;
 mod failover;
 mod lists;
 mod lost_writes;
 mod machines;
 mod open_ports;
+pub mod overview;
 mod probes;
+#[cfg(test)]
+mod protection_tests;
 mod sites;
+pub mod status;
 #[cfg(test)]
 mod tests;
 mod units;
+mod volumes;
 
 use std::time::Duration;
 
@@ -39,6 +49,7 @@ pub use backends::{Backends, Reach};
 pub use failover::problems_after_moves;
 pub use lists::{machine_checks, needs_of, shared_checks};
 pub use units::silent_backends;
+pub use volumes::volumes;
 
 use crate::probes::Probes;
 
@@ -58,6 +69,7 @@ pub fn problems(
     let mut problems = machines::problems(cluster);
     problems.extend(units::unmet_needs(cluster, is_selected));
     problems.extend(lost_writes::problems(cluster));
+    problems.extend(volumes::outside_links(cluster));
     problems.extend(open_ports::problems(cluster));
     problems.extend(units::down_units(cluster));
     problems.extend(units::slow_starts(cluster, now));

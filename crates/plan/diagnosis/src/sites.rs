@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::v2::{Problem, ProblemKind, Severity};
-use model::condition::{Condition, REFUSED, Subject};
+use model::condition::{Cause, Condition, Subject};
 use model::domain::Domain;
 use model::{Cluster, DesiredState, Readiness, Unit};
 use unitfile::UnitName;
@@ -47,7 +47,8 @@ fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Opt
     let subject = Subject::Endpoint(probe.address);
     let has_failed = |result: &&Condition| {
         result.is_false()
-            && (result.reason != REFUSED || now.as_secs().abs_diff(result.since) > RESTART_SECONDS)
+            && (result.cause() != Cause::Refused
+                || now.as_secs().abs_diff(result.since) > RESTART_SECONDS)
     };
     let results = probe
         .clients

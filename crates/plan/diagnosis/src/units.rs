@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use api_types::v2::{Problem, ProblemKind, Severity};
-use model::condition::{ConditionStatus, REFUSED, Subject, UNANSWERED};
+use model::condition::{Cause, ConditionStatus, Subject};
 use model::{Cluster, DesiredState, HealthStatus, MachineId, Readiness, UnitState};
 use unitfile::UnitName;
 
@@ -134,7 +134,8 @@ pub(crate) fn judge_endpoint(
     );
     let may_be_starting = copy.requirements.health_check.is_none()
         && now.as_secs().abs_diff(copy.state.since) < START_SECONDS;
-    let is_refused = |id: &&MachineId| result(id).is_some_and(|found| found.reason == REFUSED);
+    let is_refused =
+        |id: &&MachineId| result(id).is_some_and(|found| found.cause() == Cause::Refused);
     let (severity, text) = match result(&copy.machine.id) {
         _ if probe.would_activate => (
             Severity::Unknown,
@@ -144,12 +145,12 @@ pub(crate) fn judge_endpoint(
             Severity::Unknown,
             format!("is not checked at {address}: {}", own.reason),
         ),
-        Some(own) if own.reason == REFUSED && may_be_starting => (
+        Some(own) if own.cause() == Cause::Refused && may_be_starting => (
             Severity::Pending,
             format!("does not listen at {address} yet"),
         ),
         // behind NAT, a machine may not reach its own address
-        Some(own) if own.reason == UNANSWERED || (own.is_false() && served.is_empty()) => (
+        Some(own) if own.cause() == Cause::Unanswered || (own.is_false() && served.is_empty()) => (
             Severity::Fault,
             format!("does not answer at {address}: {}", own.reason),
         ),

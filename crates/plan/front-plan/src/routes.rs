@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use model::condition::{ConditionStatus, Conditions, Subject, UNANSWERED};
+use model::condition::{Cause, ConditionStatus, Conditions, Subject};
 use model::content::Digest;
 use model::endpoints::Availability;
 use model::names::{Target, Zone, machine_addresses};
@@ -141,7 +141,7 @@ impl Instance {
     pub(crate) fn note_own_checks(&mut self, conditions: &Conditions) {
         let is_ignoring = conditions.iter().any(|(subject, condition)| {
             matches!(subject, Subject::Site(site) if self.endpoints().any(|own| own == site.address))
-                && condition.reason == UNANSWERED
+                && condition.cause() == Cause::Unanswered
         });
         self.is_reserve |= is_ignoring;
     }

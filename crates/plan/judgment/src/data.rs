@@ -18,7 +18,11 @@ pub(crate) fn local_data_left_behind(effects: &Effects<'_>) -> Vec<Finding> {
         let Some(volumes) = volumes.filter(|volumes| volumes.mode == VolumeMode::Local) else {
             continue;
         };
-        for volume in &volumes.names {
+        for volume in volumes
+            .names
+            .iter()
+            .filter(|name| !is_managed(&effects.after, name))
+        {
             if let Some(machine) = machine_with_data(effects, step, volume, volumes) {
                 findings.push(
                     Volume::left_behind(step.unit.as_str(), &volume.to_string(), machine.as_str())
@@ -28,6 +32,18 @@ pub(crate) fn local_data_left_behind(effects: &Effects<'_>) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// Whether any unit that should run names a mode with which the volume moves.
+fn is_managed(cluster: &Cluster, name: &VolumeName) -> bool {
+    let placed = cluster
+        .targets
+        .keys()
+        .filter_map(|unit| options(cluster, unit)?.managed_volumes());
+    cluster.volumes.managed(name).is_some()
+        && placed
+            .flat_map(|volumes| &volumes.names)
+            .any(|other| other == name)
 }
 
 /// A unit with `Sticky=yes` would leave its machine, and whatever it keeps there.
@@ -66,7 +82,7 @@ pub(crate) fn only_copies_on_drained_machines(effects: &Effects<'_>) -> Vec<Find
         let is_sticky = volume.sticky && volume.stays_behind();
         !(is_sticky || has_leaving_unit && volume.is_managed())
     };
-    let mut volumes = Volume::all(effects.present, effects.now);
+    let mut volumes = effects.volumes();
     volumes.retain(|volume| {
         drained.contains(&volume.machine_id.as_str()) && volume.is_only_copy() && stays(volume)
     });
@@ -87,13 +103,28 @@ pub(crate) fn data_on_forgotten_machines(effects: &Effects<'_>) -> Vec<Finding> 
     if machines.is_empty() {
         return Vec::new();
     }
-    let volumes = Volume::all(effects.present, effects.now);
+    let volumes = effects.volumes();
     let losses = volumes
         .iter()
         .filter_map(|volume| volume.describe_loss(&machines));
     losses
         .map(|loss| WarningKind::DataAtRisk.says(loss).into())
         .collect()
+}
+
+/// A machine that is drained or given up keeps the latest backup of a unit. Backups do not move.
+pub(crate) fn backups_on_leaving_machines(effects: &Effects<'_>) -> Vec<Finding> {
+    let leaves = |keeper: &&MachineId| {
+        let mut edits = effects.change.edits.iter();
+        edits.any(|edit| matches!(edit, Edit::Drain(machine) | Edit::Forget(machine) if machine == *keeper))
+    };
+    let notes = effects.present.volumes.backups.iter().filter_map(|(unit, record)| {
+        let keeper = record.keeper().filter(leaves)?.short();
+        Some(Warning::note(format!(
+            "The latest backup of {unit} stays on machine {keeper}; run \"fleetctl volume backup {unit}\" for a new one elsewhere"
+        )))
+    });
+    notes.map(Finding::from).collect()
 }
 
 /// A machine cannot provide a `VolumeSize=`.

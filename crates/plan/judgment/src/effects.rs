@@ -2,11 +2,11 @@
 //! difference includes all that follows from `MachineOf=`, `Conflicts=`, shared volumes and the like.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
+use api_types::v2::Volume;
 use model::volume::Ties;
 use model::{Cluster, MachineId, Requirements};
-use scheduler::PlanContext;
+use scheduler::{Explainer, PlanContext};
 use unitfile::{UnitFile, UnitName};
 
 use crate::disruption::Disruption;
@@ -19,7 +19,7 @@ pub(crate) struct Effects<'a> {
     pub(crate) present: &'a Cluster,
     /// The records when the change is complete.
     pub(crate) after: Cluster,
-    pub(crate) now: Duration,
+    context: PlanContext,
     /// The units that the request names.
     pub(crate) named: BTreeSet<&'a UnitName>,
     /// The unit files that are new to their units.
@@ -60,13 +60,19 @@ impl<'a> Effects<'a> {
         Effects {
             change,
             present,
-            now: context.now,
+            context: context.clone(),
             named: change.edits.iter().filter_map(Edit::unit).collect(),
             new_files: new_files.collect(),
             moves,
             disruption: Disruption::of(change, &before, &after),
             after,
         }
+    }
+
+    /// The volumes as they are.
+    pub(crate) fn volumes(&self) -> Vec<Volume> {
+        let mut explainer = Explainer::new(self.present, &self.context);
+        diagnosis::volumes(self.present, &mut explainer, self.context.now)
     }
 }
 

@@ -39,11 +39,12 @@ pub use closed_volumes::ClosedVolume;
 pub use contained::is_contained;
 use effects::Effects;
 
-const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 11] = [
+const GUARDS: [fn(&Effects<'_>) -> Vec<Finding>; 12] = [
     data::local_data_left_behind,
     data::sticky_units_moved,
     data::only_copies_on_drained_machines,
     data::data_on_forgotten_machines,
+    data::backups_on_leaving_machines,
     data::sizes_without_room,
     neighbors::shared_resources,
     neighbors::stopped_or_started_units,

@@ -15,8 +15,14 @@ use crate::dependencies::names;
 use crate::effects::{Effects, file, options};
 use crate::{Edit, Source};
 
-/// A new unit file has a name, a path or a port of a unit in another namespace.
+/// A unit would have a name, a path or a port of a unit in another namespace. The files tell most of that,
+/// and the placement the rest.
 pub(crate) fn shared_resources(effects: &Effects<'_>) -> Vec<Finding> {
+    let findings = shared_by_files(effects);
+    if findings.is_empty() { shared_ports(effects) } else { findings }
+}
+
+fn shared_by_files(effects: &Effects<'_>) -> Vec<Finding> {
     let mut files = effects.new_files.clone();
     files.retain(|unit, _| {
         options(&effects.after, unit)
@@ -88,6 +94,42 @@ pub(crate) fn excluded_units(effects: &Effects<'_>) -> Vec<Finding> {
         Some(WarningKind::OutsideNamespace.says(text).into())
     });
     findings.collect()
+}
+
+/// A unit of a namespace would come to a machine on which a unit outside of it has the same `Port=`. It
+/// would take the port as soon as that unit restarts.
+fn shared_ports(effects: &Effects<'_>) -> Vec<Finding> {
+    let (home, after, mut findings) = (Home::of(effects), &effects.after, Vec::new());
+    for unit in effects.moves.iter().map(|step| &step.unit) {
+        let Some((own, machine)) = options(after, unit).zip(after.targets.get(unit)) else {
+            continue;
+        };
+        let Some(namespace) = &own.namespace else {
+            continue;
+        };
+        let neighbors = after
+            .schedule
+            .get(machine)
+            .into_iter()
+            .flat_map(|units| units.keys());
+        for other in
+            neighbors.filter(|other| !namespace.contains(other.as_str()) && !other.is_template())
+        {
+            let theirs = options(after, other).filter(|theirs| own.may_share_address(theirs));
+            let mut ports = theirs
+                .iter()
+                .flat_map(|theirs| &theirs.ports)
+                .map(|port| port.number);
+            if let Some(port) =
+                ports.find(|&number| own.ports.iter().any(|port| port.number == number))
+            {
+                findings.push(home.finding(other, format!(
+                    "{unit} would share a machine and port {port} with {other}, which is outside of the namespace; use Port=NAME:auto"
+                )));
+            }
+        }
+    }
+    findings
 }
 
 /// The options with which a unit stops others, each with a name or a pattern.

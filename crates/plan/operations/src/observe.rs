@@ -326,7 +326,7 @@ impl<'c> Observer<'c> {
 }
 
 fn has_exited_cleanly(state: &UnitState) -> bool {
-    state.crash == model::activity::CLEAN_EXIT || state.activity() == model::Activity::Exited
+    model::activity::is_clean_exit(&state.crash) || state.activity() == model::Activity::Exited
 }
 
 /// Whether a machine still reports how this version had ended before it was asked to start it.

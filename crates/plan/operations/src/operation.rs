@@ -91,7 +91,7 @@ pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(),
 }
 
 /// Returns the ended operations to delete. The latest operation is kept, so that no number is used
-/// twice.
+/// twice, and so is a drain that keeps units from returning.
 fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let latest = cluster
         .operations
@@ -112,7 +112,14 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
         let has_room = count < MAX_KEPT && steps < MAX_TOTAL_STEPS;
         (count, steps) = (count + 1, steps + operation.steps.len());
         let is_recent = now.saturating_sub(operation.since) < RETENTION;
-        Some(operation.number) != latest && !(is_recent && (has_room || is_named))
+        let finished_drain = operation
+            .subject
+            .parse()
+            .ok()
+            .and_then(|id| cluster.finished_drain(&id));
+        Some(operation.number) != latest
+            && finished_drain != Some(operation)
+            && !(is_recent && (has_room || is_named))
     });
     ended
 }

@@ -95,9 +95,16 @@ impl Reason {
         }
     }
 
-    /// Whether the cluster's explanation names a unit.
+    /// Whether the cluster's explanation names a unit. Explanations quote systemd, so they are only text.
     pub fn mentions(&self, unit: &str) -> bool {
-        self.describe(|_| String::new()).contains(unit)
+        let (Reason::State { problem: text, .. }
+        | Reason::OnMachine(_, text)
+        | Reason::Reported(text)) = self
+        else {
+            return false;
+        };
+        let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && !":-_.@\\".contains(c));
+        words.any(|word| word.trim_end_matches([':', '.']) == unit)
     }
 
     /// The reason in words.

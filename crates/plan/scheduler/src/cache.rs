@@ -75,6 +75,11 @@ impl Cache {
         }
         self.snapshot.departures = Departures::new(cluster, &self.departed_machines, context);
         self.snapshot.update_unstable(cluster);
+        let drained = cluster
+            .cordons
+            .keys()
+            .filter(|id| cluster.finished_drain(id).is_some());
+        self.snapshot.drained_machines = drained.cloned().collect();
         let responsive_again = self.snapshot.update_unresponsive(&context.unresponsive);
         self.work.reopened_machines.extend(responsive_again);
         self.update_volumes(cluster);
@@ -222,7 +227,13 @@ impl Cache {
         let machine = self.snapshot.machines.find_or_add(id);
         let network = self.snapshot.machines[machine].network_protocol();
         let (_, changed) = self.snapshot.update_machine(cluster, id);
-        if self.snapshot.machines[machine].network_protocol() < network {
+        let machines = &self.snapshot.machines;
+        let is_still_asked = || {
+            machines
+                .members()
+                .any(|other| machines[other].network_protocol() >= network)
+        };
+        if machines[machine].network_protocol() < network && !is_still_asked() {
             // reconsider all machines: those of an earlier release may take units again
             self.work.machines.extend(self.snapshot.machines.members());
             self.work

@@ -8,10 +8,10 @@ use model::ChangeSet;
 use model::{Cluster, MachineId, Refusal};
 use unitfile::UnitName;
 
-use crate::PlanContext;
 use crate::cache::Cache;
 use crate::feasible::View;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
+use crate::{Failover, PlanContext};
 
 /// A cluster with every unit where it may stay, and no pending unit placed.
 ///
@@ -19,6 +19,8 @@ use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 #[derive(Default)]
 pub struct Explainer {
     cache: Cache,
+    /// That of the latest update.
+    context: PlanContext,
 }
 
 impl Explainer {
@@ -31,13 +33,8 @@ impl Explainer {
 
     /// Takes in the records of `cluster` that changed since the previous update.
     pub fn update(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) {
-        // start without timers: only the leader knows how long a stop has waited
-        self.cache.turns = Turns::default();
-        let mut pass = self.cache.start(cluster, changes, context);
-        pass.retain();
-        pass.admit_restarts();
-        let outcome = pass.finish();
-        self.cache.finish(outcome);
+        self.context = context.clone();
+        self.cache.retain_only(cluster, changes, context);
     }
 
     /// Why each machine refuses a pending unit: the first rule that fails, in order of machine id.
@@ -144,19 +141,48 @@ impl Explainer {
         found.is_some_and(|(unit, machine)| view.is_rescheduling(unit, machine))
     }
 
-    /// Where the units of each selected machine would continue if it failed, with up to `choices` machines each.
-    pub fn rehearse_failures(
+    /// What would become of the units of each of these machines if it failed. `cluster` is that of the
+    /// latest update. A move lists up to `choices` machines, or all that have the replicas it needs.
+    pub fn forecast<'a>(
         &mut self,
-        is_selected: &dyn Fn(&MachineId) -> bool,
+        cluster: &Cluster,
+        machines: impl IntoIterator<Item = &'a MachineId>,
         choices: usize,
-    ) -> Vec<crate::Failover> {
-        self.cache.rehearse_failures(is_selected, choices)
+    ) -> Vec<Failover> {
+        let mut copy = None;
+        let of_machine = |id| {
+            let copy = copy.get_or_insert_with(|| cluster.clone());
+            self.cache.forecast(copy, &self.context, id, choices)
+        };
+        machines.into_iter().flat_map(of_machine).collect()
     }
 
     fn view(&self) -> View<'_> {
+        self.cache.view()
+    }
+}
+
+impl Cache {
+    /// Puts every unit where it may stay, and places no pending unit.
+    pub(crate) fn retain_only(
+        &mut self,
+        cluster: &Cluster,
+        changes: &ChangeSet,
+        context: &PlanContext,
+    ) {
+        // start without timers: only the leader knows how long a stop has waited
+        self.turns = Turns::default();
+        let mut pass = self.start(cluster, changes, context);
+        pass.retain();
+        pass.admit_restarts();
+        let outcome = pass.finish();
+        self.finish(outcome);
+    }
+
+    pub(crate) fn view(&self) -> View<'_> {
         View {
-            snapshot: &self.cache.snapshot,
-            placements: &self.cache.placements,
+            snapshot: &self.snapshot,
+            placements: &self.placements,
         }
     }
 }

@@ -10,6 +10,7 @@ use unitfile::UnitType;
 
 use crate::feasible::View;
 use crate::pass::Pass;
+use crate::score::Failures;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey, UnusablePort};
 
 impl Snapshot {
@@ -20,7 +21,7 @@ impl Snapshot {
     }
 
     /// The needs of a unit that a machine has not found, including the uncertain ones. As in
-    /// [`model::Cluster::lack`], units of the cluster and disproved needs do not count.
+    /// [`model::Cluster::lack`], what the cluster supplies and disproved needs do not count.
     pub(crate) fn unmet_needs(
         &self,
         unit: UnitKey,
@@ -39,6 +40,7 @@ impl Snapshot {
     fn supplies(&self, subject: &Subject) -> bool {
         let has_record = |unit| self.units[unit].record.is_some();
         matches!(subject, Subject::Unit(name) if self.units.find(name.as_str()).is_some_and(has_record))
+            || self.volumes.records.contain(subject)
     }
 
     /// What a machine lacks, so that the unit would fail there. An uncertain need counts once the unit
@@ -62,11 +64,14 @@ impl Snapshot {
         )
     }
 
-    /// Whether the unit would fail on a machine, and whether one of its ports or followers would.
-    pub(crate) fn failures_on(&self, unit: UnitKey, machine: MachineKey) -> (bool, bool) {
+    /// What would fail if the unit came to a machine.
+    pub(crate) fn failures_on(&self, unit: UnitKey, machine: MachineKey) -> Failures {
         let is_port_unusable = self.unusable_ports_of(unit, machine).next().is_some();
         if self.machines[machine].missing.is_empty() {
-            return (false, is_port_unusable);
+            return Failures {
+                unit: false,
+                port_or_follower: is_port_unusable,
+            };
         }
         let patterns = self.units[unit]
             .spec
@@ -74,10 +79,10 @@ impl Snapshot {
             .flat_map(|spec| &spec.matched_by);
         let mut followers = patterns.flat_map(|&pattern| &self.patterns[pattern].followers);
         let would_fail = |&unit: &UnitKey| self.lack(unit, machine).is_some();
-        (
-            would_fail(&unit),
-            is_port_unusable || followers.any(would_fail),
-        )
+        Failures {
+            unit: would_fail(&unit),
+            port_or_follower: is_port_unusable || followers.any(would_fail),
+        }
     }
 
     fn unusable_ports_of(
@@ -214,9 +219,8 @@ impl View<'_> {
             .iter()
             .filter_map(|id| machines.find(id));
         let mut drained = earlier.filter(|&machine| {
-            machines[machine]
-                .cordon()
-                .is_some_and(|cordon| cordon.drain.is_some())
+            let cordon = machines[machine].cordon();
+            cordon.is_some_and(|cordon| cordon.drain.is_some()) && !snapshot.is_drained(machine)
         });
         let to = best.or_else(|| {
             drained.find(|&machine| {

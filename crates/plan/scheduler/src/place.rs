@@ -4,7 +4,7 @@ use crate::equivalence::EquivalenceClass;
 use crate::feasible::View;
 use crate::pass::Pass;
 use crate::placements::RankedGroup;
-use crate::score::Score;
+use crate::score::{Failures, Score};
 use crate::snapshot::{MachineKey, PatternKey, SelectorKey, UnitKey};
 
 impl Pass<'_> {
@@ -173,7 +173,7 @@ impl View<'_> {
         for (penalty, group) in groups {
             for (rank, &machine) in &group.machines {
                 let is_beaten = |(best, _): &(Score, MachineKey)| {
-                    best.failures == (false, false)
+                    best.failures == Failures::NONE
                         && !best.is_port_taken
                         && !best.is_unstable
                         && (best.penalty, best.site_instances, &best.rank) <= (penalty, 0, rank)

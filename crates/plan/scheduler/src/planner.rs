@@ -7,7 +7,6 @@ use unitfile::UnitName;
 
 use crate::cache::Cache;
 use crate::explain::refusals;
-use crate::feasible::View;
 use crate::retain::next_deadline;
 use crate::{Plan, PlanContext};
 
@@ -53,10 +52,7 @@ impl Planner {
 
     /// Why a unit that is pending in the latest plan fits no machine, in one line.
     pub fn why_pending(&self, unit: &UnitName) -> String {
-        let view = View {
-            snapshot: &self.cache.snapshot,
-            placements: &self.cache.placements,
-        };
+        let view = self.cache.view();
         let machines = view.snapshot.machines.members().count();
         pending_reason(&refusals(view, unit), machines)
     }

@@ -58,6 +58,7 @@ impl View<'_> {
         let mut former = units[unit].ran_on.iter().filter_map(|id| machines.find(id));
         let to = former.find(|&machine| {
             machines[machine].is_member()
+                && !self.snapshot.is_drained(machine)
                 && !self.is_port_taken(unit, machine)
                 && self.check_group_despite_cordon(&group, machine).is_ok()
         })?;

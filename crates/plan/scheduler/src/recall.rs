@@ -13,6 +13,7 @@
 
 use std::time::Duration;
 
+use model::volume::VolumeName;
 use model::{Change, ChangeSet, Cluster, EvictionReason, Machine, MachineId};
 use unitfile::UnitName;
 
@@ -45,7 +46,12 @@ fn still_has(cluster: &Cluster, machine: &Machine, unit: &UnitName, absence: Dur
     let Some(requirements) = unit.and_then(|unit| unit.requirements.as_deref()) else {
         return false;
     };
-    match requirements.replicated_volumes() {
+    let is_replicated = |name: &&VolumeName| {
+        let record = cluster.volumes.managed(name);
+        requirements.replicated_volumes().contains(name)
+            || record.is_some_and(|record| record.size.is_some())
+    };
+    match &Vec::from_iter(requirements.volume_names().iter().filter(is_replicated))[..] {
         [] => {
             let has_claim = requirements.fence || !requirements.addresses.is_empty();
             !has_claim && machine.rejoined && machine.early_expiry && absence <= SHORT_OUTAGE

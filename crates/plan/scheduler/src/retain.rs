@@ -154,6 +154,7 @@ impl View<'_> {
         self.check_conflicts(unit, machine)?;
         if !self.snapshot.volumes.running_apart.contains(&unit) {
             self.check_transfers(unit, machine)?;
+            self.check_arrival(unit, machine)?;
         }
         self.check_leaving(unit, machine)
     }

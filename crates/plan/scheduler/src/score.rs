@@ -7,9 +7,8 @@ use crate::snapshot::{MachineKey, PatternKey, UnitKey};
 /// The rank of a machine for a unit; the lowest wins.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Score {
-    /// A machine that lacks a need of the unit comes last, after one that would fail a follower or a
-    /// port of the unit.
-    pub(crate) failures: (bool, bool),
+    /// A machine on which something would fail comes last.
+    pub(crate) failures: Failures,
     /// A machine on which another unit has an equal `Port=` comes after those with a free port.
     pub(crate) is_port_taken: bool,
     /// A machine that was lost several times within minutes comes after the stable ones.
@@ -21,6 +20,22 @@ pub(crate) struct Score {
     pub(crate) site_instances: u32,
     /// Among equals the least loaded machine wins, then the first by id.
     pub(crate) rank: LoadRank,
+}
+
+/// What would fail on a machine, the worst first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Failures {
+    /// The machine lacks a need of the unit.
+    pub(crate) unit: bool,
+    /// A port of the unit is unusable there, or the machine lacks a need of a follower.
+    pub(crate) port_or_follower: bool,
+}
+
+impl Failures {
+    pub(crate) const NONE: Failures = Failures {
+        unit: false,
+        port_or_follower: false,
+    };
 }
 
 impl View<'_> {

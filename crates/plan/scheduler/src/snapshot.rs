@@ -77,6 +77,8 @@ pub(crate) struct Snapshot {
     pub(crate) unresponsive_machines: BTreeSet<MachineId>,
     /// Machines that were lost several times within minutes.
     pub(crate) unstable_machines: BTreeSet<MachineId>,
+    /// Machines whose drain has succeeded. They may be thrown away, so no unit returns to them.
+    pub(crate) drained_machines: BTreeSet<MachineId>,
     /// Units that machines have refused because of their own units of these names, with the origin of
     /// those.
     pub(crate) own_units: BTreeMap<MachineKey, BTreeMap<UnitName, String>>,
@@ -109,6 +111,10 @@ impl Snapshot {
                 .member
                 .as_ref()
                 .is_some_and(|member| member.restarting)
+    }
+
+    pub(crate) fn is_drained(&self, machine: MachineKey) -> bool {
+        self.drained_machines.contains(&self.machines[machine].id)
     }
 
     /// Units whose `MachineOf=all:` concerns a unit.

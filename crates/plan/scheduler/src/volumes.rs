@@ -9,6 +9,7 @@ use model::volume::{VolumeMode, VolumeName, VolumeRecord, VolumeRefusal, Volumes
 use model::{MachineId, Refusal, protocol};
 
 use crate::feasible::View;
+use crate::score::Failures;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 
 impl Snapshot {
@@ -31,6 +32,13 @@ impl Snapshot {
         let names = volumes.into_iter().flat_map(|volumes| &volumes.names);
         let users = names.filter_map(|name| index.users.get_key_value(name));
         users.filter(|(_, users)| !users.is_disjoint(&index.managed_units))
+    }
+
+    /// The mode of a volume, whichever of its units names it.
+    fn mode_of(&self, name: &VolumeName) -> VolumeMode {
+        let users = self.volumes.users.get(name).into_iter().flatten();
+        let modes = users.filter_map(|&unit| Some(self.volumes_of(unit)?.mode));
+        VolumeMode::strongest(modes).unwrap_or(VolumeMode::Local)
     }
 
     /// Whether a managed volume limits the machines of a unit.
@@ -62,30 +70,24 @@ impl Snapshot {
     }
 
     /// The machines with data of a volume on which the unit can start without a full copy.
-    fn sources(&self, name: &VolumeName, mode: VolumeMode) -> Vec<&MachineId> {
+    fn sources(&self, name: &VolumeName) -> Vec<&MachineId> {
         let records = &self.volumes.records;
-        match (records.managed(name), mode) {
-            (None, _) => records.last_used_on(name),
-            (Some(record), VolumeMode::Replicate { max_loss, .. })
-                if !self.can_send(record, mode) =>
-            {
+        let Some(record) = records.managed(name) else {
+            return records.last_used_on(name);
+        };
+        match self.mode_of(name) {
+            mode @ VolumeMode::Replicate { max_loss, .. } if !self.can_send(record, mode) => {
                 records.successors(name, max_loss, self.departures.now)
             }
-            (Some(record), _) => vec![&record.machine],
+            _ => vec![&record.machine],
         }
     }
 
     /// Whether a machine has the data of a managed volume of the unit. It takes the unit in spite of a
     /// cordon; a drain then moves the unit if it can.
     pub(crate) fn is_source(&self, unit: UnitKey, machine: MachineKey) -> bool {
-        let mode = self
-            .volumes_of(unit)
-            .map_or(VolumeMode::Local, |volumes| volumes.mode);
         let mut volumes = self.managed_volumes(unit);
-        volumes.any(|(name, _)| {
-            self.sources(name, mode)
-                .contains(&&self.machines[machine].id)
-        })
+        volumes.any(|(name, _)| self.sources(name).contains(&&self.machines[machine].id))
     }
 
     /// The best members that have data of a unit or, if it has none, of the units that follow it.
@@ -100,16 +102,15 @@ impl Snapshot {
             .into_iter()
             .chain(followers)
             .filter_map(|key| self.volumes_of(key));
-        let is_own =
-            |volumes: &&Volumes| volumes.mode.is_managed() || !volumes.is_common_to_instances;
+        let is_own = |volumes: &&Volumes| {
+            let is_managed = |name| self.volumes.records.managed(name).is_some();
+            volumes.mode.is_managed()
+                || !volumes.is_common_to_instances
+                || volumes.names.iter().any(is_managed)
+        };
         let mut sources = volumes
             .filter(|volumes| is_own(volumes) && volumes.mode != VolumeMode::Scratch)
-            .flat_map(|volumes| {
-                volumes
-                    .names
-                    .iter()
-                    .map(|name| (name, self.sources(name, volumes.mode)))
-            })
+            .flat_map(|volumes| volumes.names.iter().map(|name| (name, self.sources(name))))
             .filter(|(_, ids)| !ids.is_empty());
         let Some((first, mut ids)) = sources.next() else {
             return Vec::new();
@@ -119,7 +120,7 @@ impl Snapshot {
         let could_run = |id: &&MachineId| {
             self.machines
                 .find(id)
-                .is_some_and(|machine| self.failures_on(unit, machine) == (false, false))
+                .is_some_and(|machine| self.failures_on(unit, machine) == Failures::NONE)
         };
         let able = Vec::from_iter(ids.iter().copied().filter(could_run));
         let newest = self.volumes.records.newest_replicas(first);
@@ -179,12 +180,32 @@ impl View<'_> {
         }
     }
 
+    /// Whether a unit without `VolumeMode=` may keep waiting for its volumes on a machine. They come only to
+    /// the machine of a unit that names the mode.
+    pub(crate) fn check_arrival(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+        let snapshot = self.snapshot;
+        let managers = &snapshot.volumes.managed_units;
+        if managers.contains(&unit) || snapshot.holds_volumes(unit, machine) {
+            return Ok(());
+        }
+        let is_apart = |other: &UnitKey| {
+            let target = snapshot.units[*other].assigned_target();
+            managers.contains(other)
+                && target.is_some_and(|theirs| {
+                    theirs != machine && snapshot.machines[theirs].is_member()
+                })
+        };
+        let apart = snapshot.sharers(unit).filter(is_apart);
+        match apart.map(|other| &snapshot.units[other].name).min() {
+            Some(other) => refuse(VolumeRefusal::SharedWith(other.clone())),
+            None => Ok(()),
+        }
+    }
+
     fn check_volume_support(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
-        let Some(volumes) = self
-            .snapshot
-            .volumes_of(unit)
-            .filter(|volumes| volumes.mode.is_managed())
-        else {
+        let volumes = self.snapshot.managed_volumes(unit);
+        let modes = volumes.map(|(name, _)| self.snapshot.mode_of(name));
+        let Some(mode) = VolumeMode::strongest(modes) else {
             return Ok(());
         };
         let machine = &self.snapshot.machines[machine];
@@ -195,9 +216,7 @@ impl View<'_> {
         {
             return Err(Refusal::UnsupportedOption(VOLUME_MODE));
         }
-        if volumes.mode.size().is_some()
-            && !self.snapshot.volumes.records.can_replicate(&machine.id)
-        {
+        if mode.size().is_some() && !self.snapshot.volumes.records.can_replicate(&machine.id) {
             return refuse(VolumeRefusal::NoBtrfs);
         }
         Ok(())
@@ -208,19 +227,20 @@ impl View<'_> {
     pub(crate) fn check_transfers(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
-        let mode = snapshot
-            .volumes_of(unit)
-            .map_or(VolumeMode::Local, |volumes| volumes.mode);
+        let member = snapshot.machines[machine].member.as_ref();
+        let would_wait = snapshot.volumes.managed_units.contains(&unit)
+            || member.is_some_and(|member| member.protocols.include(protocol::SHARED_VOLUMES));
         for (volume, _) in snapshot.managed_volumes(unit) {
             let record = snapshot.volumes.records.managed(volume);
             let Some(record) = record.filter(|record| record.machine != *id || record.lost) else {
                 continue;
             };
-            let (sources, volume) = (snapshot.sources(volume, mode), volume.clone());
+            let (sources, mode) = (snapshot.sources(volume), snapshot.mode_of(volume));
+            let volume = volume.clone();
             let has_successor = sources.iter().any(|source| **source != record.machine);
             if record.machine == *id && !has_successor {
                 // the unit waits where its data may reappear
-            } else if !mode.is_managed() {
+            } else if !would_wait {
                 return refuse(VolumeRefusal::CannotFollow(name.clone(), volume));
             } else if snapshot.can_send(record, mode) {
                 if let Some(failure) = record.failures.get(id) {

@@ -95,8 +95,15 @@ pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
 pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) -> Vec<Warning> {
     let mut wanted = BTreeSet::new();
     let mut warnings = BTreeSet::new();
-    for (name, unit) in desired.iter().filter(|(name, _)| !name.is_template()) {
-        let requirements = Requirements::from_unit_file(name, &unit.file);
+    let units = desired.iter().filter(|(name, _)| !name.is_template());
+    let units = Vec::from_iter(
+        units.map(|(name, unit)| (name, unit, Requirements::from_unit_file(name, &unit.file))),
+    );
+    let managed = units
+        .iter()
+        .filter_map(|(.., requirements)| requirements.managed_volumes());
+    let managed = BTreeSet::from_iter(managed.flat_map(|volumes| volumes.names.clone()));
+    for (name, unit, requirements) in units {
         wanted.extend(requirements.volume_names().iter().cloned());
         let service = name.template().unwrap_or_else(|| name.clone());
         let is_known = present(cluster, name)
@@ -104,9 +111,15 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
         let can_move = !requirements.sticky
             && requirements.machine_id.is_none()
             && requirements.peers.is_empty();
-        if can_move && !is_known && !requirements.local_volumes().is_empty() {
+        let local = Vec::from_iter(
+            requirements
+                .local_volumes()
+                .iter()
+                .filter(|name| !managed.contains(*name)),
+        );
+        if can_move && !is_known && !local.is_empty() {
             let place = if service == *name {
-                format!(" in {}", volume::list(requirements.local_volumes()))
+                format!(" in {}", volume::list(local))
             } else {
                 String::new()
             };

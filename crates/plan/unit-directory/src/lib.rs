@@ -80,5 +80,6 @@ pub use source_file::{CREDENTIALS, FileKind, SourceFile, SourcePart, is_optional
 pub use undo::{ServiceHistory, Undo, UndoError, is_undone_with};
 pub use unit_directory::UnitDirectory;
 pub use variables::{
-    AssignmentError, Placeholder, Substituted, Unset, Variables, environment_warnings, placeholders,
+    AssignmentError, Placeholder, Substituted, Unset, Variables, environment_warnings,
+    fill_from_stored, placeholders,
 };

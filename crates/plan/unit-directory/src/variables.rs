@@ -3,6 +3,7 @@
 //! systemd uses `$` and `%`, so both stay untouched. A value is never searched for further names.
 
 mod optional;
+mod recover;
 mod syntax;
 mod unset;
 
@@ -14,6 +15,7 @@ use model::credentials::is_secret;
 use model::limits::{LimitExceeded, UNIT_FILE};
 
 use crate::{FileKind, SourceFile};
+pub use recover::fill_from_stored;
 use syntax::Position;
 
 pub use syntax::environment_warnings;

@@ -8,11 +8,12 @@ use std::time::Duration;
 use anyhow::Result;
 use api_types::v2::{AlarmTarget, ClusterStatus, MemberReport};
 use client::Client;
+use diagnosis::alarms::name;
 use members::ClusterHandle;
 use tokio::time::Instant;
 
 use crate::changes::Changes;
-use crate::problems::{Problems, name};
+use crate::problems::Problems;
 use crate::webhook::{self, Throttle};
 
 /// The time that each machine has to send the alarm.
@@ -165,7 +166,7 @@ fn has_store(status: &ClusterStatus, report: &MemberReport) -> bool {
 
 fn describe(status: &ClusterStatus, cause: &Cause) -> String {
     let text = match cause {
-        _ if !status.writable => status.describe(|id| name(status, id)),
+        _ if !status.writable => diagnosis::status::verdict(status, |id| name(status, id)),
         Cause::Store(error) => format!("No units are scheduled: the store does not work: {error}."),
         Cause::NoLeader => "No units are scheduled: no machine is the leader.".to_owned(),
     };

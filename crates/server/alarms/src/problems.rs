@@ -1,11 +1,10 @@
-//! What counts as a problem, and when two are the same.
+//! Gathers the problems of the cluster, and leaves out those that are expected.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
-use api_types::v2::{ClusterStatus, Problem, UnitStatus};
+use api_types::v2::{ClusterStatus, Problem};
 use client::{Client, ClientError, MachineNames};
-use model::deployment::Phase;
-use model::maintenance::REBOOT_JOB;
+use diagnosis::alarms::{Lists, name};
 
 /// The texts of problems, by what stays the same while each lasts.
 pub(crate) type Problems = BTreeMap<String, String>;
@@ -13,9 +12,6 @@ pub(crate) type Problems = BTreeMap<String, String>;
 /// The note of what was sent must fit into a record.
 const MAX_PROBLEMS: usize = 200;
 const MAX_CHARACTERS: usize = 400;
-
-/// For how many seconds after its latest restart a unit that has crashed is a problem.
-const RECENT_RESTART: u64 = 300;
 
 /// Returns the problems, and how many machines have reported on their disks and links.
 ///
@@ -36,77 +32,19 @@ pub(crate) async fn find(
     let (runs, load) = tokio::try_join!(client.runs(&[], 1), client.load_summary())?;
     let name = |id: &str| name(&status, id);
 
-    let mut found = Vec::new();
-    for machine in &machines {
-        let name = name(&machine.machine_id);
-        found
-            .extend((!machine.live).then(|| (format!("Machine {name} is offline"), String::new())));
-        found.extend(
-            machine
-                .unstable
-                .map(|it| (format!("Machine {name} is unstable"), it.describe(&name))),
-        );
-    }
-    for member in status.members.iter().filter(|it| !it.copies.is_empty()) {
-        found.push((
-            format!("Machine {} has a clone", name(&member.machine_id)),
-            member.copies.join(", "),
-        ));
-    }
-    found.extend(load.nearly_full_disks().map(|(id, disk)| {
-        (
-            format!("The disk {} of {} is nearly full", disk.path, name(id)),
-            disk.room_text(),
-        )
-    }));
-    let failed = sets
-        .iter()
-        .filter_map(|it| it.deployment.as_ref())
-        .filter(|it| it.state == Phase::Failed);
-    found.extend(failed.map(|deployment| {
-        (
-            format!(
-                "Deployment {} of {} has failed",
-                deployment.number, deployment.set
-            ),
-            deployment
-                .failures
-                .first()
-                .map(|failure| format!("{}: {}", failure.unit, failure.reason))
-                .unwrap_or_default(),
-        )
-    }));
-    found.extend(
-        units
-            .iter()
-            .filter(|it| it.name != REBOOT_JOB)
-            .flat_map(|it| troubles(it, name)),
-    );
-    // the state of a job no longer shows its failure after a move or a reboot
-    let placed = BTreeSet::from_iter(
-        units
-            .iter()
-            .filter(|it| !it.states.is_empty())
-            .map(|it| &it.name),
-    );
-    let failed = runs
-        .iter()
-        .filter(|it| it.run.result.is_failure() && placed.contains(&it.unit));
-    found.extend(failed.map(|job| {
-        (
-            about(&job.unit),
-            format!("its last run has failed: {}", job.run.message()),
-        )
-    }));
-
+    let lists = Lists {
+        status: &status,
+        machines: &machines,
+        units: &units,
+        sets: &sets,
+        runs: &runs,
+        load: &load,
+    };
+    let found = diagnosis::alarms::problems(lists, os::time::unix_time().as_secs());
     let names = MachineNames::new(&machines);
-    let diagnosed = status
-        .faults(name)
+    let diagnosed = diagnosis::status::faults(&status, name)
         .into_iter()
         .map(|fault| (fault.key, names.in_text(&fault.message)));
-    let found = found
-        .into_iter()
-        .map(|(subject, detail)| (subject.clone(), joined(&subject, &detail)));
     let mut all = diagnosed.chain(found).map(|(key, text)| {
         (
             format!("{key:.MAX_CHARACTERS$}"),
@@ -152,67 +90,4 @@ async fn expected_absences(client: &Client, status: &ClusterStatus) -> Vec<Strin
         machines.extend(reboot.machine_ids.get(reboot.done).cloned());
     }
     machines
-}
-
-fn about(unit: &str) -> String {
-    format!("Unit {unit}")
-}
-
-/// Each machine of a global unit has a problem of its own.
-fn troubles(unit: &UnitStatus, name: impl Fn(&str) -> String) -> Vec<(String, String)> {
-    if !unit.pending_reason.is_empty() && !unit.skipped {
-        return vec![(about(&unit.name), joined("pending", &unit.pending_reason))];
-    }
-    let now = os::time::unix_time().as_secs();
-    unit.states
-        .iter()
-        .filter_map(|state| {
-            let (what, why) = match state.activity() {
-                activity if activity.needs_attention(state.reason()) => {
-                    (activity.as_str(), state.reason())
-                }
-                _ if state.all_restarts() > 1
-                    && !state.crash.is_empty()
-                    && now.saturating_sub(state.since) < RECENT_RESTART =>
-                {
-                    ("restarted repeatedly", &*state.crash)
-                }
-                _ => return None,
-            };
-            let (subject, machine) = (about(&unit.name), name(&state.machine_id));
-            Some(if unit.global {
-                (format!("{subject} on {machine}"), joined(what, why))
-            } else {
-                (subject, joined(&format!("{what} on {machine}"), why))
-            })
-        })
-        .collect()
-}
-
-fn joined(subject: &str, detail: &str) -> String {
-    if detail.is_empty() {
-        subject.to_owned()
-    } else {
-        format!("{subject}: {detail}")
-    }
-}
-
-pub(crate) fn name(status: &ClusterStatus, id: &str) -> String {
-    let own = status
-        .members
-        .iter()
-        .find(|it| it.machine_id == id)
-        .map(|it| &it.hostname);
-    let is_unique = |name: &&String| {
-        !name.is_empty()
-            && status
-                .members
-                .iter()
-                .filter(|it| it.hostname == **name)
-                .count()
-                == 1
-    };
-    own.filter(is_unique)
-        .cloned()
-        .unwrap_or_else(|| format!("{id:.8}"))
 }

@@ -73,6 +73,16 @@ impl Snapshot {
         )
     }
 
+    /// The directories of all volumes, without their sizes.
+    pub(super) fn volumes(&mut self) -> Vec<api_types::v2::Volume> {
+        self.explain();
+        diagnosis::volumes(
+            self.mirror.cluster(),
+            &mut self.explainer,
+            clock::unix_time(),
+        )
+    }
+
     /// The planner's input besides the records.
     pub(super) fn plan_context(&self) -> PlanContext {
         PlanContext {

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use api_types::v2::Unsupported;
 use axum::http::StatusCode;
+use model::boot_order::{self, Transition};
 use model::protocol::{LARGE_ROLLOUTS, START_AGAIN};
 use model::rollout::MAX_LISTED_TARGETS;
 use model::{DesiredState, Event, MachineId, Rollout};
@@ -327,6 +328,16 @@ impl Api {
                 records.push(write);
             }
         }
+        let ranks = boot_order::ranks(&Vec::from_iter(records.iter().map(|write| {
+            let stored = snapshot.cluster.files.get(&write.record.hash);
+            Transition {
+                unit: &write.name,
+                file: write.file.or(stored.map(|record| &*record.file)),
+                desired: write.record.desired,
+            }
+        })));
+        let changed = boot_order::sorted(changed, ranks.clone());
+        let records = boot_order::sorted(records, ranks);
         let events = records
             .iter()
             .filter_map(|it| shutdown_event(it, snapshot, &mode.author));

@@ -3,8 +3,9 @@
 use std::convert::Infallible;
 use std::error::Error;
 
-use dns::{NameFiles, NameUnits, follow_resolv_conf, publish_zone, wait_until_used};
+use dns::{NameFiles, NameUnits, follow_resolv_conf, keep_table, publish_zone, wait_until_used};
 use futures_util::FutureExt as _;
+use model::MachineId;
 use records::Registry;
 use systemd::{Bus, Systemd, Tools};
 
@@ -19,6 +20,7 @@ use crate::paths::Paths;
 pub(crate) async fn provide(
     config: &Config,
     paths: &Paths,
+    machine: &MachineId,
     registry: &Registry,
     systemd: &dyn Systemd,
     tasks: &TaskGroup,
@@ -42,6 +44,10 @@ pub(crate) async fn provide(
     if !config.dns {
         return None;
     }
+    let (of_leader, machine) = (registry.clone(), machine.clone());
+    tasks.spawn_supervised("table of names", move || {
+        keep_table(of_leader.clone(), machine.clone()).map(Err::<(), _>)
+    });
     let (registry, zone_files, conf_files) = (registry.clone(), files.clone(), files.clone());
     let serves_others = !config.dns_listen.is_empty();
     tasks.spawn_supervised("DNS zone", move || {

@@ -287,7 +287,15 @@ impl Process {
         let systemd = DbusSystemd::connect(bus)
             .await
             .context("connecting to systemd")?;
-        let names = dns::provide(config, &self.paths, &registry, &systemd, dns_tasks).await;
+        let names = dns::provide(
+            config,
+            &self.paths,
+            &machine.id,
+            &registry,
+            &systemd,
+            dns_tasks,
+        )
+        .await;
         let systemd = Arc::new(systemd);
         let parts = Parts {
             config: Config {

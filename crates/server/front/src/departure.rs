@@ -25,14 +25,13 @@ pub enum Departure {
 #[boxed::future]
 pub async fn leave(names: &NameFiles, departure: Departure) {
     if let Some(mut routes) = written_routes(names) {
-        let is_open = routes.is_open(address::boot_time());
         // let the guard stop Caddy, because `systemctl stop` would wait until fleetd has ended
         routes.open_until = Duration::ZERO;
         if let Err(error) = names.write_routes(&routes) {
             tracing::warn!(%error, "cannot close the front before its routes expire");
         }
         // Caddy would hold the shutdown up for requests that wait for an instance in vain
-        if is_open && departure == Departure::ShutdownWithoutHandover && routes.are_all_local() {
+        if departure == Departure::ShutdownWithoutHandover && routes.are_all_local() {
             caddy::end_at_once().await;
         }
     }

@@ -11,11 +11,13 @@ use front_plan::table::{self, Entry, SEAL, SITES, Table};
 use front_plan::{Front, Records};
 use model::MachineId;
 use model::protocol::FRONT_TABLE;
-use records::{Mirror, Registry, TableWatch};
+use records::{Mirror, Registry};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::follow::PATIENCE;
+
+type TableWatch = records::TableWatch<Entry>;
 
 pub(crate) enum Source {
     /// This machine leads.
@@ -44,7 +46,7 @@ impl Source {
         machine: &MachineId,
         grace: Duration,
     ) -> Source {
-        let mut table = registry.watch_front_table(SEAL).await;
+        let mut table = registry.watch_table(SEAL).await;
         let sealed = async {
             while !table.is_sealed() {
                 table.changed().await;
@@ -55,10 +57,10 @@ impl Source {
             let mirror = registry.partial_mirror(table::depends_on).await;
             return Source::Fallback { mirror, table };
         }
-        let own = registry.watch_front_table(&table::name_of(machine)).await;
+        let own = registry.watch_table(&table::name_of(machine)).await;
         let serves = has_front(&own);
         let sites = if serves {
-            registry.watch_front_table(SITES).await
+            registry.watch_table(SITES).await
         } else {
             table
         };
@@ -136,7 +138,7 @@ pub(crate) async fn write_tables(
     machine: &MachineId,
     mut tables: watch::Receiver<Arc<Table>>,
 ) {
-    let mut writer = registry.front_table_writer(machine.clone()).await;
+    let mut writer = registry.table_writer(machine.clone()).await;
     while tables.changed().await.is_ok() {
         let table = tables.borrow_and_update().clone();
         let outcome = timeout(PATIENCE, writer.write(&table)).await;

@@ -49,7 +49,7 @@ pub(crate) async fn changes(
     format!(
         "{revision}-{}-{}-{}",
         online.count(),
-        status.tolerated_failures().unwrap_or(0),
+        diagnosis::status::tolerated_failures(&status).unwrap_or(0),
         status.problems.len()
     )
 }

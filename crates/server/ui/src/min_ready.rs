@@ -1,10 +1,8 @@
 //! The services that have lost copies, and are down to their `MinReady=`.
 
-use std::collections::BTreeMap;
-
 use api_types::v2::UnitStatus;
+use diagnosis::overview::{Copies, services_at_minimum};
 use maud::{Markup, html};
-use model::{Activity, DesiredState, Rollout};
 
 use crate::links::unit_link;
 use crate::widgets::Health;
@@ -14,33 +12,12 @@ pub(crate) fn notices<'a>(
     units: impl IntoIterator<Item = &'a UnitStatus>,
     offline: usize,
 ) -> Vec<Markup> {
-    let mut services = BTreeMap::new();
-    for unit in units
-        .into_iter()
-        .filter(|it| it.desired_state == DesiredState::Launched)
-    {
-        if let (Some(min), Ok(name)) = (unit.min_ready, unit.name.parse()) {
-            let (_, ready, all) = services
-                .entry(Rollout::service(&name))
-                .or_insert((min, 0, 0));
-            *ready += unit
-                .states
-                .iter()
-                .filter(|it| it.activity() == Activity::Running)
-                .count();
-            *all += if unit.global {
-                unit.states.len() + offline
-            } else {
-                1
-            };
-        }
-    }
-    services.retain(|_, (min, ready, all)| ready <= min && ready < all);
-    let notices = services.into_iter().map(|(service, (min, ready, all))| {
-        let health = if ready < min { Health::Bad } else { Health::Warning };
+    let services = services_at_minimum(units, offline).into_iter();
+    let notices = services.map(|(service, Copies { minimum, ready, all })| {
+        let health = if ready < minimum { Health::Bad } else { Health::Warning };
         html! {
             (health.badge(&format!("{ready} of {all} ready"))) " " b { (unit_link(service.as_str())) }
-            " has MinReady=" (min) ", and tolerates no further failure."
+            " has MinReady=" (minimum) ", and tolerates no further failure."
         }
     });
     notices.collect()
@@ -49,6 +26,7 @@ pub(crate) fn notices<'a>(
 #[cfg(test)]
 mod tests {
     use api_types::v2::MachineUnitState;
+    use model::{Activity, DesiredState};
 
     use super::*;
 

@@ -1,6 +1,6 @@
-//! The good news in what an operator reads, and the test of each piece.
+//! The news in what an operator reads, and the test of each piece.
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use integration::{Cluster, Machine, wait_for};
 
 use super::{SITE, Service, shell};
@@ -8,6 +8,13 @@ use crate::eventually::{TIMEOUT, wait_for_text, wait_until_destroyed};
 use crate::support::{start_test_unit, wait_until_moved};
 
 const TOLERANCE: &str = "any machine may fail";
+
+/// What the status says of a service if its machine fails.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Outlook {
+    Survives,
+    StaysDown,
+}
 
 #[derive(Debug)]
 pub(super) struct Claims {
@@ -43,13 +50,15 @@ impl Claims {
             && !self.status.contains("front")
     }
 
-    pub(super) fn survives(&self, service: &Service) -> bool {
-        let exceptions = self
-            .status
-            .lines()
-            .find_map(|line| Some(line.split_once(TOLERANCE)?.1));
-        exceptions
-            .is_some_and(|text| !text.contains(&service.unit()) && !text.contains("may prevent"))
+    /// None if the status does not commit itself.
+    pub(super) fn outlook(&self, service: &Service) -> Option<Outlook> {
+        let (unit, mut lines) = (service.unit(), self.status.lines());
+        let (_, exceptions) = lines.clone().find_map(|line| line.split_once(TOLERANCE))?;
+        if lines.any(|line| line.contains(&unit) && line.contains("would stay down")) {
+            return Some(Outlook::StaysDown);
+        }
+        (!exceptions.contains(&unit) && !exceptions.contains("may prevent"))
+            .then_some(Outlook::Survives)
     }
 
     pub(super) fn test(&self, cluster: &Cluster) -> Result<()> {
@@ -87,6 +96,30 @@ impl Claims {
         }
         Ok(())
     }
+}
+
+/// Waits until the leader has given a service up, or until it has failed on another machine.
+pub(super) fn test_outage(cluster: &Cluster, service: &Service, lost: &Machine) -> Result<()> {
+    let unit = service.unit();
+    let has_started = wait_for("the leader's decision", TIMEOUT, || {
+        let list = cluster.fleetctl(&format!(
+            "list-units --no-legend --fields hostname,active {unit}"
+        ))?;
+        match Vec::from_iter(list.split_whitespace())[..] {
+            [machine, state @ ("active" | "failed")] if machine != lost.name() => {
+                Ok(state == "active")
+            }
+            _ if cluster
+                .fleetctl(&format!("why {unit}"))?
+                .contains(" is pending: ") =>
+            {
+                Ok(false)
+            }
+            _ => bail!("{list}"),
+        }
+    })?;
+    ensure!(!has_started, "{unit} runs on another machine");
+    Ok(())
 }
 
 fn ask_all_fronts(cluster: &Cluster) -> Result<()> {

@@ -4,7 +4,7 @@ use anyhow::Result;
 use integration::{Cluster, Etcd};
 use testkit::Rng;
 
-use super::{DATABASE, SITE, shell};
+use super::{APPLICATIONS, shell};
 use crate::etcd_rights::grant;
 
 #[derive(Debug, Clone, Copy)]
@@ -30,14 +30,20 @@ pub(super) enum Fault {
 impl Fault {
     pub(super) fn one_or_two(rng: &mut Rng) -> Vec<Fault> {
         let mut installation = || {
-            let service = rng.pick(&[&SITE, &DATABASE]);
-            (service.name, rng.pick(&service.installed_on))
+            let service = rng.pick(&APPLICATIONS.concat());
+            (service, rng.pick(&service.installed_on))
         };
         let mut faults = vec![Fault::Right, Fault::Backup];
-        let (name, machine) = installation();
-        faults.push(Fault::Program { name, machine });
-        let (name, machine) = installation();
-        faults.push(Fault::User { name, machine });
+        let (service, machine) = installation();
+        faults.push(Fault::Program {
+            name: service.name,
+            machine,
+        });
+        let (service, machine) = installation();
+        faults.push(Fault::User {
+            name: service.application,
+            machine,
+        });
         let mut any_machine = || rng.pick(&["m1", "m2", "m3"]);
         faults.push(Fault::Port {
             machine: any_machine(),

@@ -117,7 +117,9 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
     }
     let succeeded = deployment::follow(client, &plan, &options.blocking).await?;
     if succeeded && !options.blocking.no_block {
-        output::eprint(&problems::lines(&problems::of_set(client, set, &[]).await));
+        output::eprint(&problems::remarks(
+            &problems::of_set(client, set, &[]).await,
+        ));
     }
     Ok(exit_code(succeeded))
 }

@@ -295,7 +295,7 @@ fn describe_state(state: &MachineUnitState) -> String {
     let MachineUnitState { active, sub, .. } = state;
     let crash = state.crash.trim_end_matches('.');
     match state.reason().trim_end_matches('.') {
-        "" if state.is_ready() && crash == model::activity::CLEAN_EXIT => {
+        "" if state.is_ready() && model::activity::is_clean_exit(crash) => {
             format!("{active} ({sub}), restarted after it had exited without an error")
         }
         "" if state.is_ready() && !crash.is_empty() => {

@@ -180,10 +180,10 @@ impl ThisMachine {
         let mut last_hope = Instant::now();
         loop {
             match client.cluster_status().await {
-                Ok(status) if status.lacks_voters() => ensure!(
+                Ok(status) if diagnosis::status::lacks_voters(&status) => ensure!(
                     last_hope.elapsed() < VOTERS_TIMEOUT,
                     "fleetd runs. {}",
-                    status.describe(|id| short_id(id).to_owned())
+                    diagnosis::status::verdict(&status, |id| short_id(id).to_owned())
                 ),
                 Err(error)
                     if MachineIdentity::copy_mark(&self.identity_directory()).is_some()

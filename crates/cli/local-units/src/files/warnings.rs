@@ -1,7 +1,7 @@
 //! What an operator should know about files that may travel. None of it fails `fleetctl check`.
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use api_types::warning::WarningKind;
 use model::content::Digest;
@@ -9,6 +9,7 @@ use model::files::DIRECTORY;
 use quadlet::QuadletName;
 use terminal::format::names;
 use terminal::warnings;
+use unitfile::UnitFile;
 
 use super::{DirectoryFiles, FileType, LocalTree, mounts};
 use crate::local_file::{self, MAX_SOURCE_BYTES};
@@ -36,9 +37,13 @@ impl DirectoryFiles {
             // the scripts of a container have the interpreters of its image
             let runs_on_machine = QuadletName::of(&unit.file).is_none();
             let hidden_mounts = mounts::warning(&unit.file, tree);
-            let of_service = [about_interpreters(tree), about_modules(tree), hidden_mounts]
-                .into_iter()
-                .flatten();
+            let of_service = [
+                about_interpreters(tree, &unit.file),
+                about_modules(tree),
+                hidden_mounts,
+            ]
+            .into_iter()
+            .flatten();
             if let Some(warning) = about_secrets(tree, &variables) {
                 warnings::warn(&WarningKind::FilesSecret.says(format!("{name}: {warning}")));
             }
@@ -67,9 +72,11 @@ fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
     })
 }
 
-fn about_interpreters(tree: &LocalTree) -> Option<String> {
+fn about_interpreters(tree: &LocalTree, file: &UnitFile) -> Option<String> {
     let scripts = tree.types.iter().filter_map(|(path, found)| match found {
-        FileType::Script(interpreter) if !may_exist(tree, interpreter) => {
+        FileType::Script(interpreter)
+            if !may_exist(tree, interpreter) && !has_own_interpreter(tree, file, path) =>
+        {
             Some((path.as_str(), interpreter))
         }
         _ => None,
@@ -81,6 +88,32 @@ fn about_interpreters(tree: &LocalTree) -> Option<String> {
         names(&paths),
         interpreters.first()?
     ))
+}
+
+/// Whether a unit follows the advice for a script: it runs a program from the script's directory, such as
+/// `venv/bin/python3`, and never the script itself.
+fn has_own_interpreter(tree: &LocalTree, file: &UnitFile, script: &str) -> bool {
+    fn shipped(word: &str) -> Option<&str> {
+        let (_, path) = word
+            .split_once(DIRECTORY)?
+            .1
+            .strip_prefix('/')?
+            .split_once('/')?;
+        Some(path.trim_end_matches(['"', '\'', ';']))
+    }
+    let options = file
+        .section("Service")
+        .filter(|option| option.name.starts_with("Exec"));
+    let commands = Vec::from_iter(options.map(|option| option.value.split_whitespace()));
+    let mut programs = commands
+        .iter()
+        .filter_map(|words| shipped(words.clone().next()?));
+    let mut mentioned = commands.iter().cloned().flatten().filter_map(shipped);
+    let is_interpreter = |path: &str| {
+        Path::new(path).parent() == Path::new(script).parent()
+            && !matches!(tree.types.get(path), Some(FileType::Script(_)))
+    };
+    mentioned.any(is_interpreter) && !programs.any(|program| program == script)
 }
 
 /// pip writes the path that an environment has on the computer where it is made.

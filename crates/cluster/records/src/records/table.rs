@@ -95,6 +95,9 @@ table! {
     /// Written and deleted by the leader. The seal is on a lease of its own.
     "front/" + String => front_plan::table::Entry;
 
+    /// Like the table of the front. The first machine that uses the names writes the demand for it.
+    "names/" + String => model::names::table::Entry;
+
     /// Written by the machine that wins the election, on its lease. The leader deletes it when it
     /// resigns.
     "leader" + () => Leader,

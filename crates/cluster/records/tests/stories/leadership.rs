@@ -121,12 +121,12 @@ async fn table_of_the_front_counts_only_while_the_leader_renews_it(server: Serve
         ("machine/m1".to_owned(), Entry::Serves(true)),
         (SEAL.to_owned(), Entry::Seal(0)),
     ]);
-    let mut other = registry.front_table_writer(id("m2")).await;
+    let mut other = registry.table_writer(id("m2")).await;
     other.write(&table).await.unwrap();
-    let mut watch = registry.watch_front_table("").await;
+    let mut watch = registry.watch_table::<Entry>("").await;
     assert!(watch.entries.is_empty());
 
-    let mut leader = registry.front_table_writer(id("m1")).await;
+    let mut leader = registry.table_writer(id("m1")).await;
     leader.write(&table).await.unwrap();
     while !watch.is_sealed() {
         soon("the seal", watch.changed()).await;

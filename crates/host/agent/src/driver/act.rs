@@ -159,8 +159,8 @@ impl Driver {
             let related = self
                 .machine
                 .stopped_with(stops.iter().map(|stop| &*stop.version));
-            let jobs = self.start_stop();
-            self.spawn(async move { jobs.stop_units(stops, related).await });
+            let (jobs, turn) = (self.start_stop(), self.stops.take());
+            self.spawn(async move { jobs.stop_units(stops, related, turn).await });
         }
         if !batch.is_empty() {
             self.run(|agent| async move { TaskResult::of_units(batch.apply(&agent).await) });
@@ -169,8 +169,8 @@ impl Driver {
             let related = self
                 .machine
                 .started_with(starts.iter().map(|version| &**version));
-            let jobs = self.start_stop();
-            self.spawn(async move { jobs.start_units(starts, related).await });
+            let (jobs, turn) = (self.start_stop(), self.starts.take());
+            self.spawn(async move { jobs.start_units(starts, related, turn).await });
         }
     }
 

@@ -475,6 +475,8 @@ impl<S: Systemd> Fixture<S> {
         let units = [(unit.clone(), std::time::UNIX_EPOCH)].into();
         match self.systemd.endings(&units).await.unwrap().remove(unit)? {
             systemd::RunEnd::Seen(ending) => Some(ending),
+            // without a second connection, a stop by hand lets systemd forget the unit
+            systemd::RunEnd::Unseen { if_started, otherwise } if if_started == otherwise => Some(otherwise),
             unseen => panic!("{unit}: {unseen:?}"),
         }
     }

@@ -86,8 +86,8 @@ impl Volumes {
         repository.listing(ResticTask::Open).await.map(drop)
     }
 
-    /// Chooses the repository for a new backup: the target, or else another machine. It prefers a
-    /// machine in another zone, and then the machine of the previous backup.
+    /// Chooses the repository for a new backup: the target, or else another machine. It avoids a drained
+    /// machine, prefers one in another zone, and then the machine of the previous backup.
     pub(super) async fn repository_for_backup(
         &self,
         unit: &UnitName,
@@ -96,11 +96,10 @@ impl Volumes {
         if let Some(location) = outside(target) {
             return Ok(repository(location, unit.as_str(), target));
         }
-        let machines = self
-            .registry
-            .snapshot(&[RecordKind::Machines])
-            .await?
-            .machines;
+        let kinds = [RecordKind::Machines, RecordKind::Cordons];
+        let model::Cluster {
+            machines, cordons, ..
+        } = self.registry.snapshot(&kinds).await?;
         let record = self.registry.backup_record(unit).await?;
         let zone = machines
             .get(&self.machine)
@@ -110,6 +109,9 @@ impl Volumes {
             let spread = unitfile::Hash::of(&format!("{unit}{}", machine.id));
             (
                 machine.id == self.machine,
+                cordons
+                    .get(&machine.id)
+                    .is_some_and(|cordon| cordon.drain.is_some()),
                 machine.witness,
                 machine.zone == zone,
                 earlier.unwrap_or(usize::MAX),

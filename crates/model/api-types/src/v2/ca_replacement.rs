@@ -89,7 +89,7 @@ impl ClusterStatus {
     }
 
     /// Describes the users who have lost their access with the old CA.
-    pub(super) fn describe_users_without_certificate(&self) -> Option<String> {
+    pub fn describe_users_without_certificate(&self) -> Option<String> {
         let replacement = self.ca_replacement.as_ref()?;
         let users = match replacement.users_without_certificate {
             count if count == 0 || replacement.phase != Phase::Finished => return None,
@@ -103,7 +103,7 @@ impl ClusterStatus {
     }
 
     /// Whether a member has no certificate of the present CA.
-    pub(super) fn is_left_out(&self, id: &str) -> bool {
+    pub fn is_left_out(&self, id: &str) -> bool {
         self.ca_replacement.as_ref().is_some_and(|replacement| {
             replacement.phase == Phase::Finished
                 && replacement.pending.iter().any(|pending| pending == id)

@@ -365,3 +365,13 @@ pub fn missed_new_members(address: &str) -> String {
          \"fleetctl cluster token\" there, and the printed command here."
     )
 }
+
+impl Member {
+    /// Whether the URL of a server has this member's address or host name.
+    pub fn hosts(&self, url: &str) -> bool {
+        let host_of =
+            |address: &str| Some(address.rsplit("://").next()?.rsplit_once(':')?.0.to_owned());
+        host_of(url)
+            .is_some_and(|host| host == self.hostname || Some(host) == host_of(&self.address))
+    }
+}

@@ -132,7 +132,7 @@ impl ManifestCopies {
 }
 
 /// Describes the manifests with the fewest copies, those of present versions first.
-pub(super) fn describe_missing_copies(missing: &[ManifestCopies], name: Naming<'_>) -> Vec<String> {
+pub fn describe_missing_copies(missing: &[ManifestCopies], name: Naming<'_>) -> Vec<String> {
     let mut missing = Vec::from_iter(missing);
     missing.sort_by_key(|it| (it.machines.len(), it.units.is_empty()));
     let others = missing.split_off(missing.len().min(MAX_DESCRIBED)).len();

@@ -60,7 +60,7 @@ pub struct NetworkMachine {
 
 impl NetworkStatus {
     /// Names the machine without which all others would be cut off, whatever their votes.
-    pub(super) fn describe_only_relay(&self, name: impl Fn(&str) -> String) -> Option<String> {
+    pub fn describe_only_relay(&self, name: impl Fn(&str) -> String) -> Option<String> {
         match Vec::from_iter(self.machines.iter().filter(|it| !it.behind_nat))[..] {
             [relay] if self.machines.len() > 1 => Some(format!(
                 "{} is the only machine that is not behind NAT, so the cluster does not survive its failure. \

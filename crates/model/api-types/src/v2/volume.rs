@@ -1,6 +1,5 @@
 //! The volumes of the cluster, and the requests about them.
 
-mod listing;
 mod loss;
 
 use std::collections::BTreeMap;

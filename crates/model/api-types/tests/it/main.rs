@@ -2,4 +2,3 @@
 #![allow(clippy::unwrap_used)]
 
 mod json;
-mod protection;

@@ -158,9 +158,10 @@ impl RecordedUnit {
             state.activity() == Activity::Restarting && !state.crash.is_empty() && !self.has_crashed
         };
         if let Some(state) = state.filter(is_first_crash) {
-            let kind = match state.crash.as_str() {
-                crate::activity::CLEAN_EXIT => EventKind::Exited,
-                _ => EventKind::Failed,
+            let kind = if crate::activity::is_clean_exit(&state.crash) {
+                EventKind::Exited
+            } else {
+                EventKind::Failed
             };
             return Some((kind, state.crash.clone()));
         }

@@ -13,12 +13,12 @@ use crate::{Cluster, Machine};
 /// All names of a cluster. Names are in lower case, and without the domain.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Zone {
-    nodes: BTreeMap<String, Node>,
+    pub(super) nodes: BTreeMap<String, Node>,
 }
 
 /// A service, an instance or a machine. It exists even while it has no address.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-struct Node {
+pub struct Node {
     addresses: BTreeSet<IpAddr>,
     targets: BTreeSet<Target>,
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use unitfile::UnitName;
 
 use super::{
-    BackupRecord, Gap, Replica, Ties, VolumeMode, VolumeName, VolumeRecord, Volumes, shortfalls,
+    BackupRecord, Gap, Replica, VolumeMode, VolumeName, VolumeRecord, Volumes, shortfalls,
 };
 use crate::condition::Subject;
 use crate::enum_names::names;
@@ -71,7 +71,7 @@ impl<'a> Directory<'a> {
             .units
             .iter()
             .filter_map(|unit| Some(options(unit)?.mode));
-        modes.max_by_key(|mode| (mode.is_managed(), mode.size()))
+        VolumeMode::strongest(modes)
     }
 
     /// The record of the volume, if this is its valid directory.
@@ -80,8 +80,14 @@ impl<'a> Directory<'a> {
         record.filter(|record| record.machine == *self.machine)
     }
 
-    /// Judges the directory. `now` is the time since the Unix epoch.
-    pub fn protection(self, now: Duration) -> Protection {
+    /// Judges the directory. `now` is the time since the Unix epoch. `forecast` is what the scheduler would
+    /// do with its units if the machine failed: the machines on which they would continue, or the reason
+    /// why not. It is none while they have no machine.
+    pub fn protection(
+        self,
+        forecast: Option<Result<Vec<MachineId>, Gap>>,
+        now: Duration,
+    ) -> Protection {
         let records = &self.cluster.volumes;
         let inventory = records.inventories.get(self.machine);
         let entry = inventory.and_then(|inventory| inventory.volumes.get(self.name));
@@ -103,9 +109,13 @@ impl<'a> Directory<'a> {
                     );
                     let recent = records.successors(self.name, max_loss, now);
                     gaps.extend(self.replica_gaps(record, &recent, now));
-                    match self.successors(recent, max_loss, now) {
+                    let has_recent = recent.iter().any(|id| self.is_online(id));
+                    match forecast.unwrap_or_else(|| Ok(self.suitable(recent))) {
                         Ok(machines) => successors = machines,
-                        Err(gap) => gaps.push(gap),
+                        // without a recent replica, the gaps above are the cause
+                        Err(gap) => {
+                            gaps.extend(Some(gap).filter(|gap| has_recent || *gap == Gap::Pinned))
+                        }
                     }
                 } else {
                     gaps.push(Gap::NotReplicated);
@@ -193,54 +203,18 @@ impl<'a> Directory<'a> {
         record.replicas.iter().filter_map(gap).collect()
     }
 
-    /// Returns the `machines` that could take over all units which are tied to the volume.
-    fn successors(
-        self,
-        mut machines: Vec<&MachineId>,
-        max_loss: Duration,
-        now: Duration,
-    ) -> Result<Vec<MachineId>, Gap> {
+    /// Returns those of the `machines` on which all units of the directory could start.
+    fn suitable(self, machines: Vec<&MachineId>) -> Vec<MachineId> {
         let cluster = self.cluster;
-        let assigned = cluster.schedule.get(self.machine).into_iter().flatten();
-        let units = assigned
-            .filter_map(|(name, _)| cluster.units.get(name))
-            .chain(self.units.iter().copied());
-        let ties = Ties::find(
-            self.name,
-            units.filter_map(|unit| Some((&unit.name, unit.requirements.as_deref()?))),
-        );
-        if ties.are_pinned() {
-            return Err(Gap::Pinned);
-        }
-        machines.retain(|id| *id != self.machine && self.is_online(id));
-        if machines.is_empty() {
-            return Ok(Vec::new());
-        }
-        for other in ties.replicated() {
-            let theirs = cluster.volumes.successors(other, max_loss, now);
-            machines.retain(|id| theirs.contains(id));
-            if machines.is_empty() {
-                return Err(Gap::TiedVolume(other.clone()));
-            }
-        }
-        machines.retain(|id| {
-            ties.requirements()
-                .all(|requirements| cluster.is_suitable(&cluster.machines[*id], requirements))
-        });
-        if machines.is_empty() {
-            return Err(Gap::Unsuitable);
-        }
-        let (mut able, mut lacks) = (Vec::new(), Vec::new());
-        for id in machines {
-            match ties.requirements().find_map(|unit| cluster.lack(id, unit)) {
-                Some(subject) => lacks.push((id.clone(), subject.clone())),
-                None => able.push(id.clone()),
-            }
-        }
-        if able.is_empty() {
-            return Err(Gap::SuccessorsLack(lacks));
-        }
-        Ok(able)
+        let is_suitable = |id: &&MachineId| {
+            let mut requirements = self.units.iter().flat_map(|unit| &unit.requirements);
+            cluster.machines.get(*id).is_some_and(|machine| {
+                requirements.all(|unit| {
+                    cluster.is_suitable(machine, unit) && cluster.lack(id, unit).is_none()
+                })
+            })
+        };
+        machines.into_iter().filter(is_suitable).cloned().collect()
     }
 
     /// Why the backup in a record is not known to exist.

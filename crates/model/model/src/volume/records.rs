@@ -321,6 +321,18 @@ pub struct InventoryEntry {
     /// The directories that were set aside.
     #[serde(skip_serializing_if = "is_default")]
     pub old: Vec<OldDirectory>,
+    /// A link to data outside of a managed volume.
+    #[serde(skip_serializing_if = "is_default")]
+    pub outside_link: Option<OutsideLink>,
+}
+
+/// A symbolic link from a volume to a directory outside of it, such as a tablespace of PostgreSQL.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OutsideLink {
+    /// The link, relative to the volume.
+    pub path: String,
+    /// The directory.
+    pub target: String,
 }
 
 /// An earlier state of a volume that a machine has set aside.

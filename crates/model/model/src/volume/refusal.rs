@@ -20,7 +20,8 @@ pub enum VolumeRefusal {
     NoReplica(VolumeName),
     /// This unit has the same volume, and is on another machine.
     SharedWith(UnitName),
-    /// This unit has no `VolumeMode=`, and shares a managed volume that is on another machine.
+    /// This unit has no `VolumeMode=`, and shares a managed volume that is on another machine. The release
+    /// of this machine would not wait for it.
     CannotFollow(UnitName, VolumeName),
     /// The machine has failed to get a copy, for this reason.
     CopyFailed(VolumeName, String),
@@ -100,7 +101,9 @@ impl VolumeRefusal {
             VolumeRefusal::NoReplica(_) => "let a machine with a replica run the unit".to_owned(),
             VolumeRefusal::SharedWith(unit) => format!("move {unit} to this machine"),
             VolumeRefusal::CannotFollow(unit, _) => {
-                format!("give {unit} the VolumeMode= of the other units of the volume")
+                format!(
+                    "upgrade this machine, or give {unit} the VolumeMode= of the other units of the volume"
+                )
             }
             VolumeRefusal::CopyFailed(..) => {
                 "remove the cause; the machine is tried again after a pause".to_owned()

@@ -46,7 +46,7 @@ pub(super) fn dependency_wait(units: &Units, spec: &UnitSpec) -> Option<Wait> {
 }
 
 /// Takes those stops and removals out of `due` that wait for a fetch on the next machine: of the unit
-/// itself, or of a unit that `MachineOf=` ties to it. A machine that shuts down does not wait.
+/// itself, or of a unit that `MachineOf=` or a volume ties to it. A machine that shuts down does not wait.
 pub(super) fn postpone_removals<'a>(draft: &mut Draft<'a>, due: &mut Vec<&Step<'a>>) {
     if matches!(draft.state.basis, Basis::Leaving(_)) {
         return;
@@ -55,7 +55,9 @@ pub(super) fn postpone_removals<'a>(draft: &mut Draft<'a>, due: &mut Vec<&Step<'
     let awaited = leaving.extract_if(.., |unit| unit.awaits_fetch(draft));
     let mut open: Vec<(Leaving<'a>, &UnitName)> = awaited.map(|unit| (unit, unit.name)).collect();
     while let Some((held, awaited)) = open.pop() {
-        let tied = leaving.extract_if(.., |unit| unit.follows(&held) || held.follows(unit));
+        let tied = leaving.extract_if(.., |unit| {
+            unit.follows(&held) || held.follows(unit) || unit.shares_volume_of(&held)
+        });
         open.extend(tied.map(|unit| (unit, awaited)));
         if !is_stopped_by_operator(draft, held.name, held.unit) {
             draft.wait(held.name, Wait::FetchElsewhere(awaited.clone()));
@@ -94,6 +96,12 @@ impl<'a> Leaving<'a> {
                 draft.ask(self.name, Question::Fetch),
                 Some((Answer::AwaitsFetch(false), _))
             )
+    }
+
+    fn shares_volume_of(&self, other: &Leaving<'_>) -> bool {
+        let own = self.spec.requirements.volume_names();
+        let managed = other.spec.requirements.managed_volumes();
+        managed.is_some_and(|volumes| volumes.names.iter().any(|name| own.contains(name)))
     }
 
     fn follows(&self, other: &Leaving<'_>) -> bool {

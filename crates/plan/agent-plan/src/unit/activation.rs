@@ -5,7 +5,7 @@
 //! state does.
 
 use model::ActiveState;
-use model::activity::CLEAN_EXIT;
+use model::activity::is_clean_exit;
 
 use super::Unit;
 use super::launch::{Activation, Crash};
@@ -64,7 +64,7 @@ impl Unit {
     /// Takes the reason why the unit has ended. A service that is started on demand may exit.
     pub(crate) fn explain_crash(&mut self, reason: String) {
         let launch = &mut self.launch;
-        if launch.activation != Activation::Unwatched && reason == CLEAN_EXIT {
+        if launch.activation != Activation::Unwatched && is_clean_exit(&reason) {
             (launch.crash, launch.activation) = (Crash::None, Activation::Awaited);
         } else {
             launch.crash = Crash::Explained(reason);

@@ -1,6 +1,6 @@
 //! What the records say about a target at this moment.
 
-use model::activity::CLEAN_EXIT;
+use model::activity::is_clean_exit;
 use model::address::UnitAddress;
 use model::quadlet::QuadletName;
 use model::rollout::{RolloutFailure, TargetId, TargetUpdate};
@@ -73,7 +73,7 @@ impl Condition {
             failed(&state.order.failure)
         } else if is_behind || awaits_start {
             Condition::InProgress
-        } else if order.is_some() && state.crash == CLEAN_EXIT {
+        } else if order.is_some() && is_clean_exit(&state.crash) {
             // accept a clean exit, as of a worker that ends after each batch; it is a failure only
             // for a new version
             Condition::Done

@@ -4,16 +4,21 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::operation::{Action, Edit, Kind, Operation, Step, Write};
+use model::volume::VolumeMode;
 use model::{Cluster, Cordon, Event, MachineId, Progress, Unit};
 use unitfile::UnitName;
 
 use crate::observe::{Observer, Verdict};
 
-/// Time for a program to find that its port is taken. Until then, the other unit answers its checks.
-const BIND_TIME: Duration = Duration::from_secs(5);
+/// Time for a program to find that its new machine lacks something.
+const TRIAL_TIME: Duration = Duration::from_secs(5);
+
+/// How long a program may take to bind a port on which another unit listens. Until then, that unit
+/// answers its checks.
+const BIND_TIME: Duration = Duration::from_secs(60);
 
 /// Judges a unit that leaves the machine `from`. It has not arrived while it is on another drained
-/// machine.
+/// machine, or while its data depends on `from`.
 pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Verdict {
     let cluster = observer.cluster;
     let target = cluster.targets.get(&unit.name);
@@ -22,34 +27,72 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
     {
         return Verdict::Unsettled;
     }
-    let settle_time = match target {
-        Some(machine) if shares_port(cluster, unit, machine) => BIND_TIME,
-        _ => Duration::ZERO,
-    };
+    let settle_time = target.map_or(Duration::ZERO, |to| trial_time(cluster, unit, from, to));
     match observer.judge_arrival(unit, settle_time) {
-        Verdict::Healthy if !unit.is_global(false) && lingers(observer, from, &unit.name) => {
+        Verdict::Healthy
+            if !unit.is_global(false)
+                && (lingers(observer, from, &unit.name) || awaits_data(observer, from, unit)) =>
+        {
             Verdict::Unsettled
         }
         verdict => verdict,
     }
 }
 
-fn shares_port(cluster: &Cluster, unit: &Unit, machine: &MachineId) -> bool {
+/// How long a unit must run on its new machine. If it fails meanwhile, the scheduler may send it back.
+fn trial_time(cluster: &Cluster, unit: &Unit, from: &str, to: &MachineId) -> Duration {
+    let listeners = |port| {
+        let subjects = cluster.conditions.get(to).into_iter().flatten();
+        Vec::from_iter(subjects.filter_map(|(subject, _)| subject.listener_on(port)))
+    };
     let mut ports = unit
         .requirements
         .iter()
         .flat_map(|requirements| &requirements.ports);
-    ports.any(|port| {
-        let scheduled = cluster.schedule.get(machine).into_iter().flatten();
-        scheduled
-            .filter(|(name, _)| **name != unit.name)
-            .filter_map(|(name, _)| cluster.units.get(name)?.requirements.as_ref())
-            .any(|other| {
-                other
-                    .ports
-                    .iter()
-                    .any(|theirs| theirs.number == port.number)
-            })
+    let awaits_port = ports.any(|port| {
+        let listeners = listeners(port.number);
+        !listeners.is_empty() && !listeners.contains(&unit.name.as_str())
+    });
+    let ran_on = cluster.ran_on.get(&unit.name).into_iter();
+    let may_return = ran_on
+        .flat_map(|record| &record.machines)
+        .any(|id| id.as_str() == from);
+    match (may_return, awaits_port) {
+        (true, true) => BIND_TIME,
+        (true, false) => TRIAL_TIME,
+        (false, _) => Duration::ZERO,
+    }
+}
+
+/// Whether a volume of the unit is still on `from`, or is about to get its first recent replica elsewhere.
+fn awaits_data(observer: &Observer<'_>, from: &str, unit: &Unit) -> bool {
+    let (cluster, records) = (observer.cluster, &observer.cluster.volumes);
+    let Some(volumes) = unit
+        .requirements
+        .as_ref()
+        .and_then(|requirements| requirements.managed_volumes())
+    else {
+        return false;
+    };
+    volumes.names.iter().any(|name| {
+        let Some(record) = records.managed(name).filter(|record| !record.lost) else {
+            return false;
+        };
+        let VolumeMode::Replicate { max_loss, .. } = volumes.mode else {
+            return record.machine.as_str() == from;
+        };
+        let is_coming = |id: &MachineId| {
+            let replica = records
+                .replicas
+                .get(name)
+                .and_then(|replicas| replicas.get(id));
+            id.as_str() != from
+                && cluster.machines.contains_key(id)
+                && replica.is_none_or(|replica| replica.problem.is_empty())
+        };
+        let recent = records.successors(name, max_loss, observer.now());
+        let is_protected = recent.iter().any(|id| id.as_str() != from);
+        record.machine.as_str() == from || (!is_protected && record.replicas.iter().any(is_coming))
     })
 }
 

@@ -1,6 +1,6 @@
 //! The restart or reload of one service: which targets get the order in the next step.
 
-use model::activity::CLEAN_EXIT;
+use model::activity::is_clean_exit;
 use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, VersionChange};
 use model::{Order, Progress, Readiness, Verb};
 
@@ -94,7 +94,7 @@ impl Step<'_> {
             }
             if target.state == Progress::Done && !is_changed {
                 let crash = crashes.find(cluster, id, now);
-                failure = failure.or(crash.filter(|crash| crash.reason != CLEAN_EXIT));
+                failure = failure.or(crash.filter(|crash| !is_clean_exit(&crash.reason)));
             }
         }
         failure

@@ -1,23 +1,44 @@
 //! Assignments and targets.
 
+use model::boot_order::{self, Transition};
 use model::protocol::START_AGAIN;
-use model::{Assignment, Change, EvictionReason, MachineId, Order};
+use model::{Assignment, Change, DesiredState, EvictionReason, MachineId, Order};
 
 use crate::pass::Pass;
 use crate::snapshot::{MachineKey, Unit, UnitKey};
 
 impl Pass<'_> {
-    /// Changes to the units that may need any, in order of name.
+    /// Changes to the units that may need any, in [`boot_order`], and otherwise in order of name.
     pub(super) fn unit_changes(&mut self) -> Vec<Change> {
         // whether an unassigned copy is removed depends on its machine, too
         self.work.units.extend(&self.snapshot.unassigned_units);
         let changed = self.work.units.iter().copied();
-        self.snapshot
+        let (transitions, changes): (Vec<_>, Vec<_>) = self
+            .snapshot
             .units
             .sorted_by_name(changed)
             .into_iter()
-            .flat_map(|key| UnitDiff::new(self, key).changes())
-            .collect()
+            .map(|key| (key, UnitDiff::new(self, key).changes()))
+            .filter(|(_, changes)| !changes.is_empty())
+            .map(|(key, changes)| (self.transition(key), changes))
+            .unzip();
+        let ordered = boot_order::sorted(changes, boot_order::ranks(&transitions));
+        ordered.into_iter().flatten().collect()
+    }
+
+    fn transition(&self, key: UnitKey) -> Transition<'_> {
+        let unit = &self.snapshot.units[key];
+        let file = unit
+            .unit_files()
+            .find_map(|hash| self.cluster.files.get(&hash));
+        Transition {
+            unit: &unit.name,
+            file: file.map(|record| &*record.file),
+            desired: unit
+                .record
+                .as_ref()
+                .map_or(DesiredState::Inactive, |record| record.desired),
+        }
     }
 
     /// What a machine should do for a unit that is placed there.

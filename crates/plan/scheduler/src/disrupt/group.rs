@@ -86,12 +86,22 @@ impl View<'_> {
         machine: MachineKey,
     ) -> Result<(), Refusal> {
         self.check_group(group, machine)?;
-        let mut members = group.iter();
-        match members.find_map(|&unit| self.port_holder_in_move(unit, machine)) {
+        group
+            .iter()
+            .try_for_each(|&unit| self.check_start(unit, group, machine))
+    }
+
+    /// Whether a unit of a group would find its needs and its ports on a machine.
+    pub(crate) fn check_start(
+        self,
+        unit: UnitKey,
+        group: &[UnitKey],
+        machine: MachineKey,
+    ) -> Result<(), Refusal> {
+        self.check_needs(unit, machine)?;
+        match self.port_holder_in_move(unit, machine) {
             Some(other) => Err(Refusal::PortTaken(self.snapshot.units[other].name.clone())),
-            None => group
-                .iter()
-                .try_for_each(|&unit| self.check_foreign_ports(unit, group, machine)),
+            None => self.check_foreign_ports(unit, group, machine),
         }
     }
 

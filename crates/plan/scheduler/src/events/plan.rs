@@ -165,6 +165,7 @@ fn data_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     let is_common = requirements.volumes.as_ref()?.is_common_to_instances;
     let left = requirements.local_volumes().iter().filter_map(|name| {
         let machines = match change {
+            _ if cluster.volumes.managed(name).is_some() => return None,
             Change::Move { from, .. } => vec![from],
             _ if is_common => return None,
             _ => cluster.volumes.last_used_on(name),

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::condition::{Subject, TAKEN};
+use model::condition::{Cause, Subject};
 use model::protocol::{CLOSED_NETWORK, NETWORK};
 use model::{Cluster, MachineId, Order, Progress, Protocols, Rollout, UnitRecord};
 use smallvec::SmallVec;
@@ -87,7 +87,7 @@ impl Snapshot {
                 Subject::Path(port) if found.is_false() => {
                     self.unusable_ports.push(UnusablePort {
                         address: *port,
-                        is_taken: found.reason == TAKEN,
+                        is_taken: found.cause() == Cause::PortTaken,
                         found_by: id.clone(),
                     });
                 }

@@ -42,13 +42,14 @@ impl ClusterMetrics {
         let manifests = api.manifest_copies().await?;
         let all = Reach::default();
         let mut faults = match status::describe(api, &all, Some(Diagnosis::Recent)).await {
-            Ok(status) => status.faults(str::to_owned),
+            Ok(status) => diagnosis::status::faults(&status, str::to_owned),
             // machines without certificates have no status
             Err(_) => api.problems(Scope::default(), &all, 1).await?,
         };
         faults.retain(Problem::is_fault);
         let members = api.network_members();
         api.query(|snapshot| {
+            let volumes = snapshot.volumes();
             let cluster = snapshot.cluster();
             let down = cluster.units.values().filter(|unit| is_down(cluster, unit));
             let mut job_names = jobs::selected_jobs(cluster, &Selection::default());
@@ -66,7 +67,7 @@ impl ClusterMetrics {
                 network: members
                     .map_or_else(Vec::new, |it| network::describe(&it, cluster).machines),
                 sets: SetMetrics::new(cluster),
-                volumes: Volume::all(cluster, clock::unix_time()),
+                volumes,
             }
         })
         .await

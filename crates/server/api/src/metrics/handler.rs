@@ -88,7 +88,9 @@ fn write_store(page: &Page, cluster: &ClusterHandle) {
     let Some(store) = &cluster.store else {
         return;
     };
-    if let Some(failures) = describe_store(cluster, store.as_ref()).tolerated_failures() {
+    if let Some(failures) =
+        diagnosis::status::tolerated_failures(&describe_store(cluster, store.as_ref()))
+    {
         page.gauge(
             "fleet_store_tolerated_failures",
             "Machines that may still fail before the cluster takes no changes",

@@ -4,9 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use api_types::v2::{
-    ClusterStatus, PlannedMove, RetainedUnit, Simulation, SimulationRequest, Volume,
-};
+use api_types::v2::{ClusterStatus, PlannedMove, RetainedUnit, Simulation, SimulationRequest};
 use axum::extract::State;
 use model::{Change, Cluster, MachineId, RecordChange};
 use scheduler::{Explainer, Hypothesis, Plan, PlanContext, Retention};
@@ -138,9 +136,9 @@ fn simulate(
             .online
             .get_or_insert(cluster.machines.contains_key(member.machine_id.as_str()));
     }
-    let volumes = Volume::all(cluster, context.now);
+    let volumes = diagnosis::volumes(cluster, &mut Explainer::new(cluster, context), context.now);
     Simulation {
-        outage: store.outage_without(&lost).unwrap_or_default(),
+        outage: diagnosis::status::outage_without(&store, &lost).unwrap_or_default(),
         data_at_risk: volumes
             .iter()
             .filter_map(|it| it.describe_loss(&lost))

@@ -170,7 +170,11 @@ fn add_feasibility(snapshot: &mut Snapshot, name: &UnitName, status: &mut UnitSt
         "no leader is elected".to_owned()
     } else if feasible == 0 {
         status.skipped = model::is_skipped(&refusals, machines);
-        model::pending_reason(&refusals, machines)
+        let reason = model::pending_reason(&refusals, machines);
+        match cluster.awaited_machine(name) {
+            Some(id) => format!("{reason}, and machine {} is offline", id.short()),
+            None => reason,
+        }
     } else {
         String::new()
     };

@@ -20,6 +20,7 @@ use tokio::sync::mpsc::Receiver;
 
 use self::choice::{Choice, choose};
 use super::stream::{LineSource, streaming_response};
+use crate::Api;
 use crate::ask_machines::{Answer, Errors, ask_machines};
 use crate::author::Author;
 use crate::error::ApiError;
@@ -29,7 +30,7 @@ use crate::reach::Reach;
 use crate::request::JsonBody;
 use crate::response::{Binary, Encoded, Json, Lines};
 use crate::selection::Selection;
-use crate::{Api, clock};
+use crate::snapshot::Snapshot;
 
 /// `GET /fleet/v2/volumes`
 pub(crate) async fn list(
@@ -300,8 +301,7 @@ impl LineSource for Receiver<VolumeReply> {
 impl Api {
     /// Returns the directories of all volumes, without their sizes.
     pub(crate) async fn all_volumes(&self) -> Result<Vec<Volume>, ApiError> {
-        self.query(|it| Volume::all(it.cluster(), clock::unix_time()))
-            .await
+        self.query(Snapshot::volumes).await
     }
 
     pub(crate) fn volumes(&self) -> Result<&volumes::Volumes, ApiError> {

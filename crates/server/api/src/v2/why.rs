@@ -77,7 +77,11 @@ fn explain(
             .iter()
             .map(|(id, refusals)| machine_fit(cluster, unit, id, refusals))
             .collect(),
-        closest_machine_id: closest_machine(&refusals),
+        // no other machine is a remedy for a unit that waits for its own
+        closest_machine_id: match cluster.awaited_machine(name) {
+            Some(_) => String::new(),
+            None => closest_machine(&refusals),
+        },
         claim: foreign_claim(cluster, name),
         rollout: describe_rollout(cluster, name).unwrap_or_default(),
         drain_blocked: drain_blocked.unwrap_or_default(),

@@ -5,7 +5,7 @@ use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
 use model::EventKind;
-use model::volume::HAS_MOVED;
+use model::volume::is_move;
 use serde::Deserialize;
 
 use crate::Visit;
@@ -113,7 +113,7 @@ fn describe(event: &Event, machines: &MachineIndex) -> Markup {
 fn health(event: &Event) -> Health {
     use EventKind as Kind;
     match event.kind.known() {
-        Some(Kind::VolumeChanged) if event.reason.contains(HAS_MOVED) => Health::Busy,
+        Some(Kind::VolumeChanged) if is_move(&event.reason) => Health::Busy,
         Some(
             Kind::Failed
             | Kind::Unhealthy

@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 
 use api_types::v1;
-use api_types::v2::{ClusterStatus, Deployment, Load, Orphan, Rollout, UnitRun};
+use api_types::v2::{ClusterStatus, Deployment, Load, Orphan, Rollout, UnitRun, UnitStatus};
 use axum::Extension;
+use diagnosis::overview::{failed_deployments, failed_rollouts, failed_runs};
 use maud::{Markup, html};
 use model::text::{names, unit_count};
 
@@ -23,8 +24,6 @@ use crate::{Visit, min_ready};
 const LISTED: usize = 6;
 /// Machines that the map shows, those with problems first.
 const MAPPED: usize = 12;
-/// How many seconds a failed rollout counts as a problem.
-const RECENT_ROLLOUT: u64 = 86_400;
 
 /// Entries of a list. Only the first ones of each kind are rendered.
 #[derive(Default)]
@@ -58,6 +57,7 @@ impl Findings {
 
 /// The state of the whole cluster.
 struct Overview<'a> {
+    statuses: &'a [UnitStatus],
     units: &'a [UnitRow<'a>],
     machines: &'a MachineIndex,
     rollouts: &'a [Rollout],
@@ -85,6 +85,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
     let deployments = Vec::from_iter(sets.into_iter().filter_map(|set| set.deployment));
     let units = unit_row::rows(&statuses, *now);
     let overview = Overview {
+        statuses: &statuses,
         units: &units,
         machines: &machines,
         rollouts: &rollouts,
@@ -154,19 +155,13 @@ impl Overview<'_> {
         });
         let units = self.units.iter().filter(|unit| unit.health.is_problem());
         problems.add(units, Some("/units?state=problem"), |unit| self.unit(unit));
-        // the state of a job no longer shows its failure after a move or a reboot
         let unlisted = self
             .units
             .iter()
-            .filter(|unit| unit.health == Health::Idle && !unit.machine.is_empty());
-        let unlisted: HashSet<&str> = unlisted
-            .filter(|unit| !unit.is_global)
-            .map(|unit| unit.name)
-            .collect();
-        let runs = self
-            .runs
-            .iter()
-            .filter(|it| it.run.result.is_failure() && unlisted.contains(&*it.unit));
+            .filter(|unit| unit.health == Health::Idle && !unit.is_global);
+        let unlisted: HashSet<&str> = unlisted.map(|unit| unit.name).collect();
+        let runs = failed_runs(self.statuses, self.runs).into_iter();
+        let runs = runs.filter(|last| unlisted.contains(&*last.unit));
         problems.add(runs, Some("/jobs"), |UnitRun { unit, run, .. }| {
             html! {
                 (Health::Bad.badge(&format!("run {}", run.result.as_str()))) " " b { (unit_link(unit)) }
@@ -174,26 +169,11 @@ impl Overview<'_> {
                 p.reason { (excerpt(&run.message())) }
             }
         });
-        let is_recent = |rollout: &Rollout| self.now.saturating_sub(rollout.time) < RECENT_ROLLOUT;
-        let failed = self
-            .rollouts
-            .iter()
-            .filter(|it| it.failure.is_some() && is_recent(it));
+        let failed = failed_rollouts(self.rollouts, self.now);
         problems.add(failed, Some("/operations"), |rollout| {
             rollouts::summary(rollout, self.machines, self.now)
         });
-        // a withdrawn rollout is listed already
-        let is_listed = |unit: &str| {
-            let mut failures = self.rollouts.iter().filter_map(|it| it.failure.as_ref());
-            failures.any(|failure| failure.unit == unit)
-        };
-        let failed = self.deployments.iter().filter(|deployment| {
-            self.now.saturating_sub(deployment.time) < RECENT_ROLLOUT
-                && deployment
-                    .failures
-                    .iter()
-                    .any(|failure| !is_listed(&failure.unit))
-        });
+        let failed = failed_deployments(self.deployments, self.rollouts, self.now);
         problems.add(failed, Some("/sets"), |it| self.deployment(it));
         problems
     }
@@ -243,7 +223,9 @@ fn add_cluster_problems(
     orphans: &[Orphan],
 ) {
     let name = |id: &str| machines.name(id).to_owned();
-    let faults = status.iter().flat_map(|status| status.faults(name));
+    let faults = status
+        .iter()
+        .flat_map(|status| diagnosis::status::faults(status, name));
     problems.add(faults, None, |fault| {
         html! { (Health::Bad.badge("cluster")) " " (machines.reason(&fault.message)) }
     });

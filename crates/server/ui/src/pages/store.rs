@@ -1,6 +1,9 @@
 //! The health of the cluster's store: which machines may fail, and what to do in an outage.
 
 use api_types::v2::{ClusterStatus, Member, Severity, StoreRole};
+use diagnosis::status::{
+    exceptions, faults, tolerated_failures, units_that_need_their_machine, verdict,
+};
 use maud::{Markup, Render, html};
 
 use crate::machine_index::MachineIndex;
@@ -15,16 +18,16 @@ pub(crate) fn tolerance(status: Option<&ClusterStatus>, machines: &MachineIndex)
     let Some(status) = status else {
         return html! { p { "These machines have no certificates of a cluster, so their fault tolerance is unknown." } };
     };
-    let (waiting, emptied) = status.units_that_need_their_machine();
+    let (waiting, emptied) = units_that_need_their_machine(status);
     html! {
-        @match status.tolerated_failures() {
+        @match tolerated_failures(status) {
             Some(0) => p { (Health::Warning.badge("no machine may fail")) },
             Some(spare) if waiting.len() + emptied.len() > 0 => p { (Health::Warning.badge(&format!("{} may fail, but not all data would follow", count(spare, "machine")))) },
-            Some(spare) if !status.exceptions().is_empty() => p { (Health::Warning.badge(&format!("{} may fail, but not all units may recover", count(spare, "machine")))) },
+            Some(spare) if !exceptions(status).is_empty() => p { (Health::Warning.badge(&format!("{} may fail, but not all units may recover", count(spare, "machine")))) },
             Some(spare) => p { (Health::Good.badge(&format!("{} may fail", count(spare, "machine")))) },
             None => {},
         }
-        p.muted { (status.describe(|id| machines.name(id).to_owned())) }
+        p.muted { (verdict(status, |id| machines.name(id).to_owned())) }
         @for note in status.diagnosis.iter().filter(|problem| !problem.is_fault()).take(MAX_NOTES) {
             p.muted {
                 @if note.severity == Severity::Risk { (Health::Warning.badge("open port")) " " }
@@ -71,8 +74,8 @@ fn voters(status: &ClusterStatus) -> Markup {
         ]
     });
     html! {
-        p { (status.describe(|id| machines.name(id).to_owned())) }
-        @for problem in status.faults(|id| machines.name(id).to_owned()) {
+        p { (verdict(status, |id| machines.name(id).to_owned())) }
+        @for problem in faults(status, |id| machines.name(id).to_owned()) {
             p { (Health::Bad.badge("member")) " " (machines.reason(&problem.message)) }
         }
         p.muted { "Run these commands on " (machines.name(&status.machine_id)) ", which serves this page." }

@@ -1,7 +1,7 @@
 //! `fleetctl cluster status`: shows the members, and which of them may fail.
 
 use anyhow::Context;
-use api_types::v2::{ClusterStatus, Member, StoreRole};
+use api_types::v2::{ClusterStatus, Member, Problem, StoreRole};
 use api_types::warning::WarningKind;
 use clap::Args;
 use client::Client;
@@ -74,19 +74,17 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
             format::or_dash(&member.version),
         ]
     });
-    let mut problems = status.faults(|id| format::short_id(id).to_owned());
-    problems.extend(
-        status
-            .diagnosis
-            .iter()
-            .filter(|problem| !problem.is_fault())
-            .cloned(),
-    );
-    let problems = format::with_names(&crate::problems::lines(&problems), full);
+    let name = |id: &str| format::short_id(id).to_owned();
+    let lines = |problems: &[Problem]| format::with_names(&crate::problems::lines(problems), full);
+    let mut notes = status.diagnosis.clone();
+    notes.retain(|problem| !problem.is_fault());
+    // scripts take the verdict of a cluster without faults from the last line
     let mut text = format!(
-        "{}\n{}\n{problems}",
+        "{}\n{}{}\n{}",
         table::with_header(header, rows),
-        status.describe(|id| format::short_id(id).to_owned())
+        lines(&notes),
+        diagnosis::status::verdict(status, name),
+        lines(&diagnosis::status::faults(status, name))
     );
     text.extend(status.members.iter().flat_map(describe_copies));
     text.extend(status.members.iter().filter_map(describe_instability));

@@ -7,6 +7,7 @@
 //! - `deployed SUBJECT` makes the latest deployment of its set a later one than it knows,
 //! - `deadline MACHINE SECONDS` gives a drain a deadline,
 //! - `step` plans and writes until nothing changes; the scheduler and the machines do nothing meanwhile,
+//! - `print-plan` is the scheduler's `plan` with its output,
 //! - `new-leader` forgets what the planner has seen, and `restore` says that the records come from a backup.
 
 use std::fmt::Write as _;
@@ -69,6 +70,7 @@ impl TestOperations {
                 return writes.into_iter().map(|it| self.commit(it)).collect();
             }
             ["step"] => return self.step(),
+            ["print-plan"] => return self.test.line("plan"),
             ["plan"] => drop(self.test.line(line)),
             _ => return self.test.line(line),
         }

@@ -35,7 +35,7 @@ impl Recorded {
             Diagnosis::Now => api.recheck(Scope::default(), Recheck::All).await,
             Diagnosis::Recent => None,
         };
-        let failures = status.tolerated_failures().unwrap_or(1);
+        let failures = diagnosis::status::tolerated_failures(status).unwrap_or(1);
         let cause = match timeout(LIMIT, Recorded::try_read(api, reach, failures)).await {
             Ok(Ok(mut recorded)) => {
                 recorded.problems.extend(unfinished);

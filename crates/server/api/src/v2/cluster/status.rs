@@ -73,7 +73,7 @@ pub(crate) async fn describe(
         recorded.add_to(&mut status);
     }
     if let Some(reports) = reports {
-        status.add_reports(reports);
+        diagnosis::status::add_reports(&mut status, reports);
     }
     add_copies(api, cluster, &mut status).await;
     Ok(status)

@@ -1,6 +1,6 @@
 //! Checks a request about volumes, and chooses the machine that carries it out.
 
-use api_types::v2::{Volume, VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
+use api_types::v2::{VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
 use model::volume::{VolumeName, Volumes};
 use model::{Cluster, Machine, MachineId, Requirements};
 use unitfile::UnitName;
@@ -174,7 +174,15 @@ fn removal(
 ) -> Result<Choice, ApiError> {
     let name: VolumeName = volume.parse().map_err(ApiError::bad_request)?;
     let machine = machine.ok_or_else(|| ApiError::bad_request("machineID is missing"))?;
-    let mut all = Volume::all(cluster, clock::unix_time());
+    let context = scheduler::PlanContext {
+        now: clock::unix_time(),
+        ..Default::default()
+    };
+    let mut all = diagnosis::volumes(
+        cluster,
+        &mut scheduler::Explainer::new(cluster, &context),
+        context.now,
+    );
     all.retain(|it| it.name == name.to_string() && it.machine_id == machine.as_str());
     if all.is_empty() {
         return Err(ApiError::not_found("the machine has no such volume"));

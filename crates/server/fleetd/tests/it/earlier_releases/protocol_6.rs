@@ -82,7 +82,12 @@ fn check_set_aside_data(cluster: &Cluster, machine: &MachineId) {
 }
 
 async fn check_front_table(registry: &Registry) {
-    let table = json!(registry.watch_front_table("").await.entries);
+    let table = json!(
+        registry
+            .watch_table::<front_plan::table::Entry>("")
+            .await
+            .entries
+    );
     let (site, machine) = (
         "site/efc1361de72688fafcbe513660eb47dd._domain",
         V1_5.machine,

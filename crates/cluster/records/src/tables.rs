@@ -1,15 +1,21 @@
-//! Follows and writes the [table of the front](front_plan::table).
+//! Follows and writes what the leader derives from all records, so that other machines need not read them:
+//! the tables of the [front](front_plan::table) and of the [names](model::names::table).
 //!
 //! The seal is on a short lease, which the leader renews only while the table is current. The table of a
 //! leader that hangs therefore stops counting long before another leader is elected.
 
+#![expect(private_bounds, reason = "only this crate defines kinds of records")]
+
+use std::collections::BTreeMap;
+
 use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
 use etcd_client::{Compare, CompareOp, Txn};
-use front_plan::table::{Entry, SEAL, Table};
+use front_plan::table as front;
 use model::MachineId;
+use model::names::table as names;
 use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
 
-use crate::records::{self, Leader};
+use crate::records::{self, Leader, Record};
 use crate::{MAX_TXN_OPS, Registry};
 
 /// The length of the seal's lease. An election in the store renews every lease, so a seal may last
@@ -17,10 +23,24 @@ use crate::{MAX_TXN_OPS, Registry};
 /// still reserved.
 const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
-/// A part of the table, as of the last [`changed`](TableWatch::changed).
-pub struct TableWatch {
+/// A record of a table.
+pub(crate) trait TableEntry: Record<Id = String> + PartialEq + Send + Sync {
+    /// The name of the entry without which the table does not count.
+    const SEAL: &str;
+}
+
+impl TableEntry for front::Entry {
+    const SEAL: &str = front::SEAL;
+}
+
+impl TableEntry for names::Entry {
+    const SEAL: &str = names::SEAL;
+}
+
+/// A part of a table, as of the last [`changed`](TableWatch::changed).
+pub struct TableWatch<E> {
     /// The entries. A malformed one counts as deleted.
-    pub entries: Table,
+    pub entries: BTreeMap<String, E>,
     /// The lease of the seal, if there is a seal.
     seal_lease: Option<i64>,
     revision: i64,
@@ -28,9 +48,9 @@ pub struct TableWatch {
     watch: RangeWatch,
 }
 
-/// Writes the table while a machine leads.
-pub struct TableWriter {
-    stored: TableWatch,
+/// Writes a table while a machine leads.
+pub struct TableWriter<E> {
+    stored: TableWatch<E>,
     is_leader: Compare,
     /// The lease for the seal, and its length in seconds.
     lease: Option<(i64, i64)>,
@@ -39,10 +59,10 @@ pub struct TableWriter {
 impl Registry {
     /// Watches the entries whose names begin with `prefix`. Waits for them, through any outage.
     #[boxed::future]
-    pub async fn watch_front_table(&self, prefix: &str) -> TableWatch {
-        let range = Range::prefix(&self.keyspace.key::<Entry>(&prefix.to_owned()));
+    pub async fn watch_table<E: TableEntry>(&self, prefix: &str) -> TableWatch<E> {
+        let range = Range::prefix(&self.keyspace.key::<E>(&prefix.to_owned()));
         let mut table = TableWatch {
-            entries: Table::new(),
+            entries: BTreeMap::new(),
             seal_lease: None,
             revision: 0,
             registry: self.clone(),
@@ -52,19 +72,32 @@ impl Registry {
         table
     }
 
-    /// Reads the table for its writer, through any outage.
+    /// Reads a table for its writer, through any outage.
     #[boxed::future]
-    pub async fn front_table_writer(&self, machine: MachineId) -> TableWriter {
+    pub async fn table_writer<E: TableEntry>(&self, machine: MachineId) -> TableWriter<E> {
         let leader = records::encode(&Leader { machine });
         TableWriter {
-            stored: self.watch_front_table("").await,
+            stored: self.watch_table("").await,
             is_leader: Compare::value(self.keyspace.key::<Leader>(&()), CompareOp::Equal, leader),
             lease: None,
         }
     }
+
+    /// Asks this leader and all later ones to keep the table of the names.
+    ///
+    /// # Errors
+    /// Fails if etcd does not answer in time.
+    #[boxed::future]
+    pub async fn demand_names_table(&self) -> Result<(), Error> {
+        let put = self
+            .keyspace
+            .put(&names::DEMAND.to_owned(), &names::Entry::Mark);
+        let txn = Txn::new().and_then([put]);
+        self.etcd.txn("asking for the names", txn).await.map(drop)
+    }
 }
 
-impl TableWatch {
+impl<E: TableEntry> TableWatch<E> {
     /// Waits for changes and applies all that have arrived. Cancel safe.
     pub async fn changed(&mut self) {
         let first = self.watch.next().await;
@@ -95,11 +128,11 @@ impl TableWatch {
         self.revision = update.revision;
         let keyspace = &self.registry.keyspace;
         for change in &update.changes {
-            let Some(name) = keyspace.id::<Entry>(change.record.key()) else {
+            let Some(name) = keyspace.id::<E>(change.record.key()) else {
                 continue;
             };
             let stored = change.written().and_then(|record| keyspace.decode(record));
-            if name == SEAL {
+            if name == E::SEAL {
                 self.seal_lease =
                     Some(change.record.lease()).filter(|lease| stored.is_some() && *lease != 0);
             }
@@ -111,28 +144,24 @@ impl TableWatch {
     }
 }
 
-impl TableWriter {
+impl<E: TableEntry> TableWriter<E> {
     /// Writes what differs from `table`, and renews the seal. Writes nothing if another machine leads.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time. A part may have been written.
     #[boxed::future]
-    pub async fn write(&mut self, table: &Table) -> Result<(), Error> {
+    pub async fn write(&mut self, table: &BTreeMap<String, E>) -> Result<(), Error> {
         let Registry { etcd, keyspace, .. } = self.stored.registry.clone();
         self.stored.catch_up();
-        let (stored, seal) = (&self.stored.entries, table.get(SEAL));
-        // write the new instances before deleting the former ones
+        let (stored, seal) = (&self.stored.entries, table.get(E::SEAL));
+        // write the new entries before deleting the former ones
         let changed = table
             .iter()
-            .filter(|(name, entry)| *name != SEAL && stored.get(*name) != Some(entry));
+            .filter(|(name, entry)| *name != E::SEAL && stored.get(*name) != Some(entry));
         let mut writes = Vec::from_iter(changed.map(|(name, entry)| keyspace.put(name, entry)));
         let mut obsolete = Vec::from_iter(stored.keys().filter(|name| !table.contains_key(*name)));
-        obsolete.sort_by_key(|name| *name != SEAL);
-        writes.extend(
-            obsolete
-                .into_iter()
-                .map(|name| keyspace.delete::<Entry>(name)),
-        );
+        obsolete.sort_by_key(|name| *name != E::SEAL);
+        writes.extend(obsolete.into_iter().map(|name| keyspace.delete::<E>(name)));
         if !self.commit(&writes).await? {
             return Ok(());
         }
@@ -143,10 +172,10 @@ impl TableWriter {
         };
         self.lease = Some((lease, seconds));
         let is_sealed =
-            self.stored.entries.get(SEAL) == Some(seal) && self.stored.seal_lease == Some(lease);
+            self.stored.entries.get(E::SEAL) == Some(seal) && self.stored.seal_lease == Some(lease);
         // write no seal if the lease is too long, as it is in an etcd with slow elections
         if !is_sealed && seconds <= SEAL_SECONDS {
-            self.commit(&[keyspace.put_on_lease(&SEAL.to_owned(), seal, lease)])
+            self.commit(&[keyspace.put_on_lease(&E::SEAL.to_owned(), seal, lease)])
                 .await?;
         }
         Ok(())
@@ -160,7 +189,7 @@ impl TableWriter {
                 .stored
                 .registry
                 .etcd
-                .txn("writing the table of the front", txn)
+                .txn("writing a table", txn)
                 .await?;
             if !response.succeeded() {
                 return Ok(false);

@@ -1,4 +1,4 @@
-//! Plays the scenarios in `scenarios/`, with the lines of [`TestCluster`] and these:
+//! Plays the scenarios in `tests/protection`, with the lines of [`TestCluster`] and these:
 //!
 //! - `backup UNIT MACHINE`, `last-user MACHINE VOLUME UNIT`, `no-room MACHINE` and `gone VOLUME` write
 //!   what machines report,
@@ -6,13 +6,16 @@
 //! - `protection` prints the volumes, and the verdict of `cluster status` for three voters,
 //! - `without MACHINE...` prints what their loss would cost.
 
-use api_types::v2::{ClusterStatus, Member, StoreRole, Volume};
+#![allow(clippy::unwrap_used)]
+
+use api_types::v2::{ClusterStatus, Member, StoreRole};
 use model::volume::{BackupRecord, Inventory, VolumeChange, VolumeRecord};
+use scheduler::Explainer;
 use test_cluster::{TestCluster, machine_id, unit};
 
 #[test]
 fn protection_matches_scenarios() {
-    testkit::scenario::play("tests/scenarios", || {
+    testkit::scenario::play("tests/protection", || {
         let mut test = TestCluster::default();
         move |text: &str| line(&mut test, text)
     });
@@ -85,13 +88,16 @@ fn line(test: &mut TestCluster, line: &str) -> String {
                 lines.extend(it.problems.iter().map(|it| format!("  problem: {it}")));
                 lines.extend(it.limits.iter().map(|it| format!("  limit: {it}")));
             }
-            lines.extend(Some(status.describe(str::to_owned)).filter(|it| it.contains("may fail")));
+            lines.extend(
+                Some(crate::status::verdict(&status, str::to_owned))
+                    .filter(|it| it.contains("may fail")),
+            );
         }
         ["without", ref machines @ ..] => {
             let losses = volumes.filter_map(|it| it.describe_loss(machines));
             lines.extend(
                 losses
-                    .chain(status.outage_without(machines))
+                    .chain(crate::status::outage_without(&status, machines))
                     .map(|it| format!("{line}: {it}")),
             );
         }
@@ -113,7 +119,11 @@ fn status(test: &TestCluster) -> ClusterStatus {
     ClusterStatus {
         members: ["ma", "mb", "mc"].map(voter).into(),
         writable: true,
-        volumes_at_risk: Volume::all(&test.cluster, test.context.now),
+        volumes_at_risk: crate::volumes(
+            &test.cluster,
+            &mut Explainer::new(&test.cluster, &test.context),
+            test.context.now,
+        ),
         ..ClusterStatus::default()
     }
 }

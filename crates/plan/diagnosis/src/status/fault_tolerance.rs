@@ -1,60 +1,62 @@
 //! Describes what the next failure of a machine would cost.
 
-use super::naming::{Naming, list};
-use super::{ClusterStatus, LeaseBound, Member, StoreRole};
+use api_types::v2::naming::{Naming, list};
+use api_types::v2::{ClusterStatus, LeaseBound, Member, StoreRole};
 use model::format_time_span;
+
+use super::exceptions::exceptions;
+use super::reports::{are_divided, is_on, writable_elsewhere};
 
 /// The number of addresses, and of fenced units, that an outage names.
 const MAX_LISTED: usize = 10;
 
-impl ClusterStatus {
-    /// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
-    /// `None` with an external etcd, and until the answering machine has heard of all voters.
-    pub fn tolerated_failures(&self) -> Option<usize> {
-        let votes = Votes::count(&self.members);
-        let spare = if self.writable { votes.spare(self) } else { 0 };
-        (votes.all() > 0 && votes.is_complete).then_some(spare)
-    }
-
-    /// Whether the cluster cannot elect a leader, because too many voters do not answer.
-    pub fn lacks_voters(&self) -> bool {
-        let votes = Votes::count(&self.members);
-        let offline = votes.offline.iter().filter(|it| it.online == Some(false));
-        let has_leader = self.members.iter().any(|member| member.leader);
-        !self.writable && !has_leader && offline.count() * 2 >= votes.all().max(1)
-    }
-
-    /// Says whether the cluster is writable, and which machines may fail. `name` returns what people
-    /// call the machine with an ID.
-    pub fn describe(&self, name: impl Fn(&str) -> String) -> String {
-        describe(self, &name)
-    }
-
-    /// Says why the cluster would not be writable if these machines failed at once.
-    pub fn outage_without(&self, machines: &[&str]) -> Option<String> {
-        let votes = Votes::count(&self.members);
-        let mut left = votes.online.clone();
-        left.retain(|it| !machines.contains(&it.machine_id.as_str()));
-        (left.len() < votes.online.len() && !votes.survives(self, &left, 0)).then(|| {
-            format!(
-                "The cluster would not be writable: {} of {} voters would be online, and it needs {}. No \
-                 unit would move until a voter returns, or until \"fleetctl cluster recover\". Addresses, \
-                 fenced units and units with replicated volumes would be down.",
-                left.len(), votes.all(), votes.quorum()
-            )
-        })
-    }
+/// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
+/// `None` with an external etcd, and until the answering machine has heard of all voters.
+pub fn tolerated_failures(status: &ClusterStatus) -> Option<usize> {
+    let votes = Votes::count(&status.members);
+    let spare = if status.writable {
+        votes.spare(status)
+    } else {
+        0
+    };
+    (votes.all() > 0 && votes.is_complete).then_some(spare)
 }
 
-fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
+/// Whether the cluster cannot elect a leader, because too many voters do not answer.
+pub fn lacks_voters(status: &ClusterStatus) -> bool {
+    let votes = Votes::count(&status.members);
+    let offline = votes.offline.iter().filter(|it| it.online == Some(false));
+    let has_leader = status.members.iter().any(|member| member.leader);
+    !status.writable && !has_leader && offline.count() * 2 >= votes.all().max(1)
+}
+
+/// Says why the cluster would not be writable if these machines failed at once.
+pub fn outage_without(status: &ClusterStatus, machines: &[&str]) -> Option<String> {
+    let votes = Votes::count(&status.members);
+    let mut left = votes.online.clone();
+    left.retain(|it| !machines.contains(&it.machine_id.as_str()));
+    (left.len() < votes.online.len() && !votes.survives(status, &left, 0)).then(|| {
+        format!(
+            "The cluster would not be writable: {} of {} voters would be online, and it needs {}. No \
+             unit would move until a voter returns, or until \"fleetctl cluster recover\". Addresses, \
+             fenced units and units with replicated volumes would be down.",
+            left.len(), votes.all(), votes.quorum()
+        )
+    })
+}
+
+/// Says whether the cluster is writable, and which machines may fail. `name` returns what people call the
+/// machine with an ID.
+pub fn verdict(status: &ClusterStatus, name: impl Fn(&str) -> String) -> String {
+    let name: Naming<'_> = &name;
     if !status.etcd_servers.is_empty() {
         return super::external_etcd::describe(status, name);
     }
     if !status.new_ca_at.is_empty() {
-        return super::missed_ca_replacement(&status.new_ca_at);
+        return api_types::v2::missed_ca_replacement(&status.new_ca_at);
     }
     if !status.continues_at.is_empty() {
-        return super::missed_new_members(&status.continues_at);
+        return api_types::v2::missed_new_members(&status.continues_at);
     }
     if !status.removed_by.is_empty() {
         return format!(
@@ -121,7 +123,7 @@ impl<'a> Votes<'a> {
     fn survives(&self, status: &ClusterStatus, voters: &[&Member], failures: usize) -> bool {
         let can_lead = |leader: &&Member| {
             let is_reached =
-                |it: &&&Member| !status.are_divided(&leader.machine_id, &it.machine_id);
+                |it: &&&Member| !are_divided(status, &leader.machine_id, &it.machine_id);
             voters.iter().filter(is_reached).count() >= self.quorum()
         };
         match failures {
@@ -151,7 +153,7 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
         .filter(|member| member.online.is_some() || !member.store_client)
         .partition(|member| member.online == Some(true));
     let necessary = ids(&votes.necessary(status), name);
-    let except = status.exceptions();
+    let except = exceptions(status);
     match (votes.spare(status), members.len()) {
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
@@ -188,7 +190,7 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
 fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Member> {
     let is_silent = |member: &&Member| {
         let id = &member.machine_id;
-        !member.behind && !status.is_on(id) && !status.is_left_out(id)
+        !member.behind && !is_on(status, id) && !status.is_left_out(id)
     };
     missing.iter().copied().filter(is_silent).collect()
 }
@@ -217,7 +219,7 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
         0 => "no leader".to_owned(),
         seconds => format!("no leader for {}", format_time_span(seconds)),
     };
-    let elsewhere = status.writable_elsewhere();
+    let elsewhere = writable_elsewhere(status);
     if !elsewhere.is_empty() {
         return format!(
             "This machine has {since}, but the cluster is writable on {}. This machine's addresses and \
@@ -310,10 +312,10 @@ fn ids(members: &[&Member], name: Naming<'_>) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{ClusterStatus, LeaseBound, Member, StoreRole};
+    use api_types::v2::{ClusterStatus, LeaseBound, Member, StoreRole};
 
     fn describe(status: &ClusterStatus) -> String {
-        status.describe(|id| id[..8].to_owned())
+        super::verdict(status, |id| id[..8].to_owned())
     }
 
     /// A cluster whose members are given as letters: `v`, `s` and `j` are a voter, a standby and a

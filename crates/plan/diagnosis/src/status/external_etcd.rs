@@ -1,18 +1,9 @@
 //! Says whether a cluster on an external etcd is writable.
 
+use super::exceptions::exceptions;
 use super::fault_tolerance::consequences;
-use super::naming::{Naming, list};
-use super::{ClusterStatus, Member};
-
-impl Member {
-    /// Whether the URL of a server has this member's address or host name.
-    pub fn hosts(&self, url: &str) -> bool {
-        let host_of =
-            |address: &str| Some(address.rsplit("://").next()?.rsplit_once(':')?.0.to_owned());
-        host_of(url)
-            .is_some_and(|host| host == self.hostname || Some(host) == host_of(&self.address))
-    }
-}
+use api_types::v2::naming::{Naming, list};
+use api_types::v2::{ClusterStatus, Member};
 
 /// The member that runs the only server which this machine knows.
 fn host_of_only_server(status: &ClusterStatus) -> Option<&Member> {
@@ -52,14 +43,14 @@ pub(super) fn describe(status: &ClusterStatus, name: Naming<'_>) -> String {
             // each machine may be configured with only its own server
             Some(host) if host.machine_id == status.machine_id => format!(
                 "; any machine may fail{}. That holds for {} only if etcd keeps its majority without it",
-                status.exceptions(),
+                exceptions(status),
                 name(&host.machine_id)
             ),
             Some(host) => format!(
                 "; {} runs that server and must stay online",
                 name(&host.machine_id)
             ),
-            None => format!("; any machine may fail{}", status.exceptions()),
+            None => format!("; any machine may fail{}", exceptions(status)),
         },
         failing => format!(", but not through {}", list(failing, name)),
     };

@@ -1,0 +1,101 @@
+//! Finds data that a volume only links to.
+
+use std::collections::VecDeque;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use model::volume::OutsideLink;
+
+use crate::files::has_entries;
+
+/// The search is part of every inventory, so it reads only the entries nearest to the top.
+const MAX_ENTRIES: usize = 1000;
+const MAX_ENTRIES_PER_DIRECTORY: usize = 50;
+
+/// These hold programs, settings, logs and temporary files.
+const WITHOUT_DATA: [&str; 12] = [
+    "/dev",
+    "/etc",
+    "/nix",
+    "/proc",
+    "/run",
+    "/sys",
+    "/tmp",
+    "/usr",
+    "/var/cache",
+    "/var/log",
+    "/var/tmp",
+    model::files::DIRECTORY,
+];
+
+/// Returns a link below `volume` to a directory with data, unless the cluster looks after that as well.
+pub(crate) fn find(volume: &Path, is_managed: impl Fn(&Path) -> bool) -> Option<OutsideLink> {
+    let root = volume.canonicalize().ok()?;
+    let is_elsewhere = |target: &Path| {
+        !target.starts_with(&root)
+            && !root.starts_with(target)
+            && !WITHOUT_DATA.iter().any(|place| target.starts_with(place))
+            && !is_managed(target)
+    };
+    let (mut open, mut count) = (VecDeque::from([root.clone()]), 0);
+    while let Some(directory) = open.pop_front().filter(|_| count < MAX_ENTRIES) {
+        for entry in os::file::entries(directory).take(MAX_ENTRIES_PER_DIRECTORY) {
+            count += 1;
+            let (path, kind) = (entry.path(), entry.file_type().ok()?);
+            if kind.is_dir() {
+                open.push_back(path);
+            } else if kind.is_symlink()
+                && let Ok(target) = path.canonicalize()
+                && is_elsewhere(&target)
+                && is_own_data(&path, &target)
+            {
+                return Some(OutsideLink {
+                    path: printable(path.strip_prefix(&root).ok()?),
+                    target: printable(&target),
+                });
+            }
+        }
+    }
+    None
+}
+
+/// With another owner, the target is not the program's data, and its user must not learn of it.
+fn is_own_data(link: &Path, target: &Path) -> bool {
+    let owner = |path: &Path| {
+        fs::symlink_metadata(path)
+            .ok()
+            .map(|metadata| metadata.uid())
+    };
+    link.parent().and_then(owner) == owner(target) && has_entries(target)
+}
+
+fn printable(path: &Path) -> String {
+    format!("{:.200}", path.to_string_lossy()).replace(char::is_control, "?")
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    #[test]
+    fn only_a_link_to_other_data_counts() {
+        // below the usual directory for temporary files, nothing counts as data
+        let root = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let (volume, disk) = (root.path().join("volume"), root.path().join("disk"));
+        for directory in [volume.join("data/spaces"), disk.join("tables")] {
+            fs::create_dir_all(directory).unwrap();
+        }
+        symlink("data", volume.join("current")).unwrap();
+        symlink("/usr/lib", volume.join("lib64")).unwrap();
+        assert_eq!(find(&volume, |_| false), None);
+
+        symlink(&disk, volume.join("data/spaces/1")).unwrap();
+        assert_eq!(find(&volume, |_| false).unwrap().path, "data/spaces/1");
+        assert_eq!(find(&volume, |_| true), None);
+    }
+}

@@ -1,0 +1,97 @@
+//! The order in which to write many starts and stops.
+//!
+//! A transaction holds about 60 units, so a machine may act on the first part of a batch before it knows
+//! the second. systemd orders only the jobs that it has. If `app` has `After=db`, the start of `db` must
+//! therefore be written no later than that of `app`, and the stop of `app` no later than that of `db`.
+
+use std::collections::BTreeMap;
+
+use unitfile::{UnitFile, UnitName, expand_specifiers};
+
+use crate::DesiredState;
+use crate::graph::Graph;
+
+/// A write that gives a unit a desired state.
+pub struct Transition<'a> {
+    /// The unit.
+    pub unit: &'a UnitName,
+    /// Its file, if that is known.
+    pub file: Option<&'a UnitFile>,
+    /// Its next state.
+    pub desired: DesiredState,
+}
+
+/// Returns a key for each transition, by which a stable sort puts them in order. It is 0 for a unit that
+/// comes after no other.
+pub fn ranks(transitions: &[Transition<'_>]) -> Vec<isize> {
+    let graph = predecessors(transitions);
+    let mut depths = vec![0; transitions.len()];
+    for component in graph.components() {
+        let earlier = component.iter().flat_map(|&node| &graph.edges[node]);
+        let depth = earlier.map(|&node| depths[node] + 1).max().unwrap_or(0);
+        component.iter().for_each(|&node| depths[node] = depth);
+    }
+    let rank = |(transition, depth): (&Transition<'_>, isize)| match transition.desired {
+        DesiredState::Launched => depth,
+        _ => -depth,
+    };
+    transitions.iter().zip(depths).map(rank).collect()
+}
+
+/// Sorts items by their [`ranks`].
+pub fn sorted<T>(items: Vec<T>, ranks: Vec<isize>) -> Vec<T> {
+    let mut ranked = Vec::from_iter(ranks.into_iter().zip(items));
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.into_iter().map(|(_, item)| item).collect()
+}
+
+/// The edges lead from each unit to those that start before it.
+fn predecessors(transitions: &[Transition<'_>]) -> Graph {
+    let names = transitions
+        .iter()
+        .map(|transition| transition.unit.as_str());
+    let nodes = BTreeMap::from_iter(names.zip(0..));
+    let mut graph = Graph::new(transitions.len());
+    for (node, Transition { unit, file, .. }) in transitions.iter().enumerate() {
+        let named = |option| {
+            let values = file
+                .iter()
+                .flat_map(move |file| file.values("Unit", option));
+            let words = values.flat_map(str::split_whitespace);
+            words.filter_map(|word| nodes.get(&*expand_specifiers(word, unit)).copied())
+        };
+        named("After").for_each(|earlier| graph.add(node, earlier));
+        named("Before").for_each(|later| graph.add(later, node));
+    }
+    graph
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn a_unit_is_written_after_those_that_it_waits_for() {
+        let units = [
+            ("app@1.service", "After=db@%i.service network.target"),
+            ("db@1.service", ""),
+            ("other.service", ""),
+            ("prepare.service", "Before=db@1.service"),
+        ]
+        .map(|(name, line)| {
+            let file = UnitFile::parse(format!("[Unit]\n{line}\n").as_bytes());
+            (UnitName::parse(name).unwrap(), file.unwrap())
+        });
+        let ranks_for = |desired| {
+            ranks(&units.each_ref().map(|(unit, file)| Transition {
+                unit,
+                file: Some(file),
+                desired,
+            }))
+        };
+        assert_eq!(ranks_for(DesiredState::Launched), [2, 1, 0, 0]);
+        assert_eq!(ranks_for(DesiredState::Loaded), [-2, -1, 0, 0]);
+    }
+}

@@ -1,0 +1,17 @@
+//! What follows from the status of a cluster. Commands, pages, metrics and alarms all use these rules, also
+//! on the answer of an earlier release.
+//!
+//! | file | question |
+//! |---|---|
+//! | `reports` | What is wrong with the members' disks, links and clocks? Which faults are there in all? |
+//! | `fault_tolerance`, `external_etcd` | Is the cluster writable, and how many machines may fail? |
+//! | `exceptions` | Which units would not survive that? |
+
+mod exceptions;
+mod external_etcd;
+mod fault_tolerance;
+mod reports;
+
+pub use exceptions::{exceptions, units_that_need_their_machine};
+pub use fault_tolerance::{lacks_voters, outage_without, tolerated_failures, verdict};
+pub use reports::{add_reports, faults};

@@ -1,0 +1,163 @@
+//! Finds the values of variables again in a unit file that has got them. The cluster keeps only their names.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+
+use unitfile::{UnitFile, UnitOption};
+
+use super::name_at;
+
+const MAX_ROUNDS: usize = 8;
+
+/// Replaces the placeholders of `file` with the values that `stored` has in their places. A placeholder
+/// stays if its name is not `is_known`, or if its value is in doubt.
+///
+/// With `--password {{pw}} --verbose` in the file and `--password secret` in the stored one, `pw` is `secret`.
+pub fn fill_from_stored(
+    file: &UnitFile,
+    stored: &UnitFile,
+    is_known: impl Fn(&str) -> bool,
+) -> UnitFile {
+    let mut file = file.clone();
+    // a value that was found is the context of its neighbors, as in `{{user}}:{{password}}`
+    for _ in 0..MAX_ROUNDS {
+        file = fill_once(&file, stored, &is_known);
+    }
+    file
+}
+
+fn fill_once(file: &UnitFile, stored: &UnitFile, is_known: &impl Fn(&str) -> bool) -> UnitFile {
+    let mut candidates: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+    for option in file.options() {
+        let earlier = stored
+            .section(&option.section)
+            .filter(|earlier| earlier.name == option.name && !file.options().contains(earlier));
+        let places = places(&option.value, is_known);
+        for earlier in earlier {
+            for (index, (_, name)) in places.iter().enumerate() {
+                let value = Context::of(&option.value, &places, index).value_in(&earlier.value);
+                candidates.entry(name).or_default().extend(value);
+            }
+        }
+    }
+    candidates.retain(|_, values| values.len() == 1);
+    let filled = file.options().iter().map(|option| {
+        let mut value = option.value.clone();
+        for (range, name) in places(&option.value, is_known).into_iter().rev() {
+            if let Some(found) = candidates.get(name).and_then(BTreeSet::first) {
+                value.replace_range(range, found);
+            }
+        }
+        UnitOption {
+            value,
+            ..option.clone()
+        }
+    });
+    UnitFile::from_options(filled.collect()).unwrap_or_else(|_| file.clone())
+}
+
+type Place<'a> = (Range<usize>, &'a str);
+
+fn places<'a>(text: &'a str, is_known: &impl Fn(&str) -> bool) -> Vec<Place<'a>> {
+    let found = text.match_indices("{{").filter_map(|(start, _)| {
+        let (name, length) = name_at(&text[start..])?;
+        is_known(name).then_some((start..start + length, name))
+    });
+    found.collect()
+}
+
+/// The text around a placeholder: the rest of its word, and one more word on each side.
+struct Context<'a> {
+    before: &'a str,
+    begins_line: bool,
+    after: &'a str,
+    ends_line: bool,
+}
+
+impl<'a> Context<'a> {
+    fn of(line: &'a str, places: &[Place<'_>], index: usize) -> Self {
+        let own = &places[index].0;
+        let start = index
+            .checked_sub(1)
+            .map_or(0, |previous| places[previous].0.end);
+        let end = places
+            .get(index + 1)
+            .map_or(line.len(), |(next, _)| next.start);
+        let (before, after) = (&line[start..own.start], &line[own.end..end]);
+        let from = before
+            .rmatch_indices(' ')
+            .nth(1)
+            .map_or(0, |(space, _)| space);
+        let to = after
+            .match_indices(' ')
+            .nth(1)
+            .map_or(after.len(), |(space, _)| space + 1);
+        Context {
+            before: &before[from..],
+            begins_line: start + from == 0,
+            after: &after[..to],
+            ends_line: own.end + to == line.len(),
+        }
+    }
+
+    fn value_in<'l>(&self, line: &'l str) -> Option<&'l str> {
+        let rest = if self.begins_line {
+            line.strip_prefix(self.before)?
+        } else {
+            let (_, rest) = line
+                .split_once(self.before)
+                .filter(|_| line.matches(self.before).count() == 1)?;
+            rest
+        };
+        let up_to_context = if self.ends_line {
+            rest.strip_suffix(self.after)
+        } else {
+            rest.split_once(self.after)
+                .filter(|_| !self.after.is_empty())
+                .map(|(value, _)| value)
+        };
+        // the new line may have further words, or lack an argument that the value seems to include
+        let last_word = || {
+            let rest_of_word = self.after.split_once(' ')?.0;
+            rest.strip_suffix(rest_of_word)
+                .filter(|value| !value.contains(' '))
+        };
+        up_to_context
+            .or_else(last_word)
+            .filter(|value| !(self.before.contains(' ') && value.contains(" -")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used)]
+
+    use super::*;
+
+    #[test]
+    fn values_are_found_unless_they_are_in_doubt() {
+        let file =
+            |lines: &str| UnitFile::parse(format!("[Service]\n{lines}\n").as_bytes()).unwrap();
+        for (stored, new, expected) in [
+            ("A=x -p secret", "B=1\nA=x -p {{a}}", "B=1\nA=x -p secret"),
+            ("A=x -p secret", "A=y -v -p {{a}} -q", "A=y -v -p secret -q"),
+            (
+                "A=db://me:pw@host",
+                "A=db://{{a}}:{{b}}@host",
+                "A=db://me:pw@host",
+            ),
+            (
+                "A=K=-x -y\nA=L=2",
+                "A=K={{a}}\nA=L=3\nB={{a}}",
+                "A=K=-x -y\nA=L=3\nB=-x -y",
+            ),
+            ("A=x -p a b", "A=x -p {{a}} -q", "A=x -p {{a}} -q"),
+            ("A=x -p secret -q", "A=x -p {{a}}", "A=x -p {{a}}"),
+            ("A=1\nB=2", "A={{a}}\nB={{a}}", "A={{a}}\nB={{a}}"),
+            ("A=1", "A={{other}}", "A={{other}}"),
+        ] {
+            let filled = fill_from_stored(&file(new), &file(stored), |name| name.len() == 1);
+            assert_eq!(filled.to_string(), file(expected).to_string(), "{new}");
+        }
+    }
+}

@@ -110,6 +110,14 @@ fn set_up(cluster: &Cluster) -> Result<Etcd> {
     cluster.fleetctl("apply site")?;
     cluster.fleetctl("--strict apply db")?;
     cluster.fleetctl("exec db sh -c 'echo first >/var/lib/db/rows'")?;
+    // the tied units move together, and the job finds the data there
+    let next = if cluster.wait_active("db.service")? == "m2" {
+        "m3"
+    } else {
+        "m2"
+    };
+    cluster.fleetctl(&format!("--strict move worker {next}"))?;
+    cluster.fleetctl("restart report")?;
     cluster.fleetctl("volume backup db")?;
     Ok(etcd)
 }

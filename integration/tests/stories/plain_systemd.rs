@@ -13,7 +13,7 @@ use testkit::{Rng, env_number};
 
 use self::batch::{Kind, LOG, Unit};
 use crate::eventually::TIMEOUT;
-use crate::support::{fleet, stderr_of};
+use crate::support::{SLEEP, fleet, stderr_of};
 
 const DISTURBANCES: [&str; 4] = [
     "systemctl daemon-reexec",
@@ -191,7 +191,17 @@ fn play(name: &str, seed: u64, sizes: &[usize]) -> Result<()> {
             )
         })?;
     }
-    Ok(())
+    cycle_starts_and_stops(&cluster)
+}
+
+/// `systemctl` starts and stops two units that are each ordered after the other.
+fn cycle_starts_and_stops(cluster: &Cluster) -> Result<()> {
+    for (name, other) in [("hen", "egg"), ("egg", "hen")] {
+        let text = format!("[Unit]\nAfter={other}.service\n{SLEEP}");
+        cluster.write_unit(&format!("{name}.service"), &text)?;
+    }
+    cluster.fleetctl("start hen.service egg.service")?;
+    cluster.fleetctl("stop hen.service egg.service").map(drop)
 }
 
 #[test]

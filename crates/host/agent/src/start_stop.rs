@@ -68,9 +68,20 @@ impl StartStop {
             .await;
         let queued = join_all(stops.iter().map(|stop| self.queue_stop(stop))).await;
         drop((hold, turn));
-        let stops = stops.into_iter().zip(queued.into_iter().map(Some));
-        let all = stops.chain(paused.into_iter().map(|stop| (stop, None)));
-        run_all(all.map(|(stop, queued)| self.stop_unit(stop, queued, requested_at))).await;
+        let (cyclic, queued): (Vec<_>, Vec<_>) = stops
+            .into_iter()
+            .zip(queued)
+            .partition(|(_, job)| is_cycle(job));
+        let queued = queued.into_iter().map(|(stop, job)| (stop, Some(job)));
+        let paused = paused.into_iter().map(|stop| (stop, None));
+        let stop_unit = |(stop, queued)| self.stop_unit(stop, queued, requested_at);
+        let in_order = async {
+            run_all(queued.map(stop_unit)).await;
+            for (stop, _) in cyclic {
+                stop_unit((stop, None)).await;
+            }
+        };
+        tokio::join!(in_order, run_all(paused.map(stop_unit)));
     }
 
     /// Lets systemd see the jobs of a batch together. A single job is one transaction already.
@@ -183,9 +194,33 @@ impl StartStop {
             .map(|version| self.queue_start(version, &in_memory));
         let queued = join_all(starts).await;
         drop((hold, turn));
-        let started = versions.iter().zip(queued);
-        run_all(started.filter_map(|(version, queued)| Some(self.follow_start(version, queued?))))
-            .await;
+        let (cyclic, queued): (Vec<_>, Vec<_>) = versions
+            .iter()
+            .zip(queued)
+            .partition(|(_, job)| is_cycle(job));
+        run_all(
+            queued
+                .into_iter()
+                .map(|(version, job)| self.await_start(version, job)),
+        )
+        .await;
+        for (version, _) in cyclic {
+            let job = self.queue_start(version, &in_memory).await;
+            self.await_start(version, job).await;
+        }
+    }
+
+    async fn await_start(&self, version: &Version, job: Result<Queued, SystemdError>) {
+        match job {
+            Ok(job) => self.follow_start(version, job).await,
+            Err(error) => {
+                let failure = systemd_failure("start", &error);
+                self.report(
+                    &version.spec.names.record,
+                    UnitEvent::StartQueued(Err(failure)),
+                );
+            }
+        }
     }
 
     /// Follows a start that an earlier agent has requested.
@@ -204,12 +239,12 @@ impl StartStop {
         }
     }
 
-    /// Asks systemd to start a unit, and reports whether it has accepted that.
+    /// Asks systemd to start a unit, and reports it if systemd accepts that.
     async fn queue_start(
         &self,
         version: &Version,
         in_memory: &BTreeSet<UnitName>,
-    ) -> Option<Queued> {
+    ) -> Result<Queued, SystemdError> {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
@@ -219,18 +254,16 @@ impl StartStop {
         } else {
             self.agent.systemd.start_unknown(&names.systemd)
         };
-        let (queued, result) = match start.await {
-            Ok(queued) => {
-                let marked = self
-                    .agent
-                    .files
-                    .mark_launched_at(&names.record, requested_at);
-                (Some(queued), marked.map_err(Failure::from))
-            }
-            Err(error) => (None, Err(systemd_failure("start", &error))),
-        };
-        self.report(&names.record, UnitEvent::StartQueued(result));
-        queued
+        let queued = start.await?;
+        let marked = self
+            .agent
+            .files
+            .mark_launched_at(&names.record, requested_at);
+        self.report(
+            &names.record,
+            UnitEvent::StartQueued(marked.map_err(Failure::from)),
+        );
+        Ok(queued)
     }
 
     /// Reports how a start ends. If its result is lost with the connection, systemd may still have
@@ -290,6 +323,12 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
         tracing::warn!(unit = %names.record, reason, "reload failed");
     }
     TaskResult::of_units([(names.record.clone(), UnitEvent::ReloadEnded(result))])
+}
+
+/// Whether `After=` makes a cycle of a job and the rest of its batch. The job then follows the others, as a
+/// boot breaks a cycle and goes on.
+fn is_cycle(job: &Result<Queued, SystemdError>) -> bool {
+    job.as_ref().is_err_and(SystemdError::is_cycle)
 }
 
 fn is_trigger(version: &Version) -> bool {

@@ -72,6 +72,11 @@ impl SystemdError {
         matches!(self, SystemdError::Refused { name, .. } if name.ends_with(".NoSuchUnit"))
     }
 
+    /// Whether systemd refused a job because it would wait for itself, perhaps through other queued jobs.
+    pub fn is_cycle(&self) -> bool {
+        matches!(self, SystemdError::Refused { name, .. } if name.ends_with(".TransactionOrderIsCyclic"))
+    }
+
     /// Whether the same call may succeed later without a change to the unit.
     pub fn is_transient(&self) -> bool {
         match self {

@@ -170,9 +170,7 @@ impl Volumes {
                 Some(Access::Waiting(reason) | Access::Revoked(reason)) => {
                     bail!("volume {name}: {reason}")
                 }
-                None | Some(Access::Elsewhere) => {
-                    bail!("machine {} does not have {name}", self.machine.short())
-                }
+                None => bail!("machine {} does not have {name}", self.machine.short()),
             }
         }
         Ok(())

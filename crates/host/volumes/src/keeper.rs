@@ -88,9 +88,7 @@ impl Keeper {
                 continue;
             }
             if !self.volumes.managed_names().contains(&self.name) {
-                let is_managed = self.volumes.records.borrow().managed(&self.name).is_some();
-                self.volumes
-                    .set_access(&self.name, is_managed.then_some(&Access::Elsewhere));
+                self.volumes.set_access(&self.name, None);
                 self.volumes.fence.forget_volume(&self.name);
                 self.pulling.forget(false);
                 self.pulling.publish(&self.volumes, &self.name).await;
@@ -423,26 +421,6 @@ impl Keeper {
 }
 
 impl Volumes {
-    /// Tells the agent of the managed volumes that have no keeper here. A unit without `VolumeMode=` may
-    /// arrive before the unit that names the mode, and must not start on an empty directory.
-    fn note_volumes_elsewhere(&self, kept: &BTreeSet<VolumeName>) {
-        let records = self.records.borrow().clone();
-        let is_managed = |name: &VolumeName| records.managed(name).is_some();
-        self.link.access.send_if_modified(|all| {
-            let before = all.len();
-            all.retain(|name, access| *access != Access::Elsewhere || is_managed(name));
-            let retained = all.len();
-            for name in records
-                .all
-                .keys()
-                .filter(|name| is_managed(name) && !kept.contains(*name))
-            {
-                all.entry(name.clone()).or_insert(Access::Elsewhere);
-            }
-            before != retained || retained != all.len()
-        });
-    }
-
     pub(crate) async fn run_keepers(&self) -> Infallible {
         let (mut changes, mut keepers, mut kept) =
             (self.changes(), JoinSet::new(), BTreeSet::new());
@@ -454,7 +432,6 @@ impl Volumes {
                     keepers.spawn(Keeper::new(self.clone(), name).run());
                 }
             }
-            self.note_volumes_elsewhere(&kept);
             tokio::select! {
                 () = changes.next() => {}
                 Some(ended) = keepers.join_next() => match ended {

@@ -85,7 +85,8 @@ mod tests {
     #[test]
     fn only_a_link_to_other_data_counts() {
         // below the usual directory for temporary files, nothing counts as data
-        let root = tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let root =
+            tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
         let (volume, disk) = (root.path().join("volume"), root.path().join("disk"));
         for directory in [volume.join("data/spaces"), disk.join("tables")] {
             fs::create_dir_all(directory).unwrap();

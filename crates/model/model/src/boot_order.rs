@@ -21,6 +21,23 @@ pub struct Transition<'a> {
     pub desired: DesiredState,
 }
 
+impl Transition<'_> {
+    /// The units in an option. As in systemd, a template stands for its instance with this unit's name.
+    fn named(&self, section: &'static str, option: &'static str) -> impl Iterator<Item = String> {
+        let values = self
+            .file
+            .into_iter()
+            .flat_map(move |file| file.values(section, option));
+        let instance = if self.unit.template().is_some() {
+            "@%i."
+        } else {
+            "@%p."
+        };
+        let words = values.flat_map(str::split_whitespace);
+        words.map(move |word| expand_specifiers(&word.replace("@.", instance), self.unit))
+    }
+}
+
 /// Returns a key for each transition, by which a stable sort puts them in order. It is 0 for a unit that
 /// comes after no other.
 pub fn ranks(transitions: &[Transition<'_>]) -> Vec<isize> {
@@ -47,18 +64,21 @@ pub fn sorted<T>(items: Vec<T>, ranks: Vec<isize>) -> Vec<T> {
 
 /// The edges lead from each unit to those that start before it.
 fn predecessors(transitions: &[Transition<'_>]) -> Graph {
-    let names = transitions
-        .iter()
-        .map(|transition| transition.unit.as_str());
-    let nodes = BTreeMap::from_iter(names.zip(0..));
+    let mut nodes = BTreeMap::new();
+    for (node, transition) in transitions.iter().enumerate() {
+        nodes.extend(
+            transition
+                .named("Install", "Alias")
+                .map(|alias| (alias, node)),
+        );
+        nodes.insert(transition.unit.to_string(), node);
+    }
     let mut graph = Graph::new(transitions.len());
-    for (node, Transition { unit, file, .. }) in transitions.iter().enumerate() {
+    for (node, transition) in transitions.iter().enumerate() {
         let named = |option| {
-            let values = file
-                .iter()
-                .flat_map(move |file| file.values("Unit", option));
-            let words = values.flat_map(str::split_whitespace);
-            words.filter_map(|word| nodes.get(&*expand_specifiers(word, unit)).copied())
+            transition
+                .named("Unit", option)
+                .filter_map(|name| nodes.get(&name).copied())
         };
         named("After").for_each(|earlier| graph.add(node, earlier));
         named("Before").for_each(|later| graph.add(later, node));
@@ -75,10 +95,13 @@ mod tests {
     #[test]
     fn a_unit_is_written_after_those_that_it_waits_for() {
         let units = [
-            ("app@1.service", "After=db@%i.service network.target"),
+            ("app@1.service", "After=db@.service network.target"),
             ("db@1.service", ""),
-            ("other.service", ""),
-            ("prepare.service", "Before=db@1.service"),
+            ("other.service", "[Install]\nAlias=first.service"),
+            (
+                "prepare.service",
+                "Before=db@1.service\nAfter=first.service",
+            ),
         ]
         .map(|(name, line)| {
             let file = UnitFile::parse(format!("[Unit]\n{line}\n").as_bytes());
@@ -91,7 +114,7 @@ mod tests {
                 desired,
             }))
         };
-        assert_eq!(ranks_for(DesiredState::Launched), [2, 1, 0, 0]);
-        assert_eq!(ranks_for(DesiredState::Loaded), [-2, -1, 0, 0]);
+        assert_eq!(ranks_for(DesiredState::Launched), [3, 2, 0, 1]);
+        assert_eq!(ranks_for(DesiredState::Loaded), [-3, -2, 0, -1]);
     }
 }

@@ -294,6 +294,13 @@ pub struct LostMachine {
 }
 
 impl LostMachine {
+    /// A loss at the Unix epoch, for forecasts. It has outlasted every delay, and is no part of a mass failure.
+    pub fn long_ago() -> Self {
+        LostMachine::default()
+    }
+}
+
+impl LostMachine {
     /// How much remains of a period that began when the machine was lost.
     ///
     /// `now` may come from another clock than the leader's. The result never exceeds `period`.

@@ -149,8 +149,6 @@ pub enum Access {
     Waiting(String),
     /// The units must stop, for this reason.
     Revoked(String),
-    /// Other machines have the volume and its replicas. Only a global unit may use a directory of that name.
-    Elsewhere,
 }
 
 /// The names in one line.

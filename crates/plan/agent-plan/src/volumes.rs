@@ -67,14 +67,27 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
 pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
     let spec_of = |name| Some(&state.units.get(name)?.starting_version()?.spec);
     let spec = spec.kind.activated_unit().and_then(spec_of).unwrap_or(spec);
-    // any unit of the machine may name the mode
+    // any unit of the machine may name the mode, even one whose file is still being read
     let is_managed = |name: &VolumeName| {
-        let versions = state.units.values().filter_map(Unit::starting_version);
-        let mut managed =
-            versions.filter_map(|version| version.spec.requirements.managed_volumes());
-        !spec.requirements.global && managed.any(|volumes| volumes.names.contains(name))
+        let may_manage = |unit: &Unit| match unit.starting_version() {
+            Some(version) => version
+                .spec
+                .requirements
+                .managed_volumes()
+                .is_some_and(|volumes| volumes.names.contains(name)),
+            None => unit.order.intent.hash().is_some() && unit.attempt.failure.is_none(),
+        };
+        !spec.requirements.global && state.units.values().any(may_manage)
     };
     wait_for_access(&state.volumes, spec, is_managed)
+}
+
+/// Whether a unit uses a managed volume. Its next copy cannot start before it has stopped.
+pub(crate) fn has_managed_volume(state: &State, spec: &UnitSpec) -> bool {
+    spec.requirements
+        .volume_names()
+        .iter()
+        .any(|name| state.volumes.contains_key(name))
 }
 
 /// Why no process may run in the context of a unit because of its volumes.
@@ -93,11 +106,8 @@ fn wait_for_access(
         let reason = match access.get(name) {
             Some(Access::Granted) => return None,
             Some(Access::Waiting(reason) | Access::Revoked(reason)) => reason.as_str(),
-            Some(Access::Elsewhere) if !spec.requirements.global => {
-                "its data is on another machine"
-            }
             None if is_managed || is_managed_by_other(name) => "looking for its data",
-            Some(Access::Elsewhere) | None => return None,
+            None => return None,
         };
         Some(Wait::Volume(name.clone(), reason.to_owned()))
     })

@@ -7,7 +7,7 @@ use api_types::v2::{Problem, ProblemKind, Severity, Volume, VolumeReplica, Volum
 use model::volume::{
     DATA_DIRECTORY, Directory, Gap, InventoryEntry, Level, OldKind, VolumeMode, VolumeName,
 };
-use model::{Cluster, MachineId, Refusal, Unit};
+use model::{Cluster, DesiredState, MachineId, Refusal, Unit};
 use scheduler::{Explainer, FailoverOutcome};
 use unitfile::UnitName;
 
@@ -109,8 +109,26 @@ fn forecast(
             .iter()
             .any(|unit| unit.managed_volumes().is_some())
     });
-    let outcomes = managing.filter_map(|unit| outcomes.get(&(directory.machine, &unit.name)));
-    let outcome = outcomes.min_by_key(|outcome| !matches!(outcome, FailoverOutcome::Moves(_)))?;
+    let outcomes = managing
+        .clone()
+        .filter_map(|unit| outcomes.get(&(directory.machine, &unit.name)));
+    let Some(outcome) =
+        outcomes.min_by_key(|outcome| !matches!(outcome, FailoverOutcome::Moves(_)))
+    else {
+        // the failure has happened, and the scheduler has found no machine
+        let cluster = directory.cluster;
+        let has_machine = |unit: &&Unit| {
+            cluster
+                .targets
+                .get(&unit.name)
+                .is_some_and(|id| cluster.machines.contains_key(id))
+        };
+        let mut wanted = managing
+            .filter(|unit| unit.desired != DesiredState::Inactive)
+            .peekable();
+        let is_stranded = wanted.peek().is_some() && !wanted.any(has_machine);
+        return is_stranded.then_some(Ok(Vec::new()));
+    };
     Some(match outcome {
         FailoverOutcome::Moves(machines) => Ok(machines.clone()),
         FailoverOutcome::Sticky | FailoverOutcome::Ends => Err(Gap::Pinned),

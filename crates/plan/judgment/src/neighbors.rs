@@ -19,7 +19,11 @@ use crate::{Edit, Source};
 /// and the placement the rest.
 pub(crate) fn shared_resources(effects: &Effects<'_>) -> Vec<Finding> {
     let findings = shared_by_files(effects);
-    if findings.is_empty() { shared_ports(effects) } else { findings }
+    if findings.is_empty() {
+        shared_ports(effects)
+    } else {
+        findings
+    }
 }
 
 fn shared_by_files(effects: &Effects<'_>) -> Vec<Finding> {

@@ -254,6 +254,21 @@ impl<'a> View<'a> {
             || matched_by.any(|&pattern| matches(pattern).conflicting > 0)
     }
 
+    /// Whether no unit of a group conflicts with another one, or replaces it.
+    pub(crate) fn are_compatible(self, group: &[UnitKey]) -> bool {
+        let units = &self.snapshot.units;
+        let excludes = |one: UnitKey, other: UnitKey| {
+            let specs = units[one].spec.as_ref().zip(units[other].spec.as_ref());
+            specs.is_some_and(|(one, other)| has_common(&one.conflicts, &other.matched_by))
+                || self.snapshot.replaces(one, other)
+        };
+        group.iter().all(|&one| {
+            group
+                .iter()
+                .all(|&other| one == other || !excludes(one, other))
+        })
+    }
+
     /// The first unit by name that conflicts with `unit`, which is not on the machine yet.
     fn conflicting_unit(self, unit: UnitKey, machine: MachineKey) -> Option<UnitKey> {
         if !self.has_conflict(unit, machine) {

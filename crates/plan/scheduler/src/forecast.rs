@@ -75,10 +75,9 @@ impl Cache {
             return Vec::new();
         };
         let changes = ChangeSet::Items(vec![ChangedItem::Machine(id.clone())]);
-        // a loss at the Unix epoch has outlasted every delay, and is no part of a mass failure
         let earlier_loss = copy
             .lost_machines
-            .insert(id.clone(), LostMachine::default());
+            .insert(id.clone(), LostMachine::long_ago());
         let decisions = self.decide(copy, &changes, context, &units, from);
         copy.machines.insert(id.clone(), machine);
         match earlier_loss {

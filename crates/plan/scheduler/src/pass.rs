@@ -121,12 +121,18 @@ impl<'a> Pass<'a> {
         }
     }
 
-    /// Puts a unit on a machine. Units that it replaces leave; units that follow it may come.
+    /// Puts a unit on a machine. Units that it replaces leave; units that follow it or share its
+    /// volume may come.
     pub(crate) fn place(&mut self, unit: UnitKey, machine: MachineKey) {
         if self.placements.place(self.snapshot, unit, machine) {
             self.work.units.insert(unit);
         }
         self.retry_followers(unit, machine);
+        for other in self.snapshot.sharers(unit) {
+            if !self.placements.is_placed(other) {
+                self.work.queue.push(self.snapshot, other);
+            }
+        }
         self.evict_replaced(unit, machine);
     }
 

@@ -1,5 +1,7 @@
 //! The stage `place`: finds machines for pending units.
 
+mod sharers;
+
 use crate::equivalence::EquivalenceClass;
 use crate::feasible::View;
 use crate::pass::Pass;
@@ -87,6 +89,11 @@ impl Pass<'_> {
     fn place_on_best_machine(&mut self, unit: UnitKey) {
         if let Some(machine) = self.requested_machine(unit) {
             return self.place(unit, machine);
+        }
+        if let Some((group, machine)) = self.view().place_for_sharers(unit) {
+            return group
+                .into_iter()
+                .for_each(|member| self.place(member, machine));
         }
         let is_unschedulable = !self.unschedulable_classes.is_empty()
             && EquivalenceClass::new(self.snapshot, unit)

@@ -114,11 +114,14 @@ impl Pass<'_> {
         }
     }
 
-    /// Evicts units whose `MachineOf=` is no longer fulfilled, and then the units that follow those.
+    /// Evicts units that have lost their company, and then the units that follow those.
     pub(crate) fn evict_abandoned_followers(&mut self, machine: MachineKey) {
         let units = &self.snapshot.units;
         let placed = self.placements.units_on(machine);
-        let followers = units.sorted_by_name(placed.filter(|&unit| units[unit].has_peers()));
+        let followers = units.sorted_by_name(
+            placed
+                .filter(|&unit| units[unit].has_peers() || self.snapshot.has_managed_volume(unit)),
+        );
         let mut evicted_any = true;
         while evicted_any {
             evicted_any = false;
@@ -126,7 +129,7 @@ impl Pass<'_> {
                 if !self.placements.is_on(unit, machine) {
                     continue;
                 }
-                if let Err(refusal) = self.view().check_peers(unit, machine, &[])
+                if let Err(refusal) = self.view().check_company(unit, machine)
                     && self.admit_eviction(unit, machine, &refusal)
                 {
                     self.evict(unit, machine, refusal);
@@ -154,9 +157,17 @@ impl View<'_> {
         self.check_conflicts(unit, machine)?;
         if !self.snapshot.volumes.running_apart.contains(&unit) {
             self.check_transfers(unit, machine)?;
-            self.check_arrival(unit, machine)?;
         }
         self.check_leaving(unit, machine)
+    }
+
+    /// Whether a unit still has the units of its `MachineOf=`, and one that brings the volumes it waits for.
+    fn check_company(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+        self.check_peers(unit, machine, &[])?;
+        if self.snapshot.volumes.running_apart.contains(&unit) {
+            return Ok(());
+        }
+        self.check_arrival(unit, machine, &[])
     }
 
     /// Checks whether a unit may stay on a machine that is leaving. A leaving machine keeps a unit

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use model::{ChangeSet, FileRecord};
-use model::{Cluster, Cordon, DesiredState, Machine, MachineId, RecordChange, UnitRecord};
+use model::{
+    Cluster, Cordon, DesiredState, LostMachine, Machine, MachineId, RecordChange, UnitRecord,
+};
 use unitfile::{UnitFile, UnitName};
 
 use crate::{Plan, PlanContext, Planner};
@@ -11,7 +13,7 @@ use crate::{Plan, PlanContext, Planner};
 /// A change to simulate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Hypothesis {
-    /// A machine is lost and forgotten.
+    /// A machine is lost, and all delays pass. One that is lost already is forgotten.
     Lost(MachineId),
     /// A machine is drained; its sticky units leave only if the flag is set.
     Drained(MachineId, bool),
@@ -41,10 +43,11 @@ pub fn simulate(
 
 fn record_changes(cluster: &Cluster, hypothesis: &Hypothesis) -> Vec<RecordChange> {
     match hypothesis {
-        Hypothesis::Lost(id) => vec![
+        Hypothesis::Lost(id) if cluster.machines.contains_key(id) => vec![
             RecordChange::Machine(id.clone(), None),
-            RecordChange::Forgotten(id.clone(), true),
+            RecordChange::Lost(id.clone(), Some(LostMachine::long_ago())),
         ],
+        Hypothesis::Lost(id) => vec![RecordChange::Forgotten(id.clone(), true)],
         Hypothesis::Drained(id, sticky) => {
             let cordon = Cordon {
                 drain: Some(u32::MAX),

@@ -60,6 +60,20 @@ impl Snapshot {
         })
     }
 
+    /// Whether the records give a volume to another machine.
+    fn is_elsewhere(&self, name: &VolumeName, machine: MachineKey) -> bool {
+        let record = self.volumes.records.managed(name);
+        record.is_some_and(|record| record.machine != self.machines[machine].id)
+    }
+
+    /// Whether a unit names the mode of a volume that has yet to come to a machine.
+    pub(crate) fn brings_volume(&self, unit: UnitKey, machine: MachineKey) -> bool {
+        self.volumes.managed_units.contains(&unit)
+            && self
+                .managed_volumes(unit)
+                .any(|(name, _)| self.is_elsewhere(name, machine))
+    }
+
     /// Whether a holder can send its volume. One that shuts down has time only for the rest of a replica.
     fn can_send(&self, record: &VolumeRecord, mode: VolumeMode) -> bool {
         let machine = self.machines.find(&record.machine).filter(|_| !record.lost);
@@ -167,6 +181,7 @@ impl View<'_> {
         }
         self.check_transfers(unit, machine)?;
         self.check_volume_support(unit, machine)?;
+        self.check_arrival(unit, machine, companions)?;
         let is_apart = |&other: &UnitKey| {
             self.placements
                 .machine_of(other)
@@ -180,26 +195,30 @@ impl View<'_> {
         }
     }
 
-    /// Whether a unit without `VolumeMode=` may keep waiting for its volumes on a machine. They come only to
-    /// the machine of a unit that names the mode.
-    pub(crate) fn check_arrival(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
+    /// A volume comes only to the machine of a unit that names its mode. Any other unit would start there
+    /// without it.
+    pub(crate) fn check_arrival(
+        self,
+        unit: UnitKey,
+        machine: MachineKey,
+        companions: &[UnitKey],
+    ) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
-        let managers = &snapshot.volumes.managed_units;
-        if managers.contains(&unit) || snapshot.holds_volumes(unit, machine) {
-            return Ok(());
+        for (name, users) in snapshot.managed_volumes(unit) {
+            let managers = || users.intersection(&snapshot.volumes.managed_units);
+            let is_here = |&other: &UnitKey| {
+                other == unit
+                    || companions.contains(&other)
+                    || self.placements.is_on(other, machine)
+            };
+            if snapshot.is_elsewhere(name, machine)
+                && !managers().any(is_here)
+                && let Some(manager) = managers().map(|&other| &snapshot.units[other].name).min()
+            {
+                return refuse(VolumeRefusal::SharedWith(manager.clone()));
+            }
         }
-        let is_apart = |other: &UnitKey| {
-            let target = snapshot.units[*other].assigned_target();
-            managers.contains(other)
-                && target.is_some_and(|theirs| {
-                    theirs != machine && snapshot.machines[theirs].is_member()
-                })
-        };
-        let apart = snapshot.sharers(unit).filter(is_apart);
-        match apart.map(|other| &snapshot.units[other].name).min() {
-            Some(other) => refuse(VolumeRefusal::SharedWith(other.clone())),
-            None => Ok(()),
-        }
+        Ok(())
     }
 
     fn check_volume_support(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {

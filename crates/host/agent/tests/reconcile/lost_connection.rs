@@ -37,7 +37,8 @@ async fn unreported_stop_is_published_after_a_reconnect() {
     machine.systemd.set_unreachable(true);
     // its job is lost, and its status cannot be read
     tokio::time::sleep(Duration::from_secs(120)).await;
-    let is_stopping = |state: &UnitState| state.active == "deactivating" && state.problem.is_empty();
+    let is_stopping =
+        |state: &UnitState| state.active == "deactivating" && state.problem.is_empty();
     machine.wait_for("slow.service", is_stopping).await;
     machine.systemd.set_unreachable(false);
     let stopped = |state: &UnitState| {

@@ -62,10 +62,13 @@ pub(crate) async fn logged_start(
 fn start_result(entries: &[Entry]) -> Option<JobResult> {
     let (latest, earlier) = entries.split_first()?;
     let text = latest.text();
-    let is_skipped = text.ends_with(" being skipped.")
-        || text.contains(" was skipped because ")
-        || text.contains(" skipped, unmet condition")
-        || (latest.id == STARTED && earlier.first().is_some_and(|entry| entry.id == SKIPPED));
+    // the description of the unit may say anything, and the message of a success begins with the verb
+    let is_success = ["Started ", "Finished "]
+        .iter()
+        .any(|verb| text.starts_with(verb));
+    let is_skipped =
+        (!is_success && latest.job_result.as_str() == Some("done") && text.contains(" skipped"))
+            || (latest.id == STARTED && earlier.first().is_some_and(|entry| entry.id == SKIPPED));
     if is_skipped || latest.id == SKIPPED {
         return Some(JobResult::Skipped);
     }

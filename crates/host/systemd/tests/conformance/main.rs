@@ -476,7 +476,10 @@ impl<S: Systemd> Fixture<S> {
         match self.systemd.endings(&units).await.unwrap().remove(unit)? {
             systemd::RunEnd::Seen(ending) => Some(ending),
             // without a second connection, a stop by hand lets systemd forget the unit
-            systemd::RunEnd::Unseen { if_started, otherwise } if if_started == otherwise => Some(otherwise),
+            systemd::RunEnd::Unseen {
+                if_started,
+                otherwise,
+            } if if_started == otherwise => Some(otherwise),
             unseen => panic!("{unit}: {unseen:?}"),
         }
     }

@@ -65,13 +65,16 @@ fn options(unit: &Unit) -> Option<&Volumes> {
 }
 
 impl<'a> Directory<'a> {
-    /// The `VolumeMode=` that counts; none without a unit.
+    /// The `VolumeMode=` that counts; none without a unit. The mode of an inactive unit does not protect
+    /// the data while another unit uses it.
     pub fn mode(self) -> Option<VolumeMode> {
-        let modes = self
+        let mode_of = |unit: &&Unit| Some(options(unit)?.mode);
+        let wanted = self
             .units
             .iter()
-            .filter_map(|unit| Some(options(unit)?.mode));
-        VolumeMode::strongest(modes)
+            .filter(|unit| unit.desired != DesiredState::Inactive);
+        VolumeMode::strongest(wanted.filter_map(mode_of))
+            .or_else(|| VolumeMode::strongest(self.units.iter().filter_map(mode_of)))
     }
 
     /// The record of the volume, if this is its valid directory.

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use model::graph::reachable;
 use model::{ActiveState, Requirements, UnitSpec, glob};
 use unitfile::{UnitName, UnitType};
 
@@ -39,6 +40,9 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     if let Some(wait) = starting_spec(units, name).and_then(|spec| dependency_wait(units, spec)) {
         return Gate::Closed(wait);
     }
+    if let Some(other) = restarting_predecessor(units, name) {
+        return Gate::Closed(Wait::DependencyStopping(other.clone()));
+    }
     if draft.state.claims.is_changing(name) {
         return Gate::Closed(Wait::ClaimChanging);
     }
@@ -61,6 +65,35 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
         };
     }
     gate
+}
+
+/// Returns a unit in the `After=` of `name` that is on its way to a new start.
+///
+/// When `app` and `db` are replaced together, `app` is down first. systemd would start it as soon as `db`
+/// has stopped, so it waits until the start of `db` is queued.
+fn restarting_predecessor<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitName> {
+    let after = |name: &UnitName| {
+        starting_spec(units, name)
+            .into_iter()
+            .flat_map(|spec| &spec.after)
+    };
+    let own_wait = &units.get(name)?.wait;
+    after(name).find(|other| {
+        let Some(unit) = units
+            .get(*other)
+            .filter(|unit| unit.order.intent.is_run() && unit.attempt.failure.is_none())
+        else {
+            return false;
+        };
+        let is_down = !unit.phase.is_launched() && !unit.may_be_up();
+        let is_rewritten = is_down && unit.next_version.is_some() && unit.spec().is_some();
+        let is_about_to_start = is_down
+            && *own_wait == Some(Wait::DependencyStopping((*other).clone()))
+            && matches!(unit.wait, None | Some(Wait::DependencyStopping(_)));
+        (unit.phase.is_stopping() || is_rewritten || is_about_to_start)
+            // in a cycle, each unit would wait for the next
+            && !reachable([*other], after).contains(name)
+    })
 }
 
 fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {

@@ -72,9 +72,9 @@ fn work_wait(
 
 /// Whether a unit keeps running until another machine has started it (`MoveOrder=start-first`).
 fn awaits_handover(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
-    let starts_first = unit
-        .spec()
-        .is_some_and(|spec| spec.requirements.start_first);
+    let starts_first = unit.spec().is_some_and(|spec| {
+        spec.requirements.start_first && !crate::volumes::has_managed_volume(draft.state, spec)
+    });
     let departure = draft.state.departure;
     if !starts_first
         || !unit.phase.is_launched()

@@ -13,16 +13,26 @@ impl Pass<'_> {
         // whether an unassigned copy is removed depends on its machine, too
         self.work.units.extend(&self.snapshot.unassigned_units);
         let changed = self.work.units.iter().copied();
-        let (transitions, changes): (Vec<_>, Vec<_>) = self
+        let (keys, changes): (Vec<_>, Vec<_>) = self
             .snapshot
             .units
             .sorted_by_name(changed)
             .into_iter()
             .map(|key| (key, UnitDiff::new(self, key).changes()))
             .filter(|(_, changes)| !changes.is_empty())
-            .map(|(key, changes)| (self.transition(key), changes))
             .unzip();
-        let ordered = boot_order::sorted(changes, boot_order::ranks(&transitions));
+        let transitions = Vec::from_iter(keys.iter().map(|&key| self.transition(key)));
+        let mut ranks = boot_order::ranks(&transitions);
+        // a machine learns from such a unit that the other units of its volumes must wait
+        for (rank, &key) in ranks.iter_mut().zip(&keys) {
+            let mut machines = self.placements.machines_of(key);
+            if self.snapshot.sharers(key).next().is_some()
+                && machines.any(|machine| self.snapshot.brings_volume(key, machine))
+            {
+                *rank = isize::MIN;
+            }
+        }
+        let ordered = boot_order::sorted(changes, ranks);
         ordered.into_iter().flatten().collect()
     }
 

@@ -24,11 +24,21 @@ impl View<'_> {
 
     /// The affinity group of one unit.
     pub(crate) fn affinity_group_of(self, unit: UnitKey, machine: MachineKey) -> AffinityGroup {
+        self.group_among(unit, self.placements.units_on(machine))
+    }
+
+    /// The affinity group that a pending unit would have if all pending units were on one machine.
+    pub(crate) fn pending_group_of(self, unit: UnitKey) -> AffinityGroup {
+        self.group_among(unit, self.placements.pending().iter().copied())
+    }
+
+    fn group_among(
+        self,
+        unit: UnitKey,
+        candidates: impl Iterator<Item = UnitKey>,
+    ) -> AffinityGroup {
         let units = &self.snapshot.units;
-        let on_machine = self.placements.units_on(machine);
-        let mut ungrouped: Vec<UnitKey> = on_machine
-            .filter(|&unit| !units[unit].is_global())
-            .collect();
+        let mut ungrouped = Vec::from_iter(candidates.filter(|&unit| !units[unit].is_global()));
         match ungrouped.iter().position(|&other| other == unit) {
             Some(index) => self.take_group(&mut ungrouped, index),
             None => AffinityGroup::new(),

@@ -1,7 +1,8 @@
 //! `POST /fleet/v2/simulate`: what the leader would do if machines were lost, drained or added, or
 //! if units were submitted. Nothing is changed.
 
-use std::collections::BTreeSet;
+use std::cell::LazyCell;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use api_types::v2::{ClusterStatus, PlannedMove, RetainedUnit, Simulation, SimulationRequest};
@@ -109,8 +110,17 @@ fn simulate(
 ) -> Simulation {
     let (simulated, plan) = scheduler::simulate(cluster, hypotheses, context);
     let explainer = Explainer::new(&simulated, context);
+    // a unit may be pending because of where the others have gone
+    let settled = LazyCell::new(|| {
+        let mut settled = simulated.clone();
+        plan.changes
+            .iter()
+            .flat_map(Change::record_changes)
+            .for_each(|record| settled.apply(record));
+        Explainer::new(&settled, context)
+    });
     let pending = plan.pending.iter().map(|unit| {
-        let refusals = explainer.refusals(unit);
+        let refusals = settled.refusals(unit);
         let reason = model::pending_reason(&refusals, simulated.machines.len());
         (unit.to_string(), reason)
     });
@@ -123,10 +133,24 @@ fn simulate(
     let drain_blocked = hypotheses
         .iter()
         .filter_map(|hypothesis| match hypothesis {
-            Hypothesis::Drained(id, _) => Some(explainer.drain_blocked(id)),
+            Hypothesis::Drained(id, _) => Some(id),
             _ => None,
         })
-        .flatten();
+        .flat_map(|id| {
+            let waits = explainer.drain_waits(&simulated, id).into_iter();
+            let stalled = waits.filter(|(_, wait)| wait.is_stalled());
+            let stalled = stalled.map(|(unit, wait)| {
+                (
+                    unit,
+                    format!("the drain would wait for {wait}; --deadline ends the wait"),
+                )
+            });
+            stalled.chain(explainer.drain_blocked(id))
+        });
+    let drain_blocked =
+        BTreeMap::from_iter(drain_blocked.map(|(unit, reason)| (unit.to_string(), reason)));
+    let mut moves = planned_moves(&plan);
+    moves.retain(|planned| !drain_blocked.contains_key(&planned.unit));
     let lost = Vec::from_iter(hypotheses.iter().filter_map(|hypothesis| match hypothesis {
         Hypothesis::Lost(id) => Some(id.as_str()),
         _ => None,
@@ -144,13 +168,11 @@ fn simulate(
             .filter_map(|it| it.describe_loss(&lost))
             .collect(),
         problems: diagnosis::problems_after_moves(cluster, &simulated, &arrivals(&plan)),
-        moves: planned_moves(&plan),
+        moves,
         pending: pending.collect(),
         already_pending: already_pending.map(ToString::to_string).collect(),
         retained: retained_units(cluster, hypotheses, context),
-        drain_blocked: drain_blocked
-            .map(|(unit, reason)| (unit.to_string(), reason))
-            .collect(),
+        drain_blocked,
     }
 }
 

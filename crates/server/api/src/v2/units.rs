@@ -251,10 +251,14 @@ fn check_move(
         .into_iter()
         .find(|(id, _)| id == machine)
         .ok_or_else(ApiError::no_such_machine)?;
-    // the leader moves the units that this one follows together with it
-    let refusal = refusals
-        .iter()
-        .find(|refusal| !matches!(refusal, Refusal::MissingPeer(_)));
+    // the leader moves the units that are tied to this one together with it
+    let is_tie = |refusal: &Refusal| match refusal {
+        Refusal::Volume(refusal) => {
+            matches!(**refusal, model::volume::VolumeRefusal::SharedWith(_))
+        }
+        other => matches!(other, Refusal::MissingPeer(_)),
+    };
+    let refusal = refusals.iter().find(|refusal| !is_tie(refusal));
     if let Some(refusal) = refusal {
         return Err(ApiError::conflict(format!(
             "the machine may not take it: {refusal}"

@@ -122,17 +122,23 @@ fn set_up(cluster: &Cluster) -> Result<Etcd> {
     Ok(etcd)
 }
 
-fn play_round(
-    cluster: &Cluster,
-    etcd: &Etcd,
-    faults: &[Fault],
-    victims: &[&Service],
-) -> Result<()> {
-    let machine = cluster.machine(&cluster.wait_active(&victims[0].unit())?)?;
+/// Cuts the power of the application that would stay down, or else of the one with the index `choice`.
+fn play_round(cluster: &Cluster, etcd: &Etcd, faults: &[Fault], choice: usize) -> Result<()> {
+    let machines = APPLICATIONS
+        .iter()
+        .map(|services| cluster.wait_active(&services[0].unit()));
+    let machines = machines.collect::<Result<Vec<_>>>()?;
     for fault in faults {
         fault.cause(cluster, etcd)?;
     }
     let claims = Claims::read(cluster)?;
+    let stays_down =
+        |service: &&Service| matches!(claims.outlook(service), Some(Outlook::StaysDown));
+    let doomed = APPLICATIONS
+        .iter()
+        .position(|services| services.iter().any(stays_down));
+    let choice = doomed.unwrap_or(choice);
+    let (victims, machine) = (APPLICATIONS[choice], cluster.machine(&machines[choice])?);
     let outlooks = Vec::from_iter(
         victims
             .iter()
@@ -161,7 +167,7 @@ fn play_round(
     for fault in faults {
         fault.repair(cluster, etcd)?;
     }
-    for service in victims {
+    for service in APPLICATIONS.concat() {
         // systemd does not try a failed service again by itself
         wait_for("a start", TIMEOUT, || {
             cluster.fleetctl(&format!("start {}", service.unit()))
@@ -176,7 +182,7 @@ fn play(cluster: &Cluster, seed: u64, rounds: usize) -> Result<()> {
     claims::wait_until_healthy(cluster)?;
     for round in 1..=rounds {
         let faults = Fault::one_or_two(&mut rng);
-        play_round(cluster, &etcd, &faults, rng.pick(&APPLICATIONS))
+        play_round(cluster, &etcd, &faults, rng.below(APPLICATIONS.len()))
             .with_context(|| format!("round {round} of seed {seed}: {faults:?}"))?;
     }
     Ok(())

@@ -11,11 +11,11 @@ use std::time::Duration;
 
 use anyhow::Result;
 use model::MachineId;
-use model::volume::{Access, CopyFailure, OldKind, VolumeName, VolumeRecord};
+use model::volume::{Access, CopyFailure, OldKind, VolumeMode, VolumeName, VolumeRecord};
 use records::Backoff;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
-use volume_plan::{Directory, Plan, Pull, Reason, Situation, Step, Succession};
+use volume_plan::{Demand, Directory, Plan, Pull, Reason, Situation, Step, Succession};
 
 use self::peers::Peers;
 use self::pulling::Pulling;
@@ -53,6 +53,8 @@ pub(crate) struct Keeper {
     has_opened: bool,
     /// Whether a process has kept appending to the directory since it was closed.
     has_spared_writers: bool,
+    /// When a unit on another machine was last seen to name the mode, which no unit here does.
+    mode_seen_elsewhere: Option<Instant>,
 }
 
 /// A step that has failed.
@@ -76,6 +78,7 @@ impl Keeper {
             is_broken: false,
             has_opened: false,
             has_spared_writers: false,
+            mode_seen_elsewhere: None,
         }
     }
 
@@ -125,11 +128,36 @@ impl Keeper {
         }
     }
 
+    /// What the machine's units ask of the volume. Units without `VolumeMode=` end its management only if no
+    /// other unit names a mode: that one may just have left, and waits for the data.
+    async fn demand(&mut self) -> Demand {
+        let demand = self.volumes.demand(&self.name);
+        let is_held = self.volumes.ledger.get(&self.name).custody.held.is_some();
+        if !is_held || demand.mode.is_none_or(VolumeMode::is_managed) {
+            return demand;
+        }
+        if self
+            .mode_seen_elsewhere
+            .is_none_or(|seen| seen.elapsed() >= IDLE_INTERVAL)
+        {
+            let is_named = self.volumes.is_mode_named(&self.name).await.unwrap_or(true);
+            self.mode_seen_elsewhere = is_named.then(Instant::now);
+        }
+        // the units may have changed while the records were read
+        let demand = self.volumes.demand(&self.name);
+        let counts = |mode: &VolumeMode| mode.is_managed() || self.mode_seen_elsewhere.is_none();
+        Demand {
+            mode: demand.mode.filter(counts),
+            ..demand
+        }
+    }
+
     /// Plans, and takes the step unless that has to wait. Returns whether to plan again at once.
     async fn advance(&mut self) -> bool {
         let _custody = self.volumes.lock([Lock::Custody(self.name.clone())]).await;
+        let demand = self.demand().await;
         let record = self.volumes.record(&self.name);
-        let Plan { access, step } = self.plan(record.as_ref());
+        let Plan { access, step } = self.plan(record.as_ref(), demand);
         self.failure
             .take_if(|failure| Some(&failure.step) != step.as_ref());
         if matches!(access, Some(Access::Revoked(_))) {
@@ -160,7 +188,7 @@ impl Keeper {
         true
     }
 
-    fn plan(&self, record: Option<&VolumeRecord>) -> Plan {
+    fn plan(&self, record: Option<&VolumeRecord>, demand: Demand) -> Plan {
         let (volumes, name) = (&self.volumes, &self.name);
         let custody = volumes.ledger.get(name).custody;
         let findings = self.peers.findings(record);
@@ -174,7 +202,7 @@ impl Keeper {
             directory: self.directory(custody.size.is_some()),
             is_open: self.is_open(),
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
-            demand: volumes.demand(name),
+            demand,
             copied: self.pulling.copied,
             replica: self.pulling.replica().and_then(|replica| replica.state()),
             succession: &findings.succession,
@@ -295,7 +323,7 @@ impl Keeper {
         // fail if the step has had no visible effect, or the next plan would repeat it without a
         // pause
         let is_in_vain = matches!(step, Step::Mount | Step::Relocate)
-            && self.plan(record).step.as_ref() == Some(step);
+            && self.plan(record, volumes.demand(name)).step.as_ref() == Some(step);
         anyhow::ensure!(
             !is_in_vain,
             "fleetd cannot see the mount: / must be a shared mount"

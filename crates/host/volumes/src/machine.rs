@@ -263,9 +263,26 @@ impl Shared {
         Demand {
             mode: model::volume::VolumeMode::strongest(modes),
             keep_replaced: options.filter_map(|options| options.keep_replaced).max(),
-            has_units: !users.is_empty(),
+            // a global unit never leaves, and must not hold the volume back
+            has_units: users
+                .iter()
+                .any(|user| !user.version.spec.requirements.global),
             is_up: users.iter().any(|user| user.is_up),
         }
+    }
+
+    /// Whether any unit of the cluster that is not inactive has a volume follow or replicated.
+    pub(crate) async fn is_mode_named(&self, name: &VolumeName) -> Result<bool, records::Error> {
+        let cluster = self
+            .registry
+            .snapshot(&[RecordKind::Units, RecordKind::Files])
+            .await?;
+        let wanted = cluster
+            .units
+            .values()
+            .filter(|unit| unit.desired != model::DesiredState::Inactive);
+        let mut managed = wanted.filter_map(|unit| unit.requirements.as_ref()?.managed_volumes());
+        Ok(managed.any(|volumes| volumes.names.contains(name)))
     }
 
     /// Whether systemd may start the units of a volume. That outlasts a restart of fleetd.

@@ -29,6 +29,8 @@ pub struct UnitSpec {
     pub starts: Vec<UnitName>,
     /// The units whose starts precede its own (`After=`). They need not exist.
     pub after: Vec<UnitName>,
+    /// The units whose starts follow its own (`Before=`).
+    pub before: Vec<UnitName>,
     /// The options of `[X-Fleet]`.
     pub requirements: Requirements,
     /// The cluster's credentials that it reads.
@@ -75,13 +77,17 @@ impl UnitSpec {
             .iter()
             .flat_map(|option| file.values("Unit", option));
         let started = lines.flat_map(str::split_whitespace);
-        let after = file.values("Unit", "After").flat_map(str::split_whitespace);
+        let ordered = |option| {
+            let words = file.values("Unit", option).flat_map(str::split_whitespace);
+            valid_names(words.map(|unit| expand_specifiers(unit, name)))
+        };
         let credentials = used_credentials(file);
         UnitSpec {
             names: UnitNames::of(name),
             kind: Kind::of(name, file),
             starts: valid_names(started.map(|unit| expand_specifiers(unit, name))),
-            after: valid_names(after.map(|unit| expand_specifiers(unit, name))),
+            after: ordered("After"),
+            before: ordered("Before"),
             requirements: Requirements::from_unit_file(name, file),
             environment_files: environment_files(file, &credentials),
             credentials,
@@ -90,6 +96,11 @@ impl UnitSpec {
             stamp: Stamp::of(file),
             needs_first_run: needs_first_run(file),
         }
+    }
+
+    /// Whether the unit starts after another one, and stops before it, by the file of either.
+    pub fn is_after(&self, other: &UnitSpec) -> bool {
+        self.after.contains(&other.names.systemd) || other.before.contains(&self.names.systemd)
     }
 
     /// How long a running job may continue before it is replaced or moved (`WaitForJobSec=`).

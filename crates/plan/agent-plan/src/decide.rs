@@ -292,7 +292,8 @@ fn watch_failures(draft: &mut Draft<'_>) {
         if let Some(time) = unit.restart_backoff.restart_at() {
             draft.has_come(time);
         }
-        if let Some(time) = unit.awaited_dependency().and(unit.launch.next_try()) {
+        let tries_again = unit.awaited_dependency().is_some() || unit.is_down_for_address();
+        if let Some(time) = unit.launch.next_try().filter(|_| tries_again) {
             draft.has_come(time);
         }
         for service in late_dependencies::awaited(unit, draft.state.basis, draft.now) {

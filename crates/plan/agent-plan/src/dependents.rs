@@ -52,15 +52,15 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
     let mut awaited = BTreeSet::new();
     let mut due = Vec::new();
     for (name, unit) in &state.units {
-        if let Some(dependency) = unit.awaited_dependency() {
-            awaited.insert(dependency);
-            if unit.order.intent.is_run()
-                && unit.is_settled()
-                && unit.launch.next_try().is_none_or(|time| time <= now)
-                && is_back(state, &triggered, dependency, unit, now)
-            {
-                due.push(name.clone());
-            }
+        let dependency = unit.awaited_dependency();
+        awaited.extend(dependency);
+        let is_back = |dependency| is_back(state, &triggered, dependency, unit, now);
+        if unit.order.intent.is_run()
+            && unit.is_settled()
+            && unit.launch.next_try().is_none_or(|time| time <= now)
+            && (unit.is_down_for_address() || dependency.is_some_and(is_back))
+        {
+            due.push(name.clone());
         }
     }
     state.dependencies.retain(|name, _| awaited.contains(name));

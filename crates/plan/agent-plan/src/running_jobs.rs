@@ -3,8 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use model::volume::VolumeName;
 use unitfile::UnitName;
 
+use crate::intent::Intent;
 use crate::unit::{Unit, Units};
 
 /// A running job, and how long it may continue.
@@ -14,7 +16,7 @@ pub(crate) struct RunningJob<'a> {
     pub(crate) limit: Duration,
 }
 
-/// Returns the units whose stop would end a job, each with the job that may continue longest.
+/// Returns the units that keep running for a job, each with the job that may continue longest.
 pub(crate) fn running_jobs(units: &Units) -> BTreeMap<&UnitName, RunningJob<'_>> {
     let timer_jobs: BTreeSet<&UnitName> = units.values().filter_map(Unit::timer_job).collect();
     let mut jobs = BTreeMap::new();
@@ -31,7 +33,10 @@ pub(crate) fn running_jobs(units: &Units) -> BTreeMap<&UnitName, RunningJob<'_>>
             name,
             limit: spec.job_wait(),
         };
-        for needed in with_stop_dependencies(units, name) {
+        for needed in with_stop_dependencies(units, name)
+            .into_iter()
+            .chain(leaving_with_volume(units, unit))
+        {
             let longest: &mut RunningJob<'_> = jobs.entry(needed).or_insert(job);
             if job.limit > longest.limit {
                 *longest = job;
@@ -39,6 +44,27 @@ pub(crate) fn running_jobs(units: &Units) -> BTreeMap<&UnitName, RunningJob<'_>>
         }
     }
     jobs
+}
+
+/// Returns the units that leave together with a job because of a managed volume. They cannot start
+/// elsewhere before the job has ended, so they serve here meanwhile.
+fn leaving_with_volume<'a>(units: &'a Units, job: &Unit) -> Vec<&'a UnitName> {
+    fn volumes(unit: &Unit) -> &[VolumeName] {
+        let leaving = unit.spec().filter(|_| unit.order.intent == Intent::Remove);
+        leaving.map_or(&[], |spec| spec.requirements.volume_names())
+    }
+    let is_managed = |name: &&VolumeName| {
+        let mut managed = units
+            .values()
+            .filter_map(|unit| unit.spec()?.requirements.managed_volumes());
+        managed.any(|volumes| volumes.names.contains(name))
+    };
+    let sharers = volumes(job).iter().filter(is_managed).flat_map(|name| {
+        units
+            .iter()
+            .filter(move |(_, unit)| volumes(unit).contains(name))
+    });
+    sharers.map(|(name, _)| name).collect()
 }
 
 /// Returns a unit and those whose stop stops it, directly or through others.

@@ -15,6 +15,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use model::address::address_of_service;
 use model::requirements::HealthCheck;
 use model::{ActiveState, Ending, HealthStatus, UnitSpec};
 use unitfile::{UnitName, UnitType};
@@ -222,6 +223,23 @@ impl Unit {
             Some(Ending::DependencyStopped(unit)) if self.should_run() => Some(unit),
             _ => None,
         }
+    }
+
+    /// Whether the unit is down because the service of its address was not up in time. Only another start
+    /// of the unit brings that service back.
+    pub(crate) fn is_down_for_address(&self) -> bool {
+        let has_address = self
+            .spec()
+            .is_some_and(|spec| !spec.requirements.addresses.is_empty());
+        self.should_run()
+            && match &self.launch.ending {
+                Some(Ending::DependencyStopped(unit)) => address_of_service(unit).is_some(),
+                // systemd may have forgotten the service that the start has waited for
+                Some(Ending::Stopped) => {
+                    has_address && matches!(self.launch.crash, Crash::StartFailed(_))
+                }
+                _ => false,
+            }
     }
 
     pub(crate) fn advance(&mut self, transition: Transition) {

@@ -112,9 +112,13 @@ impl Snapshot {
             .iter()
             .map(|&member| &self.units[member])
             .any(|member| {
-                let has_data = member
-                    .requirements()
-                    .is_some_and(|member| member.sticky || !member.local_volumes().is_empty());
+                let has_data = member.requirements().is_some_and(|member| {
+                    member.sticky
+                        || member
+                            .local_volumes()
+                            .iter()
+                            .any(|name| !self.mode_of(name).is_managed())
+                });
                 let serves =
                     member.works_on.is_some() && member.name.unit_type() == UnitType::Service;
                 has_data || (serves && self.units[unit].has_peers())

@@ -35,7 +35,7 @@ impl Snapshot {
     }
 
     /// The mode of a volume, whichever of its units names it.
-    fn mode_of(&self, name: &VolumeName) -> VolumeMode {
+    pub(crate) fn mode_of(&self, name: &VolumeName) -> VolumeMode {
         let users = self.volumes.users.get(name).into_iter().flatten();
         let modes = users.filter_map(|&unit| Some(self.volumes_of(unit)?.mode));
         VolumeMode::strongest(modes).unwrap_or(VolumeMode::Local)

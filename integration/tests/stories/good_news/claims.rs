@@ -102,20 +102,19 @@ impl Claims {
 pub(super) fn test_outage(cluster: &Cluster, service: &Service, lost: &Machine) -> Result<()> {
     let unit = service.unit();
     let has_started = wait_for("the leader's decision", TIMEOUT, || {
-        let list = cluster.fleetctl(&format!(
-            "list-units --no-legend --fields hostname,active {unit}"
-        ))?;
-        match Vec::from_iter(list.split_whitespace())[..] {
-            [machine, state @ ("active" | "failed")] if machine != lost.name() => {
-                Ok(state == "active")
-            }
+        let rows = cluster.units()?;
+        let moved = rows
+            .iter()
+            .find(|row| row.unit == unit && row.machine != lost.name());
+        match moved.map(|row| row.active.as_str()) {
+            Some(state @ ("active" | "failed")) => Ok(state == "active"),
             _ if cluster
                 .fleetctl(&format!("why {unit}"))?
                 .contains(" is pending: ") =>
             {
                 Ok(false)
             }
-            _ => bail!("{list}"),
+            _ => bail!("{rows:?}"),
         }
     })?;
     ensure!(!has_started, "{unit} runs on another machine");

@@ -217,7 +217,17 @@ fn a_move_spares_a_log_and_names_other_writers() -> Result<()> {
         ensure!(m3.property("other.service", "ActiveState")? == "active");
         cluster.fleetctl("move files m1")?;
         ensure_complete(cluster, "files", 3, "m1")?;
-        wait_for_output(cluster, "events files", named)
+        wait_for_output(cluster, "events files", named)?;
+
+        // a unit that stays behind with the directory does not keep the data there
+        let global = format!(
+            "{}StateDirectory=files\n[X-Fleet]\nGlobal=true\n",
+            crate::support::SLEEP
+        );
+        cluster.write_unit("reader.service", &global)?;
+        cluster.fleetctl("start reader.service")?;
+        cluster.fleetctl("move files m2")?;
+        ensure_complete(cluster, "files", 4, "m2")
     })
 }
 

@@ -26,8 +26,9 @@ type Statuses = BTreeMap<UnitName, Status>;
 impl Driver {
     pub(super) async fn read_adopted_units(&mut self) {
         let names = Vec::from_iter(self.machine.versions().map(|(name, _)| name.clone()));
-        let status = self.read_status(&names).await;
+        let mut status = self.read_status(&names).await;
         let running = self.adopt_runs(&status).await;
+        self.reopen_failed_starts(&mut status).await;
         let starting = status
             .iter()
             .filter(|(name, status)| status.starting && self.machine.should_run(name));
@@ -42,6 +43,20 @@ impl Driver {
         self.read_start_results(&running).await;
         self.read_restarts(running).await;
         self.read_dependencies().await;
+    }
+
+    /// Lets a unit count as starting if the journal shows that its start job has failed. systemd leaves such
+    /// a unit inactive, as if it had been stopped, and the job is then adopted like one that still runs.
+    async fn reopen_failed_starts(&self, statuses: &mut Statuses) {
+        let ended = statuses
+            .iter_mut()
+            .filter(|(name, status)| self.machine.needs_ending(name, status));
+        let checks = ended.map(|(name, status)| async move {
+            let since = self.agent.files.marked_at(name);
+            let result = self.agent.systemd.logged_start(name, since).await;
+            status.starting |= matches!(result, Some(JobResult::Failed(_)));
+        });
+        join_all(checks).await;
     }
 
     /// Makes systemd remember how the present runs end, which it does only for the connection that has

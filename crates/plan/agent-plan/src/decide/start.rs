@@ -67,32 +67,37 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     gate
 }
 
-/// Returns a unit in the `After=` of `name` that is on its way to a new start.
+/// Returns a unit that is ordered before `name`, and is on its way to a new start.
 ///
 /// When `app` and `db` are replaced together, `app` is down first. systemd would start it as soon as `db`
 /// has stopped, so it waits until the start of `db` is queued.
-fn restarting_predecessor<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitName> {
-    let after = |name: &UnitName| {
-        starting_spec(units, name)
-            .into_iter()
-            .flat_map(|spec| &spec.after)
-    };
+fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'a UnitName> {
     let own_wait = &units.get(name)?.wait;
-    after(name).find(|other| {
-        let Some(unit) = units
-            .get(*other)
-            .filter(|unit| unit.order.intent.is_run() && unit.attempt.failure.is_none())
-        else {
-            return false;
-        };
-        let is_down = !unit.phase.is_launched() && !unit.may_be_up();
-        let is_rewritten = is_down && unit.next_version.is_some() && unit.spec().is_some();
-        let is_about_to_start = is_down
-            && *own_wait == Some(Wait::DependencyStopping((*other).clone()))
-            && matches!(unit.wait, None | Some(Wait::DependencyStopping(_)));
-        (unit.phase.is_stopping() || is_rewritten || is_about_to_start)
-            // in a cycle, each unit would wait for the next
-            && !reachable([*other], after).contains(name)
+    let is_restarting = |other: &UnitName, unit: &Unit| {
+        let is_replaced =
+            unit.next_version.is_some() && unit.spec().is_some() && !unit.needs_fetch();
+        let was_awaited =
+            matches!(own_wait, Some(Wait::DependencyStopping(awaited)) if awaited == other);
+        let is_about_to_start = was_awaited && !unit.phase.is_launched() && !unit.may_be_up();
+        let is_under_way = matches!(
+            unit.wait,
+            None | Some(Wait::DependencyStopping(_) | Wait::Clients(_))
+        );
+        unit.order.intent.is_run()
+            && unit.attempt.failure.is_none()
+            && (unit.phase.is_stopping() || (is_under_way && (is_replaced || is_about_to_start)))
+    };
+    let predecessors = |name: &'a UnitName| {
+        let own = starting_spec(units, name);
+        let earlier = units.iter().filter(move |(_, unit)| {
+            own.zip(unit.starting_version())
+                .is_some_and(|(own, other)| own.is_after(&other.spec))
+        });
+        earlier.map(|(other, _)| other)
+    };
+    // in a cycle, each unit would wait for the next
+    predecessors(name).find(|other| {
+        is_restarting(other, &units[*other]) && !reachable([*other], predecessors).contains(name)
     })
 }
 

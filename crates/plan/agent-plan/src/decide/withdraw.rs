@@ -116,7 +116,7 @@ fn leaving_companions<'a>(units: &'a Units, spec: &UnitSpec) -> Vec<&'a UnitName
     let is_companion = |other: &UnitSpec| {
         let name = &other.names.systemd;
         spec.starts.contains(name)
-            || spec.after.contains(name)
+            || spec.is_after(other)
             || follows(spec, other)
             || follows(other, spec)
     };

@@ -13,7 +13,16 @@ pub fn exceptions(status: &ClusterStatus) -> String {
     let (mut waiting, emptied) = units_that_need_their_machine(status);
     // a unit is named once, with the cause that an operator can remove first
     let mut stranded = units_without_failover(status, Severity::Fault);
-    waiting.retain(|unit| !stranded.contains(unit));
+    // the data of a unit that would fail on its next machine goes there, so its other units do not wait
+    let volumes = status.volumes_at_risk.iter();
+    let moving = volumes.filter(|volume| {
+        volume
+            .units
+            .iter()
+            .any(|unit| stranded.contains(unit.as_str()))
+    });
+    let moving = BTreeSet::from_iter(moving.flat_map(|volume| &volume.units).map(String::as_str));
+    waiting.retain(|unit| !moving.contains(unit));
     stranded.extend(
         units_without_failover(status, Severity::Limit)
             .into_iter()

@@ -130,6 +130,8 @@ fn simulate(
         .pending
         .iter()
         .filter(|unit| pending_now.contains(unit));
+    // the simulated drain is forced, so only the present records show what a real one waits for
+    let mut present = Explainer::new(cluster, context);
     let drain_blocked = hypotheses
         .iter()
         .filter_map(|hypothesis| match hypothesis {
@@ -137,7 +139,7 @@ fn simulate(
             _ => None,
         })
         .flat_map(|id| {
-            let waits = explainer.drain_waits(&simulated, id).into_iter();
+            let waits = present.drain_waits(cluster, id).into_iter();
             let stalled = waits.filter(|(_, wait)| wait.is_stalled());
             let stalled = stalled.map(|(unit, wait)| {
                 (
@@ -160,7 +162,7 @@ fn simulate(
             .online
             .get_or_insert(cluster.machines.contains_key(member.machine_id.as_str()));
     }
-    let volumes = diagnosis::volumes(cluster, &mut Explainer::new(cluster, context), context.now);
+    let volumes = diagnosis::volumes(cluster, &mut present, context.now);
     Simulation {
         outage: diagnosis::status::outage_without(&store, &lost).unwrap_or_default(),
         data_at_risk: volumes

@@ -42,7 +42,7 @@ async fn simulated_loss_lists_moved_and_retained_units() {
         .moves
         .iter()
         .filter(|planned| !planned.to.is_empty());
-    assert_eq!(moved.count(), 3, "{:?}", simulation.moves);
+    assert_eq!(moved.count(), 2, "{:?}", simulation.moves);
     let retained_units = [
         retained("late.service", Some(300), "MoveDelaySec="),
         retained("sticky.service", None, "Sticky="),
@@ -93,4 +93,18 @@ async fn simulated_loss_lists_moved_and_retained_units() {
         let response = http::send(&c.socket(), line, &[], request.as_bytes()).await;
         assert!(response.body.contains(message), "{response:?}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn simulated_drain_names_what_min_ready_holds() {
+    let mut cluster = TestCluster::new().await;
+    let a = cluster.add_machine("aaa").await;
+    for unit in ["web@1.service", "web@2.service"] {
+        a.launch(unit, "MinReady=2").await;
+        cluster.wait_until_active(unit, &a.id).await;
+    }
+    let b = cluster.add_machine("bbb").await;
+    let simulation = simulate(&b, r#"{"drain":["aaa"]}"#).await;
+    assert_eq!(simulation.moves, []);
+    assert!(simulation.drain_blocked["web@1.service"].contains("MinReady=2"));
 }

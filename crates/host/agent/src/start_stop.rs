@@ -326,7 +326,7 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
 }
 
 /// Whether `After=` makes a cycle of a job and the rest of its batch. The job then follows the others, as a
-/// boot breaks a cycle and goes on.
+/// boot breaks a cycle and continues.
 fn is_cycle(job: &Result<Queued, SystemdError>) -> bool {
     job.as_ref().is_err_and(SystemdError::is_cycle)
 }

@@ -107,7 +107,7 @@ pub trait Systemd: Debug + Send + Sync + 'static {
         Hold::default()
     }
 
-    /// Returns the job that systemd has for a unit at present, whoever has asked for it.
+    /// Returns the job that systemd has for a unit at present, even if another client has queued it.
     async fn queued_job(&self, name: &UnitName) -> Result<Option<Job>, SystemdError>;
 
     /// Returns how the latest start job of a unit has ended, according to the journal. None if it has

@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use async_trait::async_trait;
 use model::run::Run;
-use systemd::{ChangeQueue, Job, JobResult, RunEnd, Status, Systemd, SystemdError};
+use systemd::{ChangeQueue, Job, JobResult, JournalBusy, RunEnd, Status, Systemd, SystemdError};
 use unitfile::{UnitName, UnitType};
 
 use crate::disk::LoadState;
@@ -18,6 +18,8 @@ use crate::{FakeSystemd, no_such_unit};
 
 /// A service that fails within this time has failed to start; see [`Systemd::start_outcome`].
 const START_FAILURE_WINDOW: Duration = Duration::from_millis(100);
+
+const JOURNAL_TIMEOUT: Duration = Duration::from_secs(4);
 
 type Result<T> = std::result::Result<T, SystemdError>;
 
@@ -130,9 +132,17 @@ impl Systemd for FakeSystemd {
         Ok(jobs.has(name).then(|| jobs.subscribe(name)))
     }
 
-    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
-        let (time, result) = self.manager().logged_starts.get(name)?.clone();
-        (time >= since).then_some(result)
+    async fn logged_start(
+        &self,
+        name: &UnitName,
+        since: SystemTime,
+    ) -> std::result::Result<Option<JobResult>, JournalBusy> {
+        if self.manager().is_journal_busy {
+            tokio::time::sleep(JOURNAL_TIMEOUT).await;
+            return Err(JournalBusy);
+        }
+        let logged = self.manager().logged_starts.get(name).cloned();
+        Ok(logged.and_then(|(time, result)| (time >= since).then_some(result)))
     }
 
     async fn endings(

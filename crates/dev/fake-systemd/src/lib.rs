@@ -141,6 +141,11 @@ impl FakeSystemd {
         manager.changes.push_all();
     }
 
+    /// Lets questions to the journal time out, or answers them again.
+    pub fn set_journal_busy(&self, is_busy: bool) {
+        self.manager().is_journal_busy = is_busy;
+    }
+
     /// Closes the client's connection, as the end of its process does. systemd forgets the inactive
     /// units that the client has started.
     pub fn disconnect(&self) {

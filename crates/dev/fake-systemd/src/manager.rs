@@ -40,6 +40,7 @@ pub(crate) struct Manager {
     pub(crate) ended_invocations: Vec<EndedInvocation>,
     /// The end of each unit's latest start job, as the journal has it.
     pub(crate) logged_starts: BTreeMap<UnitName, (SystemTime, JobResult)>,
+    pub(crate) is_journal_busy: bool,
     last_id: u64,
 }
 
@@ -66,6 +67,7 @@ impl Manager {
             booted_at: Instant::now(),
             ended_invocations: Vec::new(),
             logged_starts: BTreeMap::new(),
+            is_journal_busy: false,
             last_id: 0,
         }
     }

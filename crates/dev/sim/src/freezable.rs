@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use async_trait::async_trait;
 use fake_systemd::FakeSystemd;
 use model::run::Run;
-use systemd::{ChangeQueue, Job, JobResult, RunEnd, Status, Systemd, SystemdError};
+use systemd::{ChangeQueue, Job, JobResult, JournalBusy, RunEnd, Status, Systemd, SystemdError};
 use tokio::sync::watch;
 use unitfile::UnitName;
 
@@ -104,7 +104,11 @@ impl Systemd for FreezableSystemd {
         self.when_running(self.inner.queued_job(name)).await
     }
 
-    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
+    async fn logged_start(
+        &self,
+        name: &UnitName,
+        since: SystemTime,
+    ) -> Result<Option<JobResult>, JournalBusy> {
         self.when_running(self.inner.logged_start(name, since))
             .await
     }

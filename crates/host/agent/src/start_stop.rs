@@ -9,7 +9,7 @@ use agent_plan::{Failure, StartResult, UnitEvent, Version};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::requirements::can_reload;
-use systemd::{Hold, Job as Queued, JobResult, Status, Systemd, SystemdError};
+use systemd::{Hold, Job as Queued, JobResult, JournalBusy, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
 use unitfile::UnitName;
@@ -276,8 +276,9 @@ impl StartStop {
             let queued = match self.find_job(&names.systemd).await {
                 Some(queued) => queued,
                 None => match systemd.logged_start(&names.systemd, since).await {
-                    Some(result) => Queued::ended(result),
-                    None => break,
+                    Ok(Some(result)) => Queued::ended(result),
+                    Ok(None) => break,
+                    Err(JournalBusy) => continue,
                 },
             };
             result = systemd

@@ -88,7 +88,11 @@ impl Systemd for DbusSystemd {
         self.find_job(name).await
     }
 
-    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult> {
+    async fn logged_start(
+        &self,
+        name: &UnitName,
+        since: SystemTime,
+    ) -> Result<Option<JobResult>, crate::JournalBusy> {
         // the semaphore is never closed
         let _permit = self.journal_readers.acquire().await.ok();
         journal::logged_start(self.bus(), name, since).await

@@ -44,6 +44,11 @@ pub enum SystemdError {
     },
 }
 
+/// journald or journalctl has not answered in time. The journal may still have the entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the journal does not answer")]
+pub struct JournalBusy;
+
 impl SystemdError {
     /// Tells a refusal by systemd from a failure of the bus.
     pub(crate) fn from_call(operation: &'static str, error: zbus::Error) -> SystemdError {

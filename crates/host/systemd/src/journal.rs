@@ -8,6 +8,7 @@ mod last_line;
 mod logged_run;
 mod program_output;
 
+use std::io;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use os::command;
@@ -147,8 +148,22 @@ async fn read_entries(
     period: &[String],
     limit: Duration,
 ) -> Option<Vec<Entry>> {
-    // journald may not have written the latest messages yet
-    _ = command!("journalctl", "--sync").run(limit).await;
+    _ = sync(limit).await;
+    read_written(bus, name, period, limit).await.ok()
+}
+
+/// Waits until journald has written the messages that it has got so far.
+async fn sync(limit: Duration) -> io::Result<()> {
+    command!("journalctl", "--sync").run(limit).await.map(drop)
+}
+
+/// Like [`read_entries`], but the latest messages may be missing.
+async fn read_written(
+    bus: Bus,
+    name: &UnitName,
+    period: &[String],
+    limit: Duration,
+) -> io::Result<Vec<Entry>> {
     let unit_option = match bus {
         Bus::System => "--unit",
         Bus::User => "--user-unit",
@@ -163,16 +178,14 @@ async fn read_entries(
             "--output-fields=MESSAGE,MESSAGE_ID,PRIORITY,_PID,COMMAND,JOB_RESULT,PODMAN_EVENT,_SOURCE_REALTIME_TIMESTAMP",
         ])
         .args(["--lines", MAX_ENTRIES]);
-    let mut process = command.args(period).start().ok()?;
+    let mut process = command.args(period).start()?;
     process.max_output = MAX_BYTES;
-    let output = process.wait(limit).await.ok()?.output;
-    Some(
-        output
-            .lines()
-            .filter_map(|line| serde_json::from_str(line).ok())
-            .filter(|entry: &Entry| !entry.is_podman_routine())
-            .collect(),
-    )
+    let output = process.wait(limit).await?.output;
+    Ok(output
+        .lines()
+        .filter_map(|line| serde_json::from_str(line).ok())
+        .filter(|entry: &Entry| !entry.is_podman_routine())
+        .collect())
 }
 
 /// Whether systemd runs commands after the unit has failed.

@@ -73,7 +73,7 @@ pub use control_groups::{ResourceUsage, groups_of, processes_of};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use ending::RunEnd;
-pub use error::SystemdError;
+pub use error::{JournalBusy, SystemdError};
 pub use execution::Execution;
 pub use hold::Hold;
 pub use job::{Job, JobResult};
@@ -112,7 +112,11 @@ pub trait Systemd: Debug + Send + Sync + 'static {
 
     /// Returns how the latest start job of a unit has ended, according to the journal. None if it has
     /// no such entry from `since` on.
-    async fn logged_start(&self, name: &UnitName, since: SystemTime) -> Option<JobResult>;
+    async fn logged_start(
+        &self,
+        name: &UnitName,
+        since: SystemTime,
+    ) -> Result<Option<JobResult>, JournalBusy>;
 
     /// Waits until the start of a unit has succeeded or failed; `job` is its start job.
     ///

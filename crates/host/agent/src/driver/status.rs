@@ -8,7 +8,7 @@ use agent_plan::{Observation, Reading, UnitEvent};
 use futures_util::future::join_all;
 use model::Ending;
 use model::address::address_of_service;
-use systemd::{ChangedUnits, JobResult, RunEnd, Status, SystemdError};
+use systemd::{ChangedUnits, JobResult, JournalBusy, RunEnd, Status, SystemdError};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
@@ -22,6 +22,7 @@ const STATUS_INTERVAL: Duration = Duration::from_millis(15);
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 type Statuses = BTreeMap<UnitName, Status>;
+type Endings = BTreeMap<UnitName, Ending>;
 
 impl Driver {
     pub(super) async fn read_adopted_units(&mut self) {
@@ -54,7 +55,7 @@ impl Driver {
         let checks = ended.map(|(name, status)| async move {
             let since = self.agent.files.marked_at(name);
             let result = self.agent.systemd.logged_start(name, since).await;
-            status.starting |= matches!(result, Some(JobResult::Failed(_)));
+            status.starting |= matches!(result, Ok(Some(JobResult::Failed(_))));
         });
         join_all(checks).await;
     }
@@ -131,8 +132,13 @@ impl Driver {
             .iter()
             .filter(|(name, status)| self.machine.needs_ending(name, status));
         let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
-        let mut endings = self.read_endings(&ended).await;
+        let (mut endings, unread) = self.read_endings(&ended).await;
         endings.extend(ended.iter().filter_map(|name| stopped.remove_entry(name)));
+        // without its ending, an inactive unit would count as finished, so it keeps its earlier status
+        for name in unread.into_iter().filter(|it| !endings.contains_key(it)) {
+            status.remove(&name);
+            systemd.changes().push(name);
+        }
         for (name, status) in status {
             let ending = endings.remove(&name);
             // note the ending in a file, because systemd may have forgotten it when the next agent
@@ -153,35 +159,48 @@ impl Driver {
         }
     }
 
-    /// A run counts only if systemd remembers it, or if the journal has it.
-    async fn read_endings(&self, names: &[UnitName]) -> BTreeMap<UnitName, Ending> {
+    /// Returns the endings, and the units for which systemd or the journal has not answered. A run
+    /// counts only if systemd remembers it, or if the journal has it.
+    async fn read_endings(&self, names: &[UnitName]) -> (Endings, Vec<UnitName>) {
+        if names.is_empty() {
+            return Default::default();
+        }
         let (systemd, files) = (self.agent.systemd(), &self.agent.files);
-        let since = &BTreeMap::from_iter(
-            names
-                .iter()
-                .map(|name| (name.clone(), files.marked_at(name))),
-        );
-        let ends = optional(names.is_empty(), systemd.endings(since)).await;
-        let endings = ends.into_iter().map(|(name, end)| async move {
+        let since = BTreeMap::from_iter(names.iter().map(|it| (it.clone(), files.marked_at(it))));
+        let ends = match systemd.endings(&since).await {
+            Err(SystemdError::Unreachable { .. }) => return (Endings::new(), names.to_vec()),
+            ends => ends.unwrap_or_default(),
+        };
+        let (mut endings, mut unread) = (Endings::new(), Vec::new());
+        for (name, end) in ends {
+            // ask a busy journal no further: each question would hold the agent up
             let ending = match end {
                 RunEnd::Seen(ending) => ending,
+                RunEnd::Unseen { .. } if !unread.is_empty() => {
+                    unread.push(name);
+                    continue;
+                }
                 RunEnd::Unseen {
                     if_started,
                     otherwise,
                 } => match systemd.logged_start(&name, since[&name]).await {
-                    Some(JobResult::Done) => if_started,
-                    Some(JobResult::Skipped) => Ending::Skipped("a condition".to_owned()),
-                    _ => otherwise,
+                    Ok(Some(JobResult::Done)) => if_started,
+                    Ok(Some(JobResult::Skipped)) => Ending::Skipped("a condition".to_owned()),
+                    Ok(_) => otherwise,
+                    Err(JournalBusy) => {
+                        unread.push(name);
+                        continue;
+                    }
                 },
             };
-            (name, ending)
-        });
-        BTreeMap::from_iter(join_all(endings).await)
+            endings.insert(name, ending);
+        }
+        (endings, unread)
     }
 
     /// Resets the services that have failed only because fleetd has stopped a dependency. Updates their
     /// status, and returns their endings, which systemd forgets with the failure.
-    async fn reset_failed_stops(&self, statuses: &mut Statuses) -> BTreeMap<UnitName, Ending> {
+    async fn reset_failed_stops(&self, statuses: &mut Statuses) -> Endings {
         let mut endings = BTreeMap::new();
         for (name, status) in statuses.iter() {
             let Some(dependency) = self.machine.cause_of_failed_stop(name, status) else {

@@ -1,8 +1,8 @@
-//! Stops whose end is not reported, because the connection to systemd is lost or no agent runs.
+//! Starts and stops whose end is not reported, because the connection to systemd is lost or no agent runs.
 
 use std::time::Duration;
 
-use model::{DesiredState, UnitState};
+use model::{DesiredState, Ending, UnitState};
 
 use crate::test_machine::{SLOW_STOP, TestMachine};
 
@@ -63,4 +63,26 @@ async fn unit_that_stopped_while_the_agent_was_down_is_restarted_if_launched_aga
     assert!(machine.systemd.running().is_empty());
     machine.restart_agent().await;
     machine.wait_until_up("slow.service").await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn job_that_only_a_busy_journal_knows_is_judged_when_that_answers() {
+    let job = "[Service]\nType=oneshot\nExecStart=/bin/sleep 5\n";
+    let mut machine = TestMachine::start().await;
+    machine.launch(&[("job.service", job)]).await;
+    machine
+        .wait_for_active_state("job.service", "activating")
+        .await;
+    machine.systemd.set_journal_busy(true);
+    machine.systemd.set_unreachable(true);
+    machine.systemd.disconnect();
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    machine.systemd.set_unreachable(false);
+    tokio::time::sleep(Duration::from_secs(30)).await;
+    machine
+        .wait_for_active_state("job.service", "activating")
+        .await;
+    machine.systemd.set_journal_busy(false);
+    let is_finished = |state: &UnitState| state.ending == Some(Ending::Finished);
+    machine.wait_for("job.service", is_finished).await;
 }

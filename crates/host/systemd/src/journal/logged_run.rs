@@ -1,5 +1,6 @@
 //! Finds out from the journal how a run of a service has ended.
 
+use std::io;
 use std::ops::Range;
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -8,9 +9,9 @@ use unitfile::UnitName;
 
 use super::{
     Entry, FAILED, JOURNALCTL_TIMEOUT, PROCESS_EXITED, SKIPPED, START_FAILED, STARTED, SUCCEEDED,
-    read_entries,
+    read_entries, read_written, sync,
 };
-use crate::{Bus, JobResult};
+use crate::{Bus, JobResult, JournalBusy};
 
 /// Implements [`Systemd::logged_run`](crate::Systemd::logged_run).
 pub(crate) async fn logged_run(bus: Bus, name: &UnitName, period: Range<u64>) -> Option<Run> {
@@ -45,16 +46,25 @@ pub(crate) async fn logged_start(
     bus: Bus,
     name: &UnitName,
     since: SystemTime,
-) -> Option<JobResult> {
+) -> Result<Option<JobResult>, JournalBusy> {
     let since = since.duration_since(UNIX_EPOCH).unwrap_or_default();
     let mut arguments = vec![format!("--since=@{}", since.as_secs())];
     arguments.extend([STARTED, START_FAILED, SKIPPED].map(|id| format!("MESSAGE_ID={id}")));
-    let mut entries = read_entries(bus, name, &arguments, JOURNALCTL_TIMEOUT).await?;
+    unless_busy(sync(JOURNALCTL_TIMEOUT).await)?;
+    let mut entries = unless_busy(read_written(bus, name, &arguments, JOURNALCTL_TIMEOUT).await)?;
     entries.retain(|entry| {
         let sent_at = entry.sent_at.parse::<u128>();
         sent_at.is_ok_and(|time| time >= since.as_micros())
     });
-    start_result(&entries)
+    Ok(start_result(&entries))
+}
+
+/// Only a timeout is worth another attempt. A machine without a journal has no entries.
+fn unless_busy<T: Default>(result: io::Result<T>) -> Result<T, JournalBusy> {
+    match result {
+        Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(JournalBusy),
+        result => Ok(result.unwrap_or_default()),
+    }
 }
 
 /// `entries` are sorted from new to old. The job of a skipped unit has the result `done`, and only its

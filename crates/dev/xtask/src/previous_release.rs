@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, ensure};
 use integration::{Fleet, Version};
 
-use crate::build::run_in_workspace;
+use crate::build::{run_in_workspace, target_dir};
 
 /// Builds fleetd and fleetctl of earlier releases, unless they exist already.
 ///
@@ -32,7 +32,7 @@ fn build_release(version: Version) -> Result<()> {
     {
         return Ok(());
     }
-    println!("Building release {number} ({commit}), about 10 minutes");
+    println!("Building release {number} ({commit}), up to 10 minutes");
     fs::remove_dir_all(&folder)?;
     for folder in [&source, &programs] {
         fs::create_dir_all(folder).with_context(|| format!("making {}", folder.display()))?;
@@ -40,9 +40,13 @@ fn build_release(version: Version) -> Result<()> {
     unpack(commit, &source)?;
     let target = folder.join("target");
     let mut build = integration::cargo_command(&[]);
+    // Use the dependencies that the tests have compiled already, which halves the time. They have the
+    // features of all crates and of their tests, which cargo selects for any example.
     build
-        .args(["build", "--package", "fleetd", "--package", "fleetctl"])
+        .args(["build", "--workspace", "--example=serve"])
+        .args(["--bin=fleetd", "--bin=fleetctl"])
         .current_dir(&source)
+        .env("CARGO_BUILD_BUILD_DIR", target_dir())
         .env("CARGO_TARGET_DIR", &target);
     let status = build.status().context("running cargo")?;
     ensure!(status.success(), "release {number} cannot be built");

@@ -245,6 +245,8 @@ fn complaint(log: &str) -> String {
     error.or(log.lines().last()).unwrap_or_default().to_owned()
 }
 
+/// `GOGC=` halves the work of Go's garbage collector, for half as much memory again. That pays for the
+/// stages that a request passes.
 fn unit_file(caddy: &str) -> String {
     let guard = guard::SERVICE;
     format!(
@@ -254,6 +256,6 @@ fn unit_file(caddy: &str) -> String {
          [Service]\nType=notify\nExecStart={caddy} run --config -\nStandardInput=file:{CONFIGURATION}\n\
          StandardOutput=journal\nRestart=always\nRestartSec=2\nTimeoutStopSec=10\nLimitNOFILE=524288\n\
          DynamicUser=yes\nAmbientCapabilities=CAP_NET_BIND_SERVICE\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE\n\
-         RuntimeDirectory=fleet-front\nRuntimeDirectoryMode=0700\nEnvironment=HOME=/run/fleet-front\n"
+         RuntimeDirectory=fleet-front\nRuntimeDirectoryMode=0700\nEnvironment=HOME=/run/fleet-front GOGC=200\n"
     )
 }

@@ -281,8 +281,8 @@ impl Shared {
             .units
             .values()
             .filter(|unit| unit.desired != model::DesiredState::Inactive);
-        let mut managed = wanted.filter_map(|unit| unit.requirements.as_ref()?.managed_volumes());
-        Ok(managed.any(|volumes| volumes.names.contains(name)))
+        let mut requirements = wanted.filter_map(|unit| unit.requirements.as_ref());
+        Ok(requirements.any(|unit| unit.manages(name)))
     }
 
     /// Whether systemd may start the units of a volume. That outlasts a restart of fleetd.

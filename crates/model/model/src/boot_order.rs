@@ -21,20 +21,28 @@ pub struct Transition<'a> {
     pub desired: DesiredState,
 }
 
+/// Returns the units that an option such as `After=` names. As in systemd, a template stands for its
+/// instance with the name of `unit`: in `app@1.service`, `db@.service` means `db@1.service`.
+pub(crate) fn named_units(
+    unit: &UnitName,
+    file: &UnitFile,
+    section: &str,
+    option: &str,
+) -> Vec<UnitName> {
+    let instance = if unit.template().is_some() {
+        "@%i."
+    } else {
+        "@%p."
+    };
+    let words = file.values(section, option).flat_map(str::split_whitespace);
+    let names = words.map(|word| expand_specifiers(&word.replace("@.", instance), unit));
+    Vec::from_iter(names.filter_map(|name| UnitName::parse(&name).ok()))
+}
+
 impl Transition<'_> {
-    /// The units in an option. As in systemd, a template stands for its instance with this unit's name.
-    fn named(&self, section: &'static str, option: &'static str) -> impl Iterator<Item = String> {
-        let values = self
-            .file
-            .into_iter()
-            .flat_map(move |file| file.values(section, option));
-        let instance = if self.unit.template().is_some() {
-            "@%i."
-        } else {
-            "@%p."
-        };
-        let words = values.flat_map(str::split_whitespace);
-        words.map(move |word| expand_specifiers(&word.replace("@.", instance), self.unit))
+    fn named(&self, section: &str, option: &str) -> impl Iterator<Item = UnitName> {
+        let named = |file| named_units(self.unit, file, section, option);
+        self.file.map(named).into_iter().flatten()
     }
 }
 
@@ -71,7 +79,7 @@ fn predecessors(transitions: &[Transition<'_>]) -> Graph {
                 .named("Install", "Alias")
                 .map(|alias| (alias, node)),
         );
-        nodes.insert(transition.unit.to_string(), node);
+        nodes.insert(transition.unit.clone(), node);
     }
     let mut graph = Graph::new(transitions.len());
     for (node, transition) in transitions.iter().enumerate() {

@@ -185,6 +185,13 @@ impl Requirements {
         self.volumes.as_deref().filter(|it| it.mode.is_managed())
     }
 
+    /// Whether the unit lets a volume follow it, or has it replicated. That holds for all units of the
+    /// volume.
+    pub fn manages(&self, volume: &VolumeName) -> bool {
+        self.managed_volumes()
+            .is_some_and(|volumes| volumes.names.contains(volume))
+    }
+
     /// The unit's volumes if it has `VolumeMode=replicate`.
     pub fn replicated_volumes(&self) -> &[VolumeName] {
         let replicated = self.managed_volumes();

@@ -77,10 +77,7 @@ impl UnitSpec {
             .iter()
             .flat_map(|option| file.values("Unit", option));
         let started = lines.flat_map(str::split_whitespace);
-        let ordered = |option| {
-            let words = file.values("Unit", option).flat_map(str::split_whitespace);
-            valid_names(words.map(|unit| expand_specifiers(unit, name)))
-        };
+        let ordered = |option| crate::boot_order::named_units(name, file, "Unit", option);
         let credentials = used_credentials(file);
         UnitSpec {
             names: UnitNames::of(name),

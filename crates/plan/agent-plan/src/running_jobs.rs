@@ -54,10 +54,8 @@ fn leaving_with_volume<'a>(units: &'a Units, job: &Unit) -> Vec<&'a UnitName> {
         leaving.map_or(&[], |spec| spec.requirements.volume_names())
     }
     let is_managed = |name: &&VolumeName| {
-        let mut managed = units
-            .values()
-            .filter_map(|unit| unit.spec()?.requirements.managed_volumes());
-        managed.any(|volumes| volumes.names.contains(name))
+        let mut specs = units.values().filter_map(Unit::spec);
+        specs.any(|spec| spec.requirements.manages(name))
     };
     let sharers = volumes(job).iter().filter(is_managed).flat_map(|name| {
         units

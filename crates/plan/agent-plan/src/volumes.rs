@@ -70,11 +70,7 @@ pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
     // any unit of the machine may name the mode, even one whose file is still being read
     let is_managed = |name: &VolumeName| {
         let may_manage = |unit: &Unit| match unit.starting_version() {
-            Some(version) => version
-                .spec
-                .requirements
-                .managed_volumes()
-                .is_some_and(|volumes| volumes.names.contains(name)),
+            Some(version) => version.spec.requirements.manages(name),
             None => unit.order.intent.hash().is_some() && unit.attempt.failure.is_none(),
         };
         !spec.requirements.global && state.units.values().any(may_manage)

@@ -36,14 +36,9 @@ pub(crate) fn local_data_left_behind(effects: &Effects<'_>) -> Vec<Finding> {
 
 /// Whether any unit that should run names a mode with which the volume moves.
 fn is_managed(cluster: &Cluster, name: &VolumeName) -> bool {
-    let placed = cluster
-        .targets
-        .keys()
-        .filter_map(|unit| options(cluster, unit)?.managed_volumes());
-    cluster.volumes.managed(name).is_some()
-        && placed
-            .flat_map(|volumes| &volumes.names)
-            .any(|other| other == name)
+    let placed = cluster.targets.keys();
+    let mut placed = placed.filter_map(|unit| options(cluster, unit));
+    cluster.volumes.managed(name).is_some() && placed.any(|unit| unit.manages(name))
 }
 
 /// A unit with `Sticky=yes` would leave its machine, and whatever it keeps there.

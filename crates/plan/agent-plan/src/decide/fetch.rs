@@ -99,9 +99,8 @@ impl<'a> Leaving<'a> {
     }
 
     fn shares_volume_of(&self, other: &Leaving<'_>) -> bool {
-        let own = self.spec.requirements.volume_names();
-        let managed = other.spec.requirements.managed_volumes();
-        managed.is_some_and(|volumes| volumes.names.iter().any(|name| own.contains(name)))
+        let mut own = self.spec.requirements.volume_names().iter();
+        own.any(|name| other.spec.requirements.manages(name))
     }
 
     fn follows(&self, other: &Leaving<'_>) -> bool {

@@ -129,7 +129,7 @@ impl NetworkInterface {
     /// Creates the interface, with the same MAC address each time.
     pub(crate) fn create(&self, address: InterfaceAddress) -> Result<()> {
         self.delete()?;
-        self.connect(address)?;
+        self.create_pair(address)?;
         // systemd sets this at a boot, but may not in a container. With the kernel's 10, it drops its
         // own messages whenever journald waits for the disk.
         let script = "echo 512 >/proc/sys/net/unix/max_dgram_qlen";
@@ -138,7 +138,7 @@ impl NetworkInterface {
         shell::run(&mut command).map(drop)
     }
 
-    fn connect(&self, address: InterfaceAddress) -> Result<()> {
+    fn create_pair(&self, address: InterfaceAddress) -> Result<()> {
         let Self {
             namespace,
             port,

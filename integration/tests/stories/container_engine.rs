@@ -1,5 +1,7 @@
 //! Containers on Debian's docker, with an image from a registry in the lab.
 
+mod classic;
+
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -13,7 +15,7 @@ use crate::support::{copy_unit_files, fleet, wait_until_moved};
 const PUSH_IMAGE: &str = "set -e
     mkdir -p image/bin
     cp /usr/bin/busybox image/bin/sh
-    ln -s sh image/bin/sleep
+    for name in sleep cat tail nslookup httpd; do ln -s sh image/bin/$name; done
     systemctl start docker.service
     tar -C image -c . | docker import - $1/library/busybox
     docker push $1/library/busybox";
@@ -41,6 +43,8 @@ fn story(cluster: &Cluster, registry: &str) -> Result<()> {
     ensure!(result == "success", "{result}");
     let left = machine.read(["docker", "ps", "--all", "--quiet"])?;
     ensure!(left.is_empty(), "{left}");
+
+    classic::counts_as_its_container(cluster)?;
 
     cluster.fleetctl("start examples/myapp.service")?;
     let first = cluster.wait_active("myapp.service")?;

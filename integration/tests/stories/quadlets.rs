@@ -2,6 +2,7 @@
 
 mod compose;
 mod compose_twin;
+mod joined_directories;
 mod long;
 mod sent_images;
 

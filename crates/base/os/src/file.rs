@@ -3,7 +3,7 @@
 use std::fs::{self, DirBuilder, DirEntry, File};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::io::{self, ErrorKind, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, symlink};
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
 
 /// Replaces a file that everyone may read. A reader finds the old content or all of the new one.
@@ -81,6 +81,12 @@ pub fn entries(directory: impl AsRef<Path>) -> impl Iterator<Item = DirEntry> {
     fs::read_dir(directory).into_iter().flatten().flatten()
 }
 
+/// Whether two paths lead to the same file, through whatever links or mounts.
+pub fn is_same(first: impl AsRef<Path>, second: impl AsRef<Path>) -> bool {
+    let identity = |path: &Path| fs::metadata(path).ok().map(|it| (it.dev(), it.ino()));
+    identity(first.as_ref()).is_some_and(|it| identity(second.as_ref()) == Some(it))
+}
+
 /// Lets a pipe hold `bytes`, so that its ends wake each other less often. Other files stay as they are.
 pub fn widen_pipe(pipe: impl std::os::fd::AsFd, bytes: usize) {
     #[cfg(target_os = "linux")]
@@ -95,7 +101,6 @@ pub fn widen_pipe(pipe: impl std::os::fd::AsFd, bytes: usize) {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::MetadataExt;
 
     use super::*;
 

@@ -1,7 +1,7 @@
 //! Runs outside programs. `.clippy.toml` forbids every other way.
 //!
-//! [`command!`](crate::command) describes a child of this process, and [`service`] a program outside
-//! of fleetd's sandbox. [`Run`] runs both:
+//! [`command!`](crate::command) describes a child of this process, and [`Task`] a program outside
+//! of fleetd's sandbox. For both:
 //!
 //! - Each wait for a program names its time limit.
 //! - A program and its children end at that limit, when its [`Process`] or future is dropped, and when
@@ -12,7 +12,8 @@
 mod blocking;
 mod ended;
 mod process;
-mod service;
+#[cfg(target_os = "linux")]
+mod task;
 
 use std::ffi::OsStr;
 use std::io;
@@ -23,11 +24,15 @@ use std::time::Duration;
 pub use blocking::BlockingProcess;
 pub use ended::Ended;
 pub use process::{Guard, Process};
-pub use service::{service, service_with_input};
+#[cfg(target_os = "linux")]
+pub use task::{END_OF_STEP, Step, Task, run_task};
 pub use tokio::process::{Child, Command};
 
 /// The time limit of a program whose duration depends on the amount of data, or on a person.
 pub const NO_LIMIT: Duration = Duration::MAX;
+
+/// Where a machine with a read-only `/usr` has further programs. systemd's `PATH` lacks it.
+const LOCAL_PROGRAMS: &str = "/opt/bin";
 
 /// Describes a program with arguments of different types. It has no input, and its output is a pipe.
 #[macro_export]
@@ -39,7 +44,12 @@ macro_rules! command {
 
 #[doc(hidden)]
 pub fn command(program: impl AsRef<OsStr>, arguments: &[&OsStr]) -> Command {
-    let mut command = Command::new(program);
+    let program = program.as_ref();
+    // the kernel would search only `PATH`
+    let is_local = !program.as_encoded_bytes().contains(&b'/')
+        && Path::new(LOCAL_PROGRAMS).join(program).is_file();
+    let found = is_local.then(|| find(program).ok()).flatten();
+    let mut command = Command::new(found.as_deref().map_or(program, Path::as_os_str));
     command
         .args(arguments)
         .stdin(Stdio::null())
@@ -108,13 +118,14 @@ fn start_error(command: &Command, error: &io::Error) -> io::Error {
     absent.unwrap_or_else(|| io::Error::new(error.kind(), format!("cannot run {name}: {error}")))
 }
 
-/// Returns the file of a program, which may be on the search path.
+/// Returns the file of a program, which may be on the search path or in `/opt/bin`.
 ///
 /// # Errors
 /// The program is not installed.
 pub fn find(program: impl AsRef<Path>) -> io::Result<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_else(|| "/bin:/usr/bin".into());
-    let mut files = std::env::split_paths(&path).map(|it| it.join(&program));
+    let directories = std::env::split_paths(&path).chain([LOCAL_PROGRAMS.into()]);
+    let mut files = directories.map(|it| it.join(&program));
     files.find(|it| it.is_file()).ok_or_else(|| {
         let message = format!("{} is not installed", program.as_ref().display());
         io::Error::new(io::ErrorKind::NotFound, message)

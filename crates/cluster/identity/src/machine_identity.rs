@@ -7,7 +7,7 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use model::MachineId;
-use nix::fcntl::{AT_FDCWD, RenameFlags, renameat2};
+use rustix::fs::{CWD, RenameFlags, renameat_with};
 
 use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, NextIdentity, Subject, tls};
 
@@ -282,7 +282,7 @@ fn create_private_directory(path: &Path) -> io::Result<()> {
 /// Moves the directory `new` to `path`, and deletes the one that was there.
 fn replace_directory(path: &Path, new: &Path) -> Result<(), Error> {
     if path.try_exists().map_err(Error::read(path))? {
-        renameat2(AT_FDCWD, new, AT_FDCWD, path, RenameFlags::RENAME_EXCHANGE)
+        renameat_with(CWD, new, CWD, path, RenameFlags::EXCHANGE)
             .map_err(|error| Error::write(path)(error.into()))?;
         remove_directory(new)?;
     } else {

@@ -96,6 +96,7 @@ impl Agent {
         if files.write_drop_ins()? || has_new_service {
             systemd.reload().await?;
         }
+        Box::pin(files.recover_data(&*systemd)).await?;
         remove_leftovers(&*systemd, &files).await;
         revision_file.load(&registry);
         let run_writer = Arc::new(RunWriter::new(registry.clone()));
@@ -107,9 +108,7 @@ impl Agent {
             publisher.clone(),
         );
         let own_units = OwnUnitGuard::new(systemd.clone(), files.clone(), other_unit_directories);
-        let podman = files.directories.podman.clone();
-        let has_resolver = files.directories.names.is_some();
-        let containers = Box::pin(Containers::new(podman, credentials.clone(), has_resolver)).await;
+        let containers = Box::pin(Containers::new(&files.directories, credentials.clone())).await;
         Ok(Arc::new(Agent {
             containers: Arc::new(containers),
             registry,

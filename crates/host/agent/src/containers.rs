@@ -9,15 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Failure, FailureKind, Version};
+use model::Requirements;
 use model::credentials::{UsedCredential, credential_name, used_credentials};
 use model::quadlet::PodmanVersion;
-use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN};
+use quadlet::{GeneratorInput, Image, Installed, Quadlet, REGISTRY_LOGIN, with_files_apart};
 use tokio::sync::watch;
 use unitfile::{UnitFile, UnitName};
 
 use crate::credential_source::CredentialSource;
 use resolve::Resolutions;
 
+use crate::unit_files::{Directories, Places};
 use crate::{ContentSource, Podman};
 
 /// How long the start of a unit waits for a login that it rarely needs.
@@ -32,6 +34,7 @@ pub struct Containers {
     credentials: Option<Arc<dyn CredentialSource>>,
     /// Whether the machine serves the cluster's names.
     has_resolver: bool,
+    places: Places,
     resolutions: Resolutions,
     /// The instances of a template load their image once.
     loading: tokio::sync::Mutex<()>,
@@ -39,16 +42,16 @@ pub struct Containers {
 
 impl Containers {
     pub(crate) async fn new(
-        podman: Podman,
+        directories: &Directories,
         credentials: Option<Arc<dyn CredentialSource>>,
-        has_resolver: bool,
     ) -> Self {
-        podman.remove_downloads();
+        directories.podman.remove_downloads();
         let containers = Containers {
-            podman,
+            podman: directories.podman.clone(),
             version: watch::Sender::default(),
             credentials,
-            has_resolver,
+            has_resolver: directories.names.is_some(),
+            places: Places::new(directories),
             resolutions: Resolutions::default(),
             loading: Default::default(),
         };
@@ -142,7 +145,12 @@ impl Containers {
             .into_iter()
             .next()
             .unwrap_or_else(|| Err(String::new()));
-        service.map_err(|message| not_fetched(self.rejection(&message)))
+        let service = service.map_err(|message| not_fetched(self.rejection(&message)))?;
+        let requirements = Requirements::from_unit_file(unit, &quadlet.file);
+        if self.places.has_link_apart(unit, &requirements) {
+            return Ok(with_files_apart(unit, &service));
+        }
+        Ok(service)
     }
 
     /// Makes sure that the machine can run a version, while the previous one still runs.

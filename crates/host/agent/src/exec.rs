@@ -19,7 +19,7 @@ use agent_plan::{Version, volume_wait};
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
 use model::ActiveState;
-use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX};
+use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX, containers_of};
 use systemd::{Job, JobResult, SystemdError};
 use tokio::sync::mpsc::{Receiver, Sender};
 use tokio::sync::watch;
@@ -41,6 +41,9 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// How long a command waits for the volumes of its unit to arrive.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
+
+const NO_CONTAINER: &str =
+    "its ExecStart= has no \"docker run --name NAME\"; leave out --container";
 
 /// Why a command cannot be run.
 #[derive(Debug, thiserror::Error)]
@@ -123,7 +126,15 @@ impl Agent {
         let drop_ins = read_drop_ins(&execution.drop_ins).map_err(ExecError)?;
         let Some(quadlet) = Quadlet::of(&version.file) else {
             let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
-            return Ok(service.on_machine(&files, &execution));
+            if !service.start.container {
+                return Ok(service.on_machine(&files, &execution));
+            }
+            let containers = containers_of(service.unit, &version.file);
+            let container = containers
+                .first()
+                .ok_or(ExecError(NO_CONTAINER.to_owned()))?;
+            let (engine, name) = (container.engine.program(), container.name());
+            return Ok(service.in_container(engine, name, &files, &execution));
         };
         if quadlet.kind() != QuadletKind::Container {
             let message = format!("{} is no container; name a .container", quadlet.name);
@@ -131,7 +142,8 @@ impl Agent {
         }
         if execution.main_pid != 0 && !quadlet.is_job() {
             let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
-            return Ok(service.in_container(&quadlet, &files, &execution));
+            let podman = format!("podman {}", quadlet.values("GlobalArgs").join(" "));
+            return Ok(service.in_container(&podman, &quadlet.podman_name(), &files, &execution));
         }
         let container = quadlet.for_command(service.id, &service.run_arguments());
         let generated = self.containers.service(service.unit, &container).await;

@@ -5,9 +5,9 @@ mod time;
 use std::time::{Duration, SystemTime};
 
 use agent_plan::{Failure, FailureKind};
+use model::UnitSpec;
 use model::content::Digest;
 use tokio::time::Instant;
-use unitfile::UnitName;
 
 use crate::Agent;
 use crate::blocking::run_blocking;
@@ -18,12 +18,12 @@ impl Agent {
     /// Makes the tree of the manifest complete. An intact one needs no other machine.
     pub(crate) async fn fetch_tree(
         &self,
-        unit: &UnitName,
+        spec: &UnitSpec,
         manifest: Digest,
         reservation: Reservation,
     ) -> Result<(), Failure> {
-        let trees = &self.files.trees;
-        trees.check_place(unit).map_err(file_failure)?;
+        let (trees, unit) = (&self.files.trees, &spec.names.record);
+        trees.check_place(spec).map_err(file_failure)?;
         let requested = Instant::now();
         let mut verified_at = reservation.lock_owned().await;
         // skip the work if it was done since the request, as for another instance of the same

@@ -9,10 +9,13 @@ use agent_plan::{Failure, StartResult, UnitEvent, Version};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::requirements::can_reload;
-use systemd::{Hold, Job as Queued, JobResult, JournalBusy, Status, Systemd, SystemdError};
+use os::program::Task;
+use systemd::{
+    Hold, Job as Queued, JobResult, JournalBusy, Status, Systemd, SystemdError, running_containers,
+};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
-use unitfile::UnitName;
+use unitfile::{UnitName, UnitType};
 
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
@@ -21,6 +24,12 @@ use crate::turn::Turn;
 
 /// Pause after systemd did not answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// An engine waits 10 seconds for a container, unless that asks for more.
+const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(90);
+
+/// Most services are ordered after these, which are up before the cluster starts any unit.
+const NETWORK_TARGETS: [&str; 2] = ["network.target", "network-online.target"];
 
 /// A unit to stop.
 pub(crate) struct Stop {
@@ -63,9 +72,8 @@ impl StartStop {
         stops.sort_by_key(|stop| !is_trigger(&stop.version));
         turn.begin().await;
         let requested_at = SystemTime::now();
-        let hold = self
-            .hold(stops.iter().map(|stop| &stop.version), related)
-            .await;
+        let batch = Vec::from_iter(stops.iter().map(|stop| &*stop.version));
+        let hold = self.hold(&batch, related).await;
         let queued = join_all(stops.iter().map(|stop| self.queue_stop(stop))).await;
         drop((hold, turn));
         let (cyclic, queued): (Vec<_>, Vec<_>) = stops
@@ -84,16 +92,24 @@ impl StartStop {
         tokio::join!(in_order, run_all(paused.map(stop_unit)));
     }
 
-    /// Lets systemd see the jobs of a batch together. A single job is one transaction already.
-    async fn hold(
-        &self,
-        batch: impl ExactSizeIterator<Item = &Arc<Version>>,
-        mut related: BTreeSet<UnitName>,
-    ) -> Hold {
-        if batch.len() < 2 {
+    /// Lets systemd see the jobs of a batch together, if it may have an order to keep. A single job is one
+    /// transaction already. A hold costs systemd as much as several units.
+    async fn hold(&self, batch: &[&Version], mut related: BTreeSet<UnitName>) -> Hold {
+        let has_order = |version: &&Version| {
+            may_ask_for_order(version)
+                || self
+                    .agent
+                    .files
+                    .has_order_in_drop_in(&version.spec.names.systemd)
+        };
+        if batch.len() < 2 || (related.is_empty() && !batch.iter().any(has_order)) {
             return Hold::default();
         }
-        related.extend(batch.map(|version| version.spec.names.systemd.clone()));
+        related.extend(
+            batch
+                .iter()
+                .map(|version| version.spec.names.systemd.clone()),
+        );
         self.agent.systemd.hold_jobs(&related).await
     }
 
@@ -159,6 +175,9 @@ impl StartStop {
             .await;
         match status.map_err(stop_failed)?.remove(&names.systemd) {
             Some(status) if !status.is_up() || stop.may_return && result == JobResult::Done => {
+                if !status.is_up() {
+                    Box::pin(stop_containers(&stop.version)).await?;
+                }
                 self.agent.files.remove_launch_mark(&names.record)?;
                 Ok(status)
             }
@@ -188,7 +207,8 @@ impl StartStop {
         // forgets the run of a job that no timer refers to
         versions.sort_by_key(|version| !is_trigger(version));
         turn.begin().await;
-        let hold = self.hold(versions.iter(), related).await;
+        let batch = Vec::from_iter(versions.iter().map(Arc::as_ref));
+        let hold = self.hold(&batch, related).await;
         let starts = versions
             .iter()
             .map(|version| self.queue_start(version, &in_memory));
@@ -248,6 +268,9 @@ impl StartStop {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
+        if let Err(error) = self.agent.files.note_containers(version, true) {
+            tracing::warn!(unit = %names.record, error = %with_causes(&error), "cannot note the unit's containers");
+        }
         let requested_at = SystemTime::now();
         let start = if in_memory.contains(&names.systemd) {
             self.agent.systemd.start(&names.systemd)
@@ -301,6 +324,32 @@ impl StartStop {
     }
 }
 
+/// Stops the containers that a unit has left behind: systemd ends only the engine's command line.
+async fn stop_containers(version: &Version) -> Result<(), Failure> {
+    let unit = &version.spec.names.record;
+    if quadlet::containers_of(unit, &version.file).is_empty() {
+        return Ok(());
+    }
+    for container in running_containers(unit.as_str()) {
+        tracing::info!(%unit, %container, "stopping the container that the unit has left");
+        let line = [container.engine.program(), "stop", container.name()];
+        let stop = async {
+            let task = Task::new("Stop a container", &line).properties(["DefaultDependencies=no"]);
+            task.start()?.wait(CONTAINER_STOP_TIMEOUT).await?.checked()
+        };
+        // with `--rm`, the container may have gone meanwhile
+        if let Err(error) = stop.await
+            && running_containers(unit.as_str()).contains(&container)
+        {
+            let name = container.name();
+            return Err(Failure::transient(format!(
+                "its container {name} still runs: {error}"
+            )));
+        }
+    }
+    Ok(())
+}
+
 /// Runs the `ExecReload=` of a unit, and waits for its end.
 pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> TaskResult {
     let (names, requested_at) = (&version.spec.names, SystemTime::now());
@@ -330,6 +379,17 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
 /// boot breaks a cycle and continues.
 fn is_cycle(job: &Result<Queued, SystemdError>) -> bool {
     job.as_ref().is_err_and(SystemdError::is_cycle)
+}
+
+/// Whether a unit may be ordered relative to another unit of the cluster. systemd and podman add such
+/// dependencies to all units except ordinary services.
+fn may_ask_for_order(version: &Version) -> bool {
+    let spec = &version.spec;
+    let is_network = |unit: &UnitName| NETWORK_TARGETS.contains(&unit.as_str());
+    spec.names.systemd.unit_type() != UnitType::Service
+        || spec.requirements.is_quadlet
+        || !spec.before.is_empty()
+        || !spec.after.iter().all(is_network)
 }
 
 fn is_trigger(version: &Version) -> bool {

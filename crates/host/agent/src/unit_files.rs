@@ -6,6 +6,7 @@
 //! that is interrupted, the file is written again.
 
 mod addresses;
+mod container_units;
 mod credentials;
 mod drop_in;
 mod error;
@@ -43,8 +44,8 @@ pub use history::UnitHistory;
 use parking_lot::Mutex;
 pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
-pub(crate) use trees::Reservation;
 use trees::Trees;
+pub(crate) use trees::{Places, Reservation};
 
 use crate::Podman;
 
@@ -66,6 +67,8 @@ pub struct Directories {
     pub addresses: PathBuf,
     /// The files that travel with units (`Files=`).
     pub files: PathBuf,
+    /// The directories that Quadlets mount with a relative path, and write to.
+    pub data: PathBuf,
     /// The generator of podman, and the directories for its commands.
     pub podman: Podman,
     /// The files that lead units to the cluster's names; none if the machine serves none.
@@ -85,6 +88,7 @@ impl Directories {
             credentials: root.join("credentials"),
             addresses: root.join("addresses"),
             files: root.join("files"),
+            data: root.join("data"),
             podman: Podman::in_directory(root),
             names: Some(NameFiles::new(root.join("names"))),
             network: None,
@@ -102,6 +106,7 @@ impl Default for Directories {
             credentials: "/run/fleet/credentials".into(),
             addresses: "/run/fleet/addresses".into(),
             files: model::files::DIRECTORY.into(),
+            data: model::volume::DATA_DIRECTORY.into(),
             podman: Podman::default(),
             names: None,
             network: None,
@@ -228,6 +233,11 @@ impl UnitFiles {
         is_changed |= self.write_volumes(name, &spec.requirements)?;
         is_changed |= self.install_tree(version)?;
         is_changed |= self.write_ports(spec)?;
+        if !is_new {
+            self.forget_containers(name)?;
+            is_changed |= self.remove_repeated_command(name)?;
+        }
+        self.note_containers(version, self.marked_phase(name).is_launched())?;
         replace_file(&path, text)?;
         if !is_fenced {
             self.remove_fence(name)?;
@@ -253,6 +263,7 @@ impl UnitFiles {
         self.remove_credentials(name)?;
         self.remove_tree(name)?;
         self.remove_ports(name)?;
+        self.forget_containers(name)?;
         self.remove_marks(name)?;
         self.remove_health_files(name)?;
         self.remove_receipt(name)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use model::condition::{Condition, Subject};
 use nix::sys::statvfs::{FsFlags, statvfs};
 use nix::unistd::{Group, User};
-use os::program::{Run, service};
+use os::program::Task;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::timeout;
@@ -218,21 +218,15 @@ fn look_for_script(path: &Path) -> io::Result<Sight> {
 }
 
 async fn test_outside(path: &Path, is_program: bool) -> io::Result<Condition> {
-    const SCRIPT: &str = r#"if test "$0" "$1"; then echo found; fi"#;
-    let line = [
-        "/bin/sh",
-        "-c",
-        SCRIPT,
-        if is_program { "-x" } else { "-e" },
-        &path.to_string_lossy(),
-    ];
-    let quiet = ["--property=LogLevelMax=warning".to_owned()];
-    let mut process = service("systemd-run", "Look for a file of a unit", &quiet, &line).start()?;
-    Ok(match process.wait(LIMIT).await?.checked()?.trim() {
-        "found" => Condition::passed(),
-        _ if is_program => Condition::failed("does not exist or is not executable"),
-        _ => Condition::failed(MISSING),
-    })
+    let (option, path) = (if is_program { "-x" } else { "-e" }, path.to_string_lossy());
+    let task = Task::new("Look for a file of a unit", &["test", option, &path]);
+    let task = task.properties(["LogLevelMax=warning"]);
+    let ended = task.start()?.wait(LIMIT).await?;
+    match ended.status.code() {
+        Some(1) if is_program => Ok(Condition::failed("does not exist or is not executable")),
+        Some(1) => Ok(Condition::failed(MISSING)),
+        _ => ended.checked().map(|_| Condition::passed()),
+    }
 }
 
 #[cfg(test)]

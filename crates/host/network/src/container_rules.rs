@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::time::Duration;
 
 use os::command;
-use os::program::{Run, find, service};
+use os::program::{Run, Task, find};
 use serde::Deserialize;
 use tokio::time::sleep;
 
@@ -86,12 +86,9 @@ async fn reset_stranded_connections() -> io::Result<()> {
 
 /// Runs podman as a service, because this one lacks its privileges.
 async fn podman(arguments: &[&str]) -> io::Result<String> {
-    let program = find("podman")?.display().to_string();
-    let line = [&[program.as_str()], arguments].concat();
-    let description = "Restore the firewall rules of containers";
-    service("systemd-run", description, &[], &line)
-        .run(RELOAD_TIMEOUT)
-        .await
+    let line = [&["podman"], arguments].concat();
+    let task = Task::new("Restore the firewall rules of containers", &line);
+    task.start()?.wait(RELOAD_TIMEOUT).await?.checked()
 }
 
 /// An entry of `podman ps --format=json`.

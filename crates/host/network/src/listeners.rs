@@ -8,6 +8,7 @@ use std::{fs, io};
 use network_plan::{Listener, Owner, Protocol};
 use os::command;
 use os::program::Run;
+use systemd::ContainerUnits;
 
 use crate::COMMAND_TIMEOUT;
 use crate::sockets::{self, Socket};
@@ -77,11 +78,14 @@ impl Listeners {
             );
             socket_units = list.run(COMMAND_TIMEOUT).await?;
         }
+        let containers = ContainerUnits::of(|_| true);
         for (protocol, socket) in new {
             let cgroup = self
                 .cgroup(&socket)
                 .or_else(|| socket_unit(&socket_units, protocol, &socket));
-            let owner = Owner::of(cgroup.unwrap_or_default(), |unit| {
+            let cgroup = cgroup.unwrap_or_default();
+            let unit = unit_of_container(&containers, cgroup, socket.address.port());
+            let owner = Owner::of(unit.unwrap_or(cgroup), |unit| {
                 fs::exists(receipts.join(unit.as_str())).unwrap_or(true)
             });
             self.owners.insert((protocol, socket), owner);
@@ -102,6 +106,21 @@ impl Listeners {
         let path = self.cgroups.get(&socket.cgroup?)?;
         (path != "init.scope").then_some(path)
     }
+}
+
+/// Returns the unit whose container has a socket, or for whose container Docker listens.
+fn unit_of_container<'a>(
+    containers: &'a ContainerUnits,
+    cgroup: &str,
+    port: u16,
+) -> Option<&'a str> {
+    if cgroup.ends_with("/docker.service") {
+        return containers.publisher(port);
+    }
+    let found = cgroup
+        .split('/')
+        .find_map(|name| containers.find_group(name));
+    found.map(|(_, unit)| unit)
 }
 
 fn unsupported() -> io::Error {

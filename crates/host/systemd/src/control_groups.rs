@@ -1,5 +1,5 @@
 //! Reads the memory and processor time of units from their control groups (cgroup v2), and lists their
-//! processes.
+//! processes. A unit has its own group, and those of its [containers](crate::ContainerUnits).
 //!
 //! systemd has the same figures, but two calls for each of many thousand units would keep PID 1 busy
 //! for seconds.
@@ -9,9 +9,11 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use model::container::Container;
 use nix::unistd::Pid;
 
-use crate::Bus;
+use crate::containers::PARENT_GROUPS;
+use crate::{Bus, ContainerUnits};
 
 /// Where cgroup v2 is mounted: alone, or beside the hierarchies of v1.
 const MOUNTS: [&str; 2] = ["/sys/fs/cgroup", "/sys/fs/cgroup/unified"];
@@ -22,7 +24,7 @@ const LEGACY_MOUNT: &str = "/sys/fs/cgroup/systemd";
 /// What the processes of a unit use.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ResourceUsage {
-    /// The directory of the unit's control group.
+    /// The directory of the unit's control group; of several, the one with the most memory.
     pub group: PathBuf,
     /// The memory, as `systemctl status` shows it. Without the kernel's memory controller, the sum
     /// of the processes' resident memory.
@@ -48,32 +50,62 @@ fn below(mount: &Path, bus: Bus) -> PathBuf {
 
 /// Returns the processes of the selected units by name, without asking systemd.
 pub fn processes_of(bus: Bus, is_selected: impl Fn(&str) -> bool) -> BTreeMap<String, Vec<Pid>> {
-    let root = root(bus).unwrap_or_else(|| below(LEGACY_MOUNT.as_ref(), bus));
     let mut found = BTreeMap::<_, Vec<_>>::new();
-    for (name, group) in of_units(&root, is_selected) {
+    let containers = ContainerUnits::of(&is_selected);
+    for (name, group) in of_units(&root_of_processes(bus), &containers, is_selected) {
         found.entry(name).or_default().extend(processes(&group));
     }
     found
 }
 
+fn root_of_processes(bus: Bus) -> PathBuf {
+    root(bus).unwrap_or_else(|| below(LEGACY_MOUNT.as_ref(), bus))
+}
+
+/// Returns the containers of a unit that have processes.
+pub fn running_containers(unit: &str) -> Vec<Container> {
+    let containers = ContainerUnits::of(|name| name == unit);
+    if containers.is_empty() {
+        return Vec::new();
+    }
+    let groups = of_units(&root_of_processes(Bus::System), &containers, |_| false);
+    let running = groups.iter().filter(|(_, it)| !processes(it).is_empty());
+    let found = running.filter_map(|(_, it)| containers.find_group(it.file_name()?.to_str()?));
+    Vec::from_iter(found.map(|(container, _)| container.clone()))
+}
+
 /// Returns the control groups of the selected units with their names; none without cgroup v2.
 pub fn groups_of(bus: Bus, is_selected: impl Fn(&str) -> bool) -> Vec<(String, PathBuf)> {
-    root(bus).map_or_else(Vec::new, |root| of_units(&root, is_selected))
+    let containers = ContainerUnits::of(&is_selected);
+    root(bus).map_or_else(Vec::new, |root| of_units(&root, &containers, is_selected))
 }
 
 /// Returns the usage of the selected units that have processes, by name.
 pub(crate) fn usage(
     root: &Path,
+    containers: &ContainerUnits,
     is_selected: impl Fn(&str) -> bool,
 ) -> BTreeMap<String, ResourceUsage> {
-    let groups = of_units(root, is_selected).into_iter();
-    groups
-        .filter_map(|(name, group)| Some((name, read(&group)?)))
-        .collect()
+    let groups = of_units(root, containers, is_selected).into_iter();
+    let mut parts = Vec::from_iter(groups.filter_map(|(name, it)| Some((name, read(&it)?))));
+    parts.sort_by_key(|(_, usage)| usage.memory_bytes);
+    let mut sums = BTreeMap::<_, ResourceUsage>::new();
+    for (name, mut usage) in parts {
+        if let Some(smaller) = sums.get(&name) {
+            usage.memory_bytes += smaller.memory_bytes;
+            usage.cpu_microseconds += smaller.cpu_microseconds;
+        }
+        sums.insert(name, usage);
+    }
+    sums
 }
 
-/// Returns the names and groups of the selected units.
-fn of_units(root: &Path, is_selected: impl Fn(&str) -> bool) -> Vec<(String, PathBuf)> {
+/// Returns the groups of the selected units and of `containers`, each with the name of its unit.
+fn of_units(
+    root: &Path,
+    containers: &ContainerUnits,
+    is_selected: impl Fn(&str) -> bool,
+) -> Vec<(String, PathBuf)> {
     let mut found = Vec::new();
     let mut groups = children(root);
     while let Some(group) = groups.pop() {
@@ -81,10 +113,12 @@ fn of_units(root: &Path, is_selected: impl Fn(&str) -> bool) -> Vec<(String, Pat
         // systemd escapes names that could be those of the kernel's files, such as `cpu.service`
         let name = name.strip_prefix('_').unwrap_or(&name);
         // the groups below other units belong to their processes, which may give them any name
-        if name.ends_with(".slice") {
+        if name.ends_with(".slice") || PARENT_GROUPS.contains(&name) {
             groups.extend(children(&group));
         }
-        if is_selected(name) {
+        if let Some((_, unit)) = containers.find_group(name) {
+            found.push((unit.to_owned(), group));
+        } else if is_selected(name) {
             found.push((name.to_owned(), group));
         }
     }
@@ -149,7 +183,16 @@ mod tests {
     #[test]
     fn units_with_processes_are_found_in_slices_only() {
         let root = tempfile::tempdir().unwrap();
+        let id = "d".repeat(64);
+        let container = root.path().join("var/lib/docker/containers").join(&id);
+        let owners = root.path().join("run/fleet/container-units");
+        for directory in [&container, &owners] {
+            fs::create_dir_all(directory).unwrap();
+        }
+        fs::write(container.join("config.v2.json"), r#"{"Name": "/web"}"#).unwrap();
+        std::os::unix::fs::symlink("web@1.service", owners.join("docker:web")).unwrap();
         for (group, populated) in [
+            (format!("docker-{id}.scope").as_str(), 1),
             ("system-web.slice/web@1.service", 1),
             ("_cpu.service", 1),
             ("idle.socket", 0),
@@ -163,7 +206,9 @@ mod tests {
             write("memory.current", "4096\n");
             write("cpu.stat", "usage_usec 30\nuser_usec 20\n");
         }
-        let found = usage(root.path(), |name| name != "ssh.service");
+        let containers = ContainerUnits::below(root.path(), |_| true);
+        let found = usage(root.path(), &containers, |name| name != "ssh.service");
+        assert_eq!(found["web@1.service"].memory_bytes, 8192);
         assert!(found.keys().eq(["cpu.service", "web@1.service"]));
         let expected = ResourceUsage {
             group: root.path().join("system.slice/_cpu.service"),

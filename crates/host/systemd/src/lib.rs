@@ -46,6 +46,7 @@ use unitfile::UnitName;
 
 mod change_queue;
 mod connection;
+mod containers;
 mod control_groups;
 mod dbus;
 mod drop_ins;
@@ -69,7 +70,8 @@ mod tools;
 
 pub use change_queue::{ChangeQueue, ChangedUnits};
 pub use connection::Bus;
-pub use control_groups::{ResourceUsage, groups_of, processes_of};
+pub use containers::ContainerUnits;
+pub use control_groups::{ResourceUsage, groups_of, processes_of, running_containers};
 pub use dbus::DbusSystemd;
 pub use drop_ins::DropIns;
 pub use ending::RunEnd;

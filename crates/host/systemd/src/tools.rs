@@ -12,7 +12,7 @@ use os::command;
 use os::program::{Ended, Process, Run};
 use unitfile::UnitName;
 
-use crate::{Bus, DropIns, ResourceUsage, control_groups, instance_pattern};
+use crate::{Bus, ContainerUnits, DropIns, ResourceUsage, control_groups, instance_pattern};
 
 /// Maximum time for `systemctl status`. systemd answers nothing while it reloads many units.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(20);
@@ -23,7 +23,8 @@ pub struct Tools {
     bus: Bus,
     journalctl: PathBuf,
     systemctl: PathBuf,
-    systemd_run: PathBuf,
+    /// In tests, the program that stands in for systemd-analyze and its service.
+    analyze_stand_in: Option<PathBuf>,
     /// Where unit files are written to be checked. PID 1 must see the same directory.
     runtime_directory: PathBuf,
     /// The control group that has those of all units.
@@ -73,7 +74,7 @@ impl Tools {
             bus,
             journalctl: "journalctl".into(),
             systemctl: "systemctl".into(),
-            systemd_run: "systemd-run".into(),
+            analyze_stand_in: None,
             runtime_directory: "/run/fleet".into(),
             control_groups: control_groups::root(bus),
             root: "/".into(),
@@ -86,7 +87,7 @@ impl Tools {
             bus: Bus::System,
             journalctl: directory.join("journalctl"),
             systemctl: directory.join("systemctl"),
-            systemd_run: directory.join("systemd-run"),
+            analyze_stand_in: Some(directory.join("systemd-analyze")),
             runtime_directory: directory.to_owned(),
             control_groups: Some(directory.join("cgroup")),
             root: directory.to_owned(),
@@ -123,7 +124,10 @@ impl Tools {
         is_selected: impl Fn(&str) -> bool,
     ) -> io::Result<BTreeMap<String, ResourceUsage>> {
         match &self.control_groups {
-            Some(root) => Ok(control_groups::usage(root, is_selected)),
+            Some(groups) => {
+                let containers = ContainerUnits::below(&self.root, &is_selected);
+                Ok(control_groups::usage(groups, &containers, is_selected))
+            }
             None => Err(io::Error::other(
                 "cgroup v2 is not mounted; boot with systemd.unified_cgroup_hierarchy=1",
             )),

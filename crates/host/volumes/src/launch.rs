@@ -1,7 +1,7 @@
 //! Starts a [task](crate::task) as a service of systemd, and reads what it prints.
 
 use anyhow::{Context, Result, bail};
-use os::program::{NO_LIMIT, Process, Run, own_program, service_with_input};
+use os::program::{self, NO_LIMIT, Process, own_program};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::process::{ChildStdin, ChildStdout};
 
@@ -31,18 +31,18 @@ pub(crate) struct Running {
 impl Task {
     pub(crate) async fn start(&self) -> Result<Running> {
         let program = own_program().display().to_string();
-        let mut options = Vec::from(PROPERTIES.map(|property| format!("--property={property}")));
-        options.push(format!("--unit=fleet-volume-{}", crate::random_text(4)?));
+        let mut task = program::Task::new("fleet: work on a volume", &[&program, "volume", "task"])
+            .named("fleet-volume")
+            .properties(PROPERTIES)
+            .with_input();
         if matches!(self, Task::Restic(..)) {
             let program = unitfile::quote_argument(&program);
-            options.push(format!("--property=ExecStopPost={program} volume thaw"));
+            task = task.properties([format!("ExecStopPost={program} volume thaw")]);
         }
         if matches!(self, Task::Restic(_, ResticTask::Store(..))) {
-            options.push("--property=PrivateMounts=yes".to_owned());
+            task = task.properties(["PrivateMounts=yes"]);
         }
-        let (description, line) = ("fleet: work on a volume", [&program, "volume", "task"]);
-        let mut process =
-            service_with_input("systemd-run", description, &options, &line).start()?;
+        let mut process = task.start()?;
         let mut input = process.input.take().context("no pipe")?;
         let line = serde_json::to_string(self)? + "\n";
         // ignore a failed write: if the task has not started, its messages say why

@@ -110,7 +110,8 @@ impl Place {
                 let public = below.map_or(directory.clone(), |relative| {
                     Path::new(STATE_DIRECTORY).join(relative)
                 });
-                let is_allowed = public.to_str().and_then(VolumeName::path).is_some();
+                let is_allowed = public.to_str().and_then(VolumeName::path).is_some()
+                    && !is_among_shipped_files(&directory);
                 ensure!(
                     is_allowed,
                     "{path} leads to {}, which cannot be a volume",
@@ -204,6 +205,15 @@ impl Place {
             next.max(crate::unix_time().as_secs())
         )
     }
+}
+
+/// Whether a directory belongs to the `Files=` of units, which are deleted with their versions. Links or
+/// mounts may give them any path.
+fn is_among_shipped_files(directory: &Path) -> bool {
+    let trees = Path::new(model::files::DIRECTORY).join(".versions");
+    directory
+        .ancestors()
+        .any(|it| os::file::is_same(it, &trees))
 }
 
 /// Redirects a missing state directory to `/var/lib/private`, where it is or will be until systemd

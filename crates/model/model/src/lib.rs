@@ -45,6 +45,7 @@ mod claim_expiry;
 mod clock;
 pub mod cluster;
 pub mod condition;
+pub mod container;
 pub mod content;
 pub mod credentials;
 pub mod deployment;

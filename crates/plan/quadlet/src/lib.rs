@@ -19,6 +19,8 @@
 //! | `input` | the files that a machine gives podman's generator |
 //! | `invocation` | the options that podman gets, however they are written |
 //! | `moved_mounts` | where its relative mounts are on a machine |
+//! | `files_apart` | where its files are if they would share a path with its data |
+//! | `engine_commands` | the containers that an ordinary service runs with `docker` or `podman` |
 //! | `health` | the command with which a machine checks a container |
 //! | `exec` | the container for `fleetctl exec` while the unit has none |
 //! | `installed` | the unit file that the machine writes |
@@ -26,8 +28,10 @@
 //! The crate has no clock, no randomness and no I/O.
 
 mod context;
+mod engine_commands;
 mod environment;
 mod exec;
+mod files_apart;
 mod health;
 mod image;
 mod implied;
@@ -43,6 +47,8 @@ mod source;
 mod uses;
 
 pub use context::BuildContext;
+pub use engine_commands::{EngineCommand, containers_of, engine_commands, starts_with_names};
+pub use files_apart::{FILES_APART, with_files_apart};
 pub use health::check_command;
 pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
 pub use implied::{Implied, as_source, has_own_install};

@@ -50,6 +50,8 @@ pub enum Command {
         /// What becomes of queries for other names.
         role: Role,
     },
+    /// Carry out the task that fleetd offers at this socket. Only systemd runs this command.
+    RunTask(PathBuf),
     /// Work on a volume. Only fleetd runs this command, with these arguments.
     Volume(Vec<String>),
     /// Lead units to the relay of DNS queries, or past it. Only systemd runs this command.
@@ -147,6 +149,10 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                 },
                 "keep-lease" => Ok(Command::KeepLease),
                 "run-network" => Ok(Command::RunNetwork),
+                "run-task" => arguments
+                    .next()
+                    .map(|it| Command::RunTask(it.into()))
+                    .ok_or(UsageError::Argument(program)),
                 "guard-front" => arguments
                     .next()
                     .map(|it| Command::GuardFront(it.into()))

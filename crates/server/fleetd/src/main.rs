@@ -2,7 +2,7 @@
 
 use std::ffi::CStr;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use address::AddressFiles;
@@ -57,6 +57,13 @@ fn main() -> ExitCode {
         }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
+        }
+        Ok(args::Command::RunTask(socket)) => {
+            if let Err(error) = run_task(&socket) {
+                // the journal keeps only warnings and errors of a task
+                eprintln!("<3>{error}");
+                return ExitCode::FAILURE;
+            }
         }
         Ok(args::Command::Volume(arguments)) => return volumes::task::main(&arguments),
         Ok(args::Command::LinkRelay { directory, is_up }) => {
@@ -133,6 +140,11 @@ fn run_service(name: &CStr, service: impl Future<Output = std::io::Result<()>>) 
             ExitCode::FAILURE
         }
     }
+}
+
+fn run_task(socket: &Path) -> std::io::Result<()> {
+    nix::sys::prctl::set_name(c"fleet-task")?;
+    os::program::run_task(socket)
 }
 
 /// Logs an error, or prints it if it occurred before the log was started.

@@ -89,6 +89,7 @@ impl Paths {
                 credentials: runtime_dir.join("fleet/credentials"),
                 addresses: runtime_dir.join("fleet/addresses"),
                 files: state_home.join("fleet/files"),
+                data: state_home.join("fleet/data"),
                 podman: Podman::in_directory(&state_home.join("fleet")),
                 names: None,
                 network: None,

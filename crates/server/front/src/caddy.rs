@@ -10,10 +10,8 @@ use front_plan::caddy::{ADMIN, Edition};
 use front_plan::directives::own_handler;
 use os::command;
 use os::own_service::{OwnService, systemctl};
-use os::program::{Run, find, service, service_with_input};
+use os::program::{Run, Task, find};
 use serde_json::Value;
-use tokio::io::AsyncWriteExt;
-use tokio::time::timeout;
 
 use crate::guard;
 
@@ -33,14 +31,14 @@ const STARTED: &str = "/run/fleet/front-started.json";
 
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Runs the Caddy `$0` on the directives in its input. It has a `/dev/shm` of its own, which a full disk
-/// does not affect.
-const ADAPT: &str = "cd /dev/shm; cat >directives; echo ':80 {\n\timport directives\n}' >Caddyfile
-    HOME=/dev/shm $0 adapt --validate --config Caddyfile || exit 65";
-
-/// Runs the Caddy `$0` on the configuration in its input, to validate it.
-const VALIDATE: &str =
-    "cd /dev/shm; cat >front.json; HOME=/dev/shm $0 validate --config front.json || exit 65";
+/// The settings of a check. It has the front's rights, or it would accept files that the front cannot
+/// read. It has a `/dev/shm` of its own, which a full disk does not affect.
+const CHECK_PROPERTIES: [&str; 4] = [
+    "DynamicUser=yes",
+    "TemporaryFileSystem=/dev/shm:mode=1777",
+    "WorkingDirectory=/dev/shm",
+    "Environment=HOME=/dev/shm",
+];
 
 /// Returns the handler for the directives of one site, or why Caddy refuses them.
 ///
@@ -48,7 +46,10 @@ const VALIDATE: &str =
 /// Caddy cannot be run.
 #[boxed::future]
 pub async fn adapt(directives: &str) -> io::Result<Result<Value, String>> {
-    Ok(match check(ADAPT, format!("{directives}\n")).await? {
+    let task = check_with(&["adapt", "--validate", "--config", "Caddyfile"])?
+        .with_file("Caddyfile", ":80 {\n\timport directives\n}\n".to_owned())
+        .with_file("directives", format!("{directives}\n"));
+    Ok(match verdict(task).await? {
         Ok(adapted) => own_handler(&serde_json::from_str(&adapted)?),
         Err(refusal) => Err(refusal.replace("/dev/shm/directives", "directives")),
     })
@@ -56,30 +57,22 @@ pub async fn adapt(directives: &str) -> io::Result<Result<Value, String>> {
 
 /// Returns why Caddy refuses a configuration.
 pub(crate) async fn validate(configuration: &Value) -> io::Result<Result<(), String>> {
-    Ok(check(VALIDATE, configuration.to_string()).await?.map(drop))
+    let task = check_with(&["validate", "--config", "front.json"])?
+        .with_file("front.json", configuration.to_string());
+    Ok(verdict(task).await?.map(drop))
 }
 
-/// Returns the output of a script, or Caddy's complaint.
-async fn check(script: &str, text: String) -> io::Result<Result<String, String>> {
+/// Describes a run of Caddy that checks something.
+fn check_with(arguments: &[&str]) -> io::Result<Task> {
     let caddy = Program::find()?.path;
-    // run the check with the front's rights, or it would accept files that the front cannot read
-    let options = [
-        "--property=DynamicUser=yes",
-        "--property=TemporaryFileSystem=/dev/shm:mode=1777",
-    ]
-    .map(str::to_owned);
-    let mut process = service_with_input(
-        "systemd-run",
-        "Check sites of the front",
-        &options,
-        &["/bin/sh", "-ec", script, &caddy],
-    )
-    .start()?;
-    if let Some(mut input) = process.input.take() {
-        timeout(TIMEOUT, input.write_all(text.as_bytes())).await??;
-    }
-    let ended = process.wait(TIMEOUT).await?;
-    if ended.status.code() == Some(65) {
+    let line = [&[caddy.as_str()], arguments].concat();
+    Ok(Task::new("Check sites of the front", &line).properties(CHECK_PROPERTIES))
+}
+
+/// Returns the output of a check, or Caddy's complaint.
+async fn verdict(check: Task) -> io::Result<Result<String, String>> {
+    let ended = check.start()?.wait(TIMEOUT).await?;
+    if ended.status.code().is_some_and(|code| code != 0) {
         return Ok(Err(complaint(&ended.errors)));
     }
     ended.checked().map(Ok)
@@ -123,7 +116,7 @@ impl Program {
     pub(crate) async fn edition(&self) -> io::Result<Edition> {
         // run it as a service, because fleetd's sandbox cannot run a program that has file
         // capabilities
-        let version = check("HOME=/dev/shm $0 version", String::new()).await?;
+        let version = verdict(check_with(&["version"])?).await?;
         Ok(Edition::of(&version.unwrap_or_default()))
     }
 
@@ -158,7 +151,7 @@ impl Program {
     async fn reload(&self) -> io::Result<()> {
         // reload from a service, because fleetd may not write to the socket of another user
         let line = [&self.path, "reload", "--config", NEXT_CONFIGURATION];
-        let ended = service("systemd-run", "Reload the front", &[], &line)
+        let ended = Task::new("Reload the front", &line)
             .start()?
             .wait(TIMEOUT)
             .await?;

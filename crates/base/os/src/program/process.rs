@@ -1,6 +1,8 @@
 //! A program that runs, and the guard that ends it with this process.
 
+use std::future::ready;
 use std::io;
+use std::os::unix::process::ExitStatusExt as _;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
@@ -25,6 +27,8 @@ pub struct Process {
     // boxed, because many futures contain a process
     child: Box<Child>,
     errors: watch::Receiver<ErrorOutput>,
+    /// The status that the runner of a task reports. That of the child says nothing then.
+    reported: Option<AbortOnDropHandle<io::Result<ExitStatus>>>,
     _reader: AbortOnDropHandle<()>,
     _guard: Guard,
 }
@@ -48,7 +52,17 @@ impl Process {
             name,
             child: Box::new(child),
             errors,
+            reported: None,
         })
+    }
+
+    #[cfg(target_os = "linux")]
+    pub(super) fn with_status_from(
+        mut self,
+        report: impl Future<Output = io::Result<ExitStatus>> + Send + 'static,
+    ) -> Process {
+        self.reported = Some(AbortOnDropHandle::new(tokio::spawn(report)));
+        self
     }
 
     /// Returns the output as a stream.
@@ -77,7 +91,15 @@ impl Process {
             stream.take(self.max_output).read_to_end(output).await?;
         }
         while self.errors.changed().await.is_ok() {}
-        self.child.wait().await
+        let status = self.child.wait().await?;
+        let Some(report) = &mut self.reported else {
+            return Ok(status);
+        };
+        let status = report.await?;
+        let status = status.unwrap_or(ExitStatus::from_raw(Signal::SIGTERM as i32));
+        // a later call returns the same
+        self.reported = Some(AbortOnDropHandle::new(tokio::spawn(ready(Ok(status)))));
+        Ok(status)
     }
 }
 

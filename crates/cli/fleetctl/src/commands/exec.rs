@@ -9,7 +9,9 @@ use anyhow::{Context as _, anyhow};
 use api_types::v2::exec::{Frame, MAX_FRAME_BYTES, Start};
 use clap::Args;
 use client::{Client, CommandInput, RunningCommand};
+use terminal::output;
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use unitfile::UnitName;
 
 use crate::machines;
 use crate::similar_units::unit_not_found;
@@ -29,6 +31,9 @@ pub(crate) struct Options {
     /// Give the command pipes, even on a terminal
     #[arg(short = 'T', long)]
     no_terminal: bool,
+    /// Enter the container that the service runs with "docker run" or "podman run"
+    #[arg(long)]
+    container: bool,
     /// Service or container
     unit: String,
     /// Program and arguments; by default a shell
@@ -38,8 +43,9 @@ pub(crate) struct Options {
 
 const HELP: &str = "\
 The command has the user, environment, credentials, files and sandbox of the unit; for a Quadlet, it
-runs in the container. The unit may be stopped or a job. The exit code is that of the command. A
-lost connection ends the command.
+runs in the container. For a service that calls \"docker run\", it runs on the machine, unless you add
+--container. The unit may be stopped or a job. The exit code is that of the command. A lost
+connection ends the command.
 
 Examples:
   fleetctl exec web@1                        open a shell
@@ -55,11 +61,16 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let terminal = tty::describe().filter(|_| !options.no_terminal);
     let has_terminal = terminal.is_some();
-    let command = options.command.clone();
+    if !options.container {
+        mention_container(client, &unit).await;
+    }
+    let start = Start {
+        command: options.command.clone(),
+        terminal,
+        container: options.container,
+    };
     let context = || format!("Error running a command in {unit}");
-    let started = client
-        .exec(&unit, &machine, Start { command, terminal })
-        .await;
+    let started = client.exec(&unit, &machine, start).await;
     if started.as_ref().is_err_and(|it| it.code() == Some(404))
         && client.unit(&unit).await?.is_none()
     {
@@ -79,6 +90,26 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         status = tty::interruption(), if has_terminal => Ok(status?),
     };
     Ok(status.with_context(context)?.into())
+}
+
+/// Says where the command runs, if the user may expect the container of an ordinary service.
+async fn mention_container(client: &Client, unit: &str) {
+    // a failure is reported with the command itself
+    let stored = client.unit(unit).await.ok().flatten();
+    let file = stored.and_then(|stored| client::unit_file(&stored).ok());
+    let (Ok(name), Some(file)) = (UnitName::parse(unit), file) else {
+        return;
+    };
+    if let Some(command) = quadlet::engine_commands(&name, &file).first() {
+        let remedy = command
+            .container
+            .as_ref()
+            .map(|_| "; --container enters that");
+        output::eprint(&format!(
+            "Running on the machine, not in the container of {unit}{}",
+            remedy.unwrap_or_default()
+        ));
+    }
 }
 
 /// After an error the input stays open: the command must not take a part for the whole.

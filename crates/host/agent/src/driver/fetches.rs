@@ -37,7 +37,9 @@ impl Driver {
             let progress = |line| report(UnitEvent::Fetching(hash, line));
             let fetch = async {
                 if let Some((manifest, reservation)) = files {
-                    agent.fetch_tree(&name, manifest, reservation).await?;
+                    agent
+                        .fetch_tree(&version.spec, manifest, reservation)
+                        .await?;
                 }
                 agent
                     .containers

@@ -3,7 +3,6 @@
 use std::fmt::Write as _;
 
 use api_types::v2::exec::Start;
-use quadlet::Quadlet;
 use systemd::Execution;
 use unitfile::{UnitFile, UnitName, quote_argument, quote_word};
 
@@ -41,20 +40,19 @@ impl Service<'_> {
         self.text(files, execution, &commands)
     }
 
-    /// Runs the command in the unit's running container.
+    /// Runs the command in the unit's running container. `engine` is a program with its global options.
     pub(super) fn in_container(
         &self,
-        quadlet: &Quadlet,
+        engine: &str,
+        container: &str,
         files: &[&UnitFile],
         execution: &Execution,
     ) -> String {
-        let podman = format!("podman {}", quadlet.values("GlobalArgs").join(" "));
-        let mark = format!("FLEET_EXEC={}", self.id);
-        let (arguments, container) = (self.stream_arguments(), quadlet.podman_name());
-        let podman = format!("{podman} exec {arguments} --env={mark} {container}");
+        let (arguments, mark) = (self.stream_arguments(), format!("FLEET_EXEC={}", self.id));
+        let exec = format!("{engine} exec {arguments} --env={mark} {container}");
         let commands = format!(
-            "ExecStart=-{} {}\nExecStopPost=-{}\n",
-            with_names_of(self.unit, &podman, true),
+            "ExecStart=-{} {}\nExecStopPost=-+{}\n",
+            with_names_of(self.unit, &exec, true),
             self.command(),
             command_line(["/bin/sh", "-c", KILL_MARKED, &mark])
         );

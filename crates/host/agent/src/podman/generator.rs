@@ -9,7 +9,7 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::time::Duration;
 
 use os::command;
-use os::program::{Run, service};
+use os::program::{END_OF_STEP, Run, Step, Task};
 use quadlet::GeneratorInput;
 
 use super::{Podman, transient};
@@ -24,9 +24,6 @@ const PROPERTIES: [&str; 8] = [
     "RuntimeMaxSec=60",
     "LogLevelMax=warning",
 ];
-
-/// Runs the program `$0` on each directory.
-const SCRIPT: &str = r#"for d; do QUADLET_UNIT_DIRS=$d "$0" -dryrun -no-kmsg-log 2>&1; echo; echo "end of $d"; done"#;
 
 const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 
@@ -74,19 +71,20 @@ impl Podman {
             directories.push(directory.display().to_string());
         }
         let generator = self.generator.display().to_string();
-        let mut line = vec!["/bin/sh", "-c", SCRIPT, &generator];
-        line.extend(directories.iter().map(String::as_str));
-        let properties = PROPERTIES.map(|property| format!("--property={property}"));
-        let description = "Generate services from Quadlets";
-        let mut process = service("systemd-run", description, &properties, &line).start()?;
-        let ended = process.wait(GENERATOR_TIMEOUT).await?;
-        let mut rest = ended.output.as_str();
-        let services = inputs.iter().zip(&directories).map(|(input, directory)| {
-            let parts = rest.split_once(&format!("\nend of {directory}\n"));
-            let (own, others) = parts.ok_or_else(|| transient::error_in(&ended.errors))?;
-            rest = others;
-            Ok(input.service(own, directory))
-        });
-        services.collect()
+        let step = |directory: &String| Step {
+            line: Vec::from([&generator, "-dryrun", "-no-kmsg-log"].map(str::to_owned)),
+            variables: vec![("QUADLET_UNIT_DIRS".to_owned(), directory.clone())],
+        };
+        let steps = Vec::from_iter(directories.iter().map(step));
+        let task = Task::each("Generate services from Quadlets", steps).properties(PROPERTIES);
+        let ended = task.start()?.wait(GENERATOR_TIMEOUT).await?;
+        if !ended.status.success() {
+            return Err(transient::error_in(&ended.errors));
+        }
+        let outputs = ended.output.split(END_OF_STEP).zip(&directories);
+        let services = inputs.iter().zip(outputs);
+        Ok(Vec::from_iter(services.map(
+            |(input, (output, directory))| input.service(output, directory),
+        )))
     }
 }

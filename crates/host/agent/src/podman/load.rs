@@ -50,13 +50,9 @@ impl Podman {
         self.remember(&reference)?;
         let options = ["--working-directory", "--setenv=TMPDIR"]
             .map(|option| format!("{option}={}", directory.path().display()));
-        let loaded = transient::run(
-            "Load an image",
-            &options,
-            &["pull", "--quiet", &format!("dir:{DIRECTORY}")],
-            NO_LIMIT,
-        )
-        .await?;
+        let pull = ["pull", "--quiet", &format!("dir:{DIRECTORY}")];
+        let task = transient::task("Load an image", &options, &pull)?;
+        let loaded = transient::run(task, NO_LIMIT).await?;
         podman(&["tag", loaded.output.trim(), &reference])
             .await
             .map(drop)

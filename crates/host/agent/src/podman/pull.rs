@@ -188,20 +188,14 @@ impl Pull<'_> {
         }
         fs::create_dir_all(self.podman.downloads())?;
         let layers = tempfile::tempdir_in(self.podman.downloads())?;
-        let suffix = layers
-            .path()
-            .file_name()
-            .unwrap_or_default()
-            .to_string_lossy();
         let mut properties = self.environment();
         properties.push(format!("--setenv=TMPDIR={}", layers.path().display()));
-        properties.push(format!("--unit=fleet-pull{suffix}.service"));
         let options = self.options();
         let mut line = vec!["pull"];
         line.extend(options.iter().map(String::as_str).chain([reference]));
-        let description = format!("Pull {reference}");
+        let task = transient::task(&format!("Pull {reference}"), &properties, &line)?;
         let ended = tokio::select! {
-            ended = transient::run(&description, &properties, &line, NO_LIMIT) => ended?,
+            ended = transient::run(task.named("fleet-pull"), NO_LIMIT) => ended?,
             error = self.watch(layers.path()) => return Err(error),
         };
         let mut names = ended

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use os::program::{Ended, Run, find, service};
+use os::program::{Ended, Task, find};
 
 /// Maximum time of a short command.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -18,28 +18,26 @@ pub(super) async fn podman(arguments: &[&str]) -> io::Result<String> {
 
 /// Like [`podman`], with options of its service.
 pub(super) async fn podman_with(properties: &[String], arguments: &[&str]) -> io::Result<String> {
-    Ok(run("podman for fleetd", properties, arguments, TIMEOUT)
-        .await?
-        .output)
+    let task = task("podman for fleetd", properties, arguments)?;
+    Ok(run(task, TIMEOUT).await?.output)
 }
 
-/// Runs podman, and returns what it has printed if it succeeds.
-pub(super) async fn run(
-    description: &str,
-    properties: &[String],
-    arguments: &[&str],
-    limit: Duration,
-) -> io::Result<Ended> {
+/// Describes podman with these arguments. `options` are those of systemd-run.
+pub(super) fn task(description: &str, options: &[String], arguments: &[&str]) -> io::Result<Task> {
     // use the full path, because the service may have the search path of a unit
     let podman = find("podman")?.display().to_string();
     let line = [&[podman.as_str()], arguments].concat();
-    let mut process = service("systemd-run", description, properties, &line).start()?;
-    let ended = process.wait(limit).await?;
+    Ok(Task::new(description, &line).options(options.iter().cloned()))
+}
+
+/// Runs podman, and returns what it has printed if it succeeds.
+pub(super) async fn run(task: Task, limit: Duration) -> io::Result<Ended> {
+    let ended = task.start()?.wait(limit).await?;
     if ended.status.success() {
         return Ok(ended);
     }
     if !ended.errors.is_empty() {
-        tracing::info!(description, errors = ended.message(), "podman has failed");
+        tracing::info!(errors = ended.message(), "podman has failed");
     }
     Err(error_in(&ended.errors))
 }

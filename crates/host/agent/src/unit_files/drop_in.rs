@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 use std::{fs, io};
 
-use unitfile::UnitName;
+use unitfile::{UnitName, drop_in_targets};
 
 use super::{FileError, OrFileError, UnitFiles, create_directory, remove_file, write_if_changed};
 
@@ -36,6 +36,22 @@ impl UnitFiles {
         let path = self.drop_in_path(unit, drop_in);
         create_directory(path.parent().unwrap_or(&path), 0o755)?;
         write_if_changed(&path, text)
+    }
+
+    /// Whether a drop-in of a unit has `After=` or `Before=`, whoever has written it.
+    pub(crate) fn has_order_in_drop_in(&self, unit: &UnitName) -> bool {
+        self.drop_in_texts(unit)
+            .any(|text| text.contains("After") || text.contains("Before"))
+    }
+
+    /// The drop-ins of a unit in the directories that fleetd and `systemctl edit` write to.
+    pub(super) fn drop_in_texts(&self, unit: &UnitName) -> impl Iterator<Item = String> {
+        let roots = [&self.lasting_drop_ins, &self.directories.runtime_units];
+        let targets = drop_in_targets(unit).into_iter();
+        let directories =
+            targets.flat_map(move |it| roots.map(|root| root.join(format!("{it}.d"))));
+        let files = directories.flat_map(os::file::entries);
+        files.filter_map(|file| fs::read_to_string(file.path()).ok())
     }
 
     /// Makes systemd look for new drop-in directories when it next loads a unit. It does so if the time of

@@ -12,6 +12,9 @@ pub enum FileError {
     /// The files of a unit were deleted after they had been fetched.
     #[error("{} is missing; fleetd fetches it again", .0.display())]
     NotFetched(PathBuf),
+    /// A container has written its data among the files of its unit.
+    #[error("{} has the unit's data; restart fleetd, which moves it out, and see its log", .0.display())]
+    HasData(PathBuf),
     /// The file system reported an error.
     #[error("cannot {operation} {}", path.display())]
     Io {

@@ -9,7 +9,7 @@ use std::fs;
 use guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME, UNIT_FILE};
 use model::UnitSpec;
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
-use quadlet::Quadlet;
+use quadlet::{EngineCommand, Quadlet, engine_commands};
 use unitfile::{UnitFile, UnitName};
 
 use super::drop_in::{DropIn, remove_empty_directory};
@@ -29,15 +29,19 @@ impl UnitFiles {
     /// its files.
     ///
     /// 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases.
-    /// The files about addresses are gone after a reboot.
+    /// The files about addresses and containers are gone after a reboot.
     pub(crate) fn write_drop_ins(&self) -> Result<bool, FileError> {
         let mut must_reload = false;
         let mut fenced = Vec::new();
-        for (name, found) in self.scan()? {
+        let mut units = Vec::from_iter(self.scan()?);
+        // of two units with one name for their containers, the one that was started gets it
+        units.sort_by_key(|(_, found)| !found.phase.is_launched());
+        for (name, found) in units {
             if let Some(version) = found.file.version() {
                 let requirements = &version.spec.requirements;
                 must_reload |= requirements.fence && self.write_fence(&name, &version.file)?;
                 self.write_addresses(&name, requirements)?;
+                self.note_containers(version, false)?;
                 fenced.extend(requirements.fence.then_some(name));
             }
         }
@@ -148,7 +152,7 @@ impl UnitFiles {
         let volumes = requirements
             .replicated_volumes()
             .iter()
-            .filter(|_| !uses_container_engine(file));
+            .filter(|_| can_be_paused(name, file));
         let volumes =
             String::from_iter(volumes.map(|name| format!("Volume={}\n", name.file_name())));
         format!(
@@ -161,8 +165,15 @@ impl UnitFiles {
     }
 }
 
-/// Whether a unit starts or stops a container that is outside of its control group, where the freezer
-/// cannot hold it. The container of a Quadlet is inside.
+/// Whether the freezer finds all processes of a unit.
+fn can_be_paused(name: &UnitName, file: &UnitFile) -> bool {
+    let commands = engine_commands(name, file);
+    !uses_container_engine(file)
+        || (!commands.is_empty() && commands.iter().all(EngineCommand::can_be_fenced))
+}
+
+/// Whether a unit starts or stops a container that is outside of its control group. The container of a
+/// Quadlet is inside.
 fn uses_container_engine(file: &UnitFile) -> bool {
     let commands = ["ExecStart", "ExecStop"]
         .into_iter()

@@ -16,7 +16,7 @@ use model::names::{
     are_mentioned_in, are_requested, resolver_is_mentioned_in,
 };
 use model::requirements::{RESOLVE_NAMES, SECTION};
-use quadlet::Quadlet;
+use quadlet::{Quadlet, starts_with_names};
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use super::drop_in::DropIn;
@@ -97,12 +97,34 @@ impl UnitFiles {
         if lists_interfaces(&version.file) {
             drop_in += &format!("RestrictNetworkInterfaces={RELAY_INTERFACE}\n");
         }
+        // `Files=` alone is no reason to replace the name servers that Docker is configured with
+        if let Some(commands) = starts_with_names(&version.file)
+            && (are_requested(&version.file)
+                || mentions::in_unit(version, credentials, are_mentioned_in))
+            && !self.has_other_command(name)
+        {
+            drop_in += &format!("{}ExecStart=\n", container_options(&own));
+            drop_in.extend(commands.iter().map(|it| format!("ExecStart={it}\n")));
+        }
         drop_in += &match quadlet {
             Some(_) => container_options(&own),
             None if namespace.is_some() => format!("{WITHOUT_RESOLVED}{}", service_options(&own)),
             None => service_options(&own),
         };
         self.write_drop_in(name, DROP_IN, &drop_in)
+    }
+
+    /// Whether the machine's administrator has replaced the command of a unit.
+    fn has_other_command(&self, name: &UnitName) -> bool {
+        let mut texts = self.drop_in_texts(name);
+        texts.any(|text| text.contains("ExecStart=") && !text.starts_with("# written by fleetd"))
+    }
+
+    /// Removes the drop-in if it repeats the command of the present version, which the next must not run.
+    /// Returns whether it has.
+    pub(super) fn remove_repeated_command(&self, name: &UnitName) -> Result<bool, FileError> {
+        let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
+        Ok(text.contains("\nExecStart=") && self.remove_drop_in(name, DROP_IN)?)
     }
 
     /// Whether a configuration file of the machine names the resolver.
@@ -144,7 +166,7 @@ fn service_options(view: &UnitView) -> String {
     )
 }
 
-/// The options that pass the DNS settings to podman, which writes the resolv.conf of a container.
+/// The options that pass the DNS settings to the engine, which writes the resolv.conf of a container.
 fn container_options(view: &UnitView) -> String {
     let file = escape_specifiers(&view.podman_environment);
     format!("EnvironmentFile=-{file}\n")

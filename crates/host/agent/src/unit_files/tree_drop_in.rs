@@ -17,7 +17,7 @@ impl UnitFiles {
             return self.remove_tree(name);
         };
         let keeps_running = self.marked_phase(name).is_launched();
-        self.trees.link(name, manifest, keeps_running)?;
+        self.trees.link(version, manifest, keeps_running)?;
         let root = escape_specifiers(&self.directories.files);
         let options = if name.is_template() && !version.spec.requirements.is_quadlet {
             // The instances that systemd creates have no link. One that the cluster has replaces this

@@ -2,6 +2,7 @@
 //!
 //! ```text
 //! /opt/fleet/web@1                       link to the tree of the unit's version
+//! /opt/fleet/.files/web@1                the same link, if the unit's data needs that path: see `places`
 //! /opt/fleet/.previous/web@1             link to its previous tree, for the way back
 //! /opt/fleet/.started/web@1              link to the tree that it was started with, after a reload
 //! /opt/fleet/.versions/DIGEST/           a tree: the files of one manifest, shared by all units
@@ -9,8 +10,10 @@
 //! ```
 //!
 //! A tree is complete before a link leads to it, and one rename switches the link. A tree is deleted
-//! when it has no link and no [`Reservation`].
+//! when it has no link and no [`Reservation`], unless it may have data.
 
+mod places;
+mod recovery;
 mod tree;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,20 +23,25 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
+use agent_plan::Version;
 use model::UnitSpec;
 use model::content::Digest;
 use parking_lot::Mutex;
+use quadlet::FILES_APART;
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
 use super::error::OrFileError as _;
 use super::{Directories, FileError, create_directory, remove_file};
+pub(crate) use places::Places;
 pub(crate) use tree::Tree;
 
 const VERSIONS: &str = ".versions";
 const PREVIOUS: &str = ".previous";
 /// A process may have resolved the link at its start, and read that tree for as long as it runs.
 const STARTED: &str = ".started";
+/// The directories in the root that have links, and the root itself.
+const LINK_DIRECTORIES: [&str; 4] = [PREVIOUS, STARTED, FILES_APART, ""];
 /// The extension of a tree that is being deleted.
 const DELETED: &str = "deleted";
 /// Among the marks of this boot: one for each tree whose files were verified.
@@ -49,6 +57,7 @@ type Reservations = BTreeMap<Digest, Weak<tokio::sync::Mutex<Option<Instant>>>>;
 #[derive(Debug)]
 pub(crate) struct Trees {
     root: PathBuf,
+    places: Places,
     marks: PathBuf,
     /// Locked while links are changed or trees are chosen for deletion.
     reservations: Mutex<Reservations>,
@@ -59,6 +68,7 @@ impl Trees {
     pub(super) fn new(directories: &Directories) -> Trees {
         Trees {
             root: directories.files.clone(),
+            places: Places::new(directories),
             marks: directories.marks.join(VERIFIED),
             reservations: Mutex::default(),
             may_have_unused: directories.files.join(VERSIONS).exists().into(),
@@ -71,7 +81,8 @@ impl Trees {
 
     /// Returns the tree that a unit has at present.
     pub(crate) fn tree_of(&self, unit: &UnitName) -> Option<Tree> {
-        Some(self.tree(linked_manifest(&self.link_path(unit))?))
+        let links = [self.places.link_apart(unit), self.places.usual_link(unit)];
+        Some(self.tree(links.iter().find_map(|link| linked_manifest(link))?))
     }
 
     pub(crate) fn reserve(&self, manifest: Digest) -> Reservation {
@@ -83,8 +94,8 @@ impl Trees {
     }
 
     /// Fails if the machine has something of its own where a unit expects its files.
-    pub(crate) fn check_place(&self, unit: &UnitName) -> Result<(), FileError> {
-        let path = self.link_path(unit);
+    pub(crate) fn check_place(&self, spec: &UnitSpec) -> Result<(), FileError> {
+        let path = self.link_path(spec);
         if path.symlink_metadata().is_ok() && linked_manifest(&path).is_none() {
             return Err(FileError::NotManaged(path));
         }
@@ -94,7 +105,7 @@ impl Trees {
     /// Whether a unit has files, and they are not in place or were not verified since the machine booted.
     pub(crate) fn is_lacking(&self, spec: &UnitSpec) -> bool {
         spec.requirements.files.is_some_and(|manifest| {
-            linked_manifest(&self.link_path(&spec.names.record)) != Some(manifest)
+            linked_manifest(&self.link_path(spec)) != Some(manifest)
                 || !self.tree(manifest).is_verified()
         })
     }
@@ -102,37 +113,50 @@ impl Trees {
     /// Gives a unit the tree of a manifest, in one step.
     pub(super) fn link(
         &self,
-        unit: &UnitName,
+        version: &Version,
         manifest: Digest,
         keeps_running: bool,
     ) -> Result<(), FileError> {
         let _lock = self.reservations.lock();
-        let (path, tree) = (self.link_path(unit), self.tree(manifest));
+        let (spec, tree) = (&version.spec, self.tree(manifest));
+        let unit = &spec.names.record;
         if !tree.is_verified() {
             return Err(FileError::NotFetched(tree.path));
         }
-        self.check_place(unit)?;
-        let started = self.earlier_link_path(STARTED, unit);
+        self.check_place(spec)?;
+        let (is_apart, present) = (self.has_link_apart(spec), self.tree_of(unit));
+        if let Some(present) = present
+            .as_ref()
+            .filter(|it| is_apart && it.has_data_of(version))
+        {
+            return Err(FileError::HasData(present.path.clone()));
+        }
+        let started = self.link_path_in(STARTED, unit);
         if !keeps_running {
             remove_file(&started)?;
         }
-        match linked_manifest(&path) {
-            Some(present) if present == manifest => return Ok(()),
-            Some(present) => {
-                self.keep_earlier(PREVIOUS, unit, present)?;
-                if keeps_running && linked_manifest(&started).is_none() {
-                    self.keep_earlier(STARTED, unit, present)?;
-                }
+        if let Some(present) = present.filter(|present| *present != tree) {
+            self.link_in(PREVIOUS, unit, present.manifest())?;
+            if keeps_running && linked_manifest(&started).is_none() {
+                self.link_in(STARTED, unit, present.manifest())?;
             }
-            None => {}
         }
-        replace_link(&path, &format!("{VERSIONS}/{manifest}"))
+        let (usual, apart) = (self.places.usual_link(unit), self.places.link_apart(unit));
+        if is_apart {
+            self.link_in(FILES_APART, unit, manifest)?;
+            return self.remove_link(&usual);
+        }
+        if linked_manifest(&usual) != Some(manifest) {
+            replace_link(&usual, &format!("{VERSIONS}/{manifest}"))?;
+        }
+        self.remove_link(&apart)
     }
 
-    fn keep_earlier(&self, kind: &str, unit: &UnitName, manifest: Digest) -> Result<(), FileError> {
-        create_directory(&self.root.join(kind), 0o755)?;
+    /// Writes a link into one of the directories beside the trees.
+    fn link_in(&self, directory: &str, unit: &UnitName, manifest: Digest) -> Result<(), FileError> {
+        create_directory(&self.root.join(directory), 0o755)?;
         let target = format!("../{VERSIONS}/{manifest}");
-        replace_link(&self.earlier_link_path(kind, unit), &target)
+        replace_link(&self.link_path_in(directory, unit), &target)
     }
 
     /// Removes the links of a unit, if it has any.
@@ -141,12 +165,17 @@ impl Trees {
         if unit.unit_type() != UnitType::Service {
             return Ok(());
         }
-        let earlier = [PREVIOUS, STARTED].map(|kind| self.earlier_link_path(kind, unit));
-        for path in earlier.into_iter().chain([self.link_path(unit)]) {
-            if linked_manifest(&path).is_some() {
-                remove_file(&path)?;
-                self.note_unused();
-            }
+        for directory in LINK_DIRECTORIES {
+            self.remove_link(&self.link_path_in(directory, unit))?;
+        }
+        Ok(())
+    }
+
+    /// Removes a link if it leads to a tree.
+    fn remove_link(&self, path: &Path) -> Result<(), FileError> {
+        if linked_manifest(path).is_some() {
+            remove_file(path)?;
+            self.note_unused();
         }
         Ok(())
     }
@@ -179,13 +208,9 @@ impl Trees {
         let mut reservations = self.reservations.lock();
         reservations.retain(|_, reservation| reservation.strong_count() > 0);
         let mut used: BTreeSet<Digest> = reservations.keys().copied().collect();
-        for directory in [
-            &self.root,
-            &self.root.join(PREVIOUS),
-            &self.root.join(STARTED),
-        ] {
+        for directory in LINK_DIRECTORIES {
             used.extend(
-                list(directory)?
+                list(&self.root.join(directory))?
                     .iter()
                     .filter_map(|link| linked_manifest(link)),
             );
@@ -194,17 +219,32 @@ impl Trees {
         let present = present.iter().filter_map(|path| manifest_named(path));
         for manifest in present.filter(|manifest| !used.contains(manifest)) {
             let tree = self.tree(manifest);
+            if self.places.are_joined() && tree.has_data() {
+                tracing::warn!(path = %tree.path.display(), "keeping unused files, because a unit has written among them");
+                continue;
+            }
             tree.retire(&tree.path.with_extension(DELETED))?;
         }
         Ok(())
     }
 
-    fn link_path(&self, unit: &UnitName) -> PathBuf {
-        self.root.join(unit.stem())
+    fn has_link_apart(&self, spec: &UnitSpec) -> bool {
+        self.places
+            .has_link_apart(&spec.names.record, &spec.requirements)
     }
 
-    fn earlier_link_path(&self, kind: &str, unit: &UnitName) -> PathBuf {
-        self.root.join(kind).join(unit.stem())
+    /// Where a version needs its link.
+    fn link_path(&self, spec: &UnitSpec) -> PathBuf {
+        let directory = if self.has_link_apart(spec) {
+            FILES_APART
+        } else {
+            ""
+        };
+        self.link_path_in(directory, &spec.names.record)
+    }
+
+    fn link_path_in(&self, directory: &str, unit: &UnitName) -> PathBuf {
+        self.root.join(directory).join(unit.stem())
     }
 }
 

@@ -62,7 +62,7 @@ impl UnitFiles {
         age.is_some_and(|age| age < THAW_TIME)
     }
 
-    fn runtime_directory(&self) -> &Path {
+    pub(super) fn runtime_directory(&self) -> &Path {
         let marks = &self.directories.marks;
         marks.parent().unwrap_or(marks)
     }

@@ -77,16 +77,16 @@ impl Linux {
     /// Returns whether the unit's own processes stand still. Freezes the commands that have begun in its
     /// context since the pause.
     pub(super) fn keep_unit_paused(&self, unit: &UnitName) -> bool {
-        let mut is_still = false;
+        let mut are_still = Vec::new();
         for (service, group) in self.groups(unit) {
             if service == unit.as_str() {
-                is_still = freezer::holds_processes(&group);
+                are_still.push(freezer::holds_processes(&group));
             } else {
                 // ignore a failure: the command may have ended
                 let _ = freezer::hold(&group);
             }
         }
-        is_still
+        !are_still.is_empty() && !are_still.contains(&false)
     }
 
     pub(super) fn resume_unit(&self, unit: &UnitName) -> io::Result<()> {

@@ -11,7 +11,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::try_join_all;
-use os::program::{Run, service};
+use os::command;
+use os::program::{END_OF_STEP, Run, Step, Task};
 use tempfile::TempDir;
 use unitfile::UnitName;
 
@@ -55,11 +56,7 @@ const TIMEOUT: Duration = Duration::from_secs(100);
 /// The time of one run grows with the square of its units: 7 s for 2,000, and 0.2 s for 200.
 const UNITS_PER_RUN: usize = 150;
 
-/// Runs the program for the paths in each argument, and then prints [`END`]: without this line, the
-/// output is not complete.
-const SCRIPT: &str =
-    r#"set -f; for paths; do systemd-analyze verify --man=no $paths 2>&1; done; echo "$END""#;
-const END: &str = "fleet-check-end";
+const VERIFY: [&str; 3] = ["systemd-analyze", "verify", "--man=no"];
 
 /// The maximum size of the output.
 const MAX_BYTES: u64 = 1024 * 1024;
@@ -82,7 +79,7 @@ impl Tools {
         let directory = write_files(&self.runtime_directory, files)?;
         let prefix = format!("{}/", directory.path().display());
         let paths = Vec::from_iter(units.iter().map(|unit| format!("{prefix}{unit}")));
-        let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN).map(|paths| paths.join(" ")));
+        let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN));
         // the command waits for this, and the program uses one processor
         let halves = runs.chunks(runs.len().div_ceil(2).max(1));
         let outputs = try_join_all(halves.map(|half| self.verify_in_service(half))).await?;
@@ -90,22 +87,27 @@ impl Tools {
     }
 
     /// Runs the program once for each list of paths.
-    async fn verify_in_service(&self, runs: &[String]) -> io::Result<String> {
-        let mut options = Vec::from(PROPERTIES.map(|it| format!("--property={it}")));
-        options.extend(ENVIRONMENT.map(|it| format!("--setenv={it}")));
-        options.push(format!("--setenv=END={END}"));
-        let mut line = vec!["/bin/sh", "-c", SCRIPT, "sh"];
-        line.extend(runs.iter().map(String::as_str));
-        let description = "Check unit files for fleetctl";
-        let mut process = service(&self.systemd_run, description, &options, &line).start()?;
+    async fn verify_in_service(&self, runs: &[&[String]]) -> io::Result<String> {
+        if let Some(program) = &self.analyze_stand_in {
+            return command!(program).args(runs.concat()).run(TIMEOUT).await;
+        }
+        let step = |paths: &&[String]| Step {
+            line: [&VERIFY.map(str::to_owned), *paths].concat(),
+            ..Step::default()
+        };
+        let steps = Vec::from_iter(runs.iter().map(step));
+        let mut process = Task::each("Check unit files for fleetctl", steps)
+            .properties(PROPERTIES)
+            .options(ENVIRONMENT.map(|it| format!("--setenv={it}")))
+            .start()?;
         process.max_output = MAX_BYTES;
         let ended = process.wait(TIMEOUT).await?;
-        match ended.output.trim_end().strip_suffix(END) {
-            Some(complete) => Ok(complete.to_owned()),
-            None if ended.errors.is_empty() => {
-                Err(io::Error::other("systemd-analyze did not end in time"))
-            }
-            None => Err(io::Error::other(ended.message())),
+        if ended.status.success() && ended.output.matches(END_OF_STEP).count() == runs.len() {
+            Ok(ended.output.replace(END_OF_STEP, ""))
+        } else if ended.errors.is_empty() {
+            Err(io::Error::other("systemd-analyze did not end in time"))
+        } else {
+            Err(io::Error::other(ended.message()))
         }
     }
 }

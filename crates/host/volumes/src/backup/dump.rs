@@ -47,7 +47,7 @@ impl Volumes {
         let ((input, received), (sent, mut output)) = (mpsc::channel(1), mpsc::channel(4));
         let start = Start {
             command,
-            terminal: None,
+            ..Start::default()
         };
         self.executor
             .clone()

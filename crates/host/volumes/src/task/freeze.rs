@@ -14,6 +14,7 @@ use guard::freezer::{
 use model::volume::frozen_path;
 use os::program::BlockingProcess;
 use serde::{Deserialize, Serialize};
+use systemd::Bus;
 use unitfile::UnitName;
 
 use super::command::{finish, run};
@@ -46,17 +47,15 @@ impl Frozen {
         let (marks, mut watched) = (Vec::from_iter(writers.iter().map(mark)), Vec::new());
         let (mut groups, mut containers) = (Vec::new(), Vec::new());
         for writer in writers {
-            let (unit, group) = (writer.unit.as_str(), "--property=ControlGroup");
-            let shown = run!("systemctl", "show", group, WATCHDOG_PROPERTIES, "--", unit)?;
-            let mut lines = shown.lines();
-            let group = lines.find_map(|line| line.strip_prefix("ControlGroup="));
-            groups.extend(group.filter(|group| !group.is_empty()).map(str::to_owned));
+            let unit = writer.unit.as_str();
+            let own = systemd::groups_of(Bus::System, |name| name == unit).into_iter();
+            groups.extend(own.map(|(_, group)| group.display().to_string()));
+            let shown = run!("systemctl", "show", WATCHDOG_PROPERTIES, "--", unit)?;
             watched.extend(watched_process(&shown));
             if writer.is_container {
                 containers.extend(running_containers(&writer.unit)?);
             }
         }
-        let groups = Vec::from_iter(groups.iter().map(|group| format!("/sys/fs/cgroup{group}")));
         fs::write(list_path()?, [&groups[..], &containers].concat().join("\n"))?;
         suppress_failure_detection(&marks, &watched);
         let (_suppression, end) = mpsc::channel();

@@ -46,11 +46,13 @@ const PROBE_INTERVAL: Duration = Duration::from_secs(6);
 const IDLE_LIMIT: Duration = Duration::from_secs(3600);
 
 /// Where distributions have OpenSSH's sftp-server.
-const SFTP_SERVERS: [&str; 4] = [
+const SFTP_SERVERS: [&str; 6] = [
     "/usr/lib/openssh",
     "/usr/libexec/openssh",
     "/usr/lib/ssh",
     "/usr/libexec/ssh",
+    "/usr/lib/misc",
+    "/usr/lib64/misc",
 ];
 
 /// A repository, and what opens it.

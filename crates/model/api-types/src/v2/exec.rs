@@ -32,6 +32,9 @@ pub struct Start {
     /// The terminal that the command gets; without one, it gets pipes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub terminal: Option<Terminal>,
+    /// Whether to run it in the container that an ordinary service runs with `docker` or `podman`.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub container: bool,
 }
 
 /// The terminal of a client.
@@ -174,6 +177,7 @@ mod tests {
             Frame::Start(Start {
                 command: vec!["psql".to_owned()],
                 terminal: Some(Terminal::default()),
+                container: true,
             }),
             Frame::Input(vec![0, 255, b'\n']),
             Frame::Input(Vec::new()),

@@ -9,10 +9,10 @@ use crate::http;
 use crate::test_cluster::TestCluster;
 
 /// Notes the units that it gets, and finds a problem in `bad.service`.
-const SYSTEMD_RUN: &str = r#"#!/bin/sh
+const SYSTEMD_ANALYZE: &str = r#"#!/bin/sh
 echo "$*" | grep -o '[a-z0-9@]*\.service' | xargs | tee "$(dirname "$0")/checked" | grep -q bad &&
     echo '<28>bad.service:2: Unknown key'
-echo fleet-check-end
+exit 0
 "#;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -20,9 +20,9 @@ async fn systemd_checks_only_what_has_changed_or_has_a_problem() {
     let mut cluster = TestCluster::new().await;
     let machine = cluster.add_machine("m1").await;
     machine.daemon.as_ref().unwrap().joined().await;
-    let [program, log] = ["systemd-run", "checked"].map(|it| machine.dir.path().join(it));
+    let [program, log] = ["systemd-analyze", "checked"].map(|it| machine.dir.path().join(it));
     // a program cannot start while another thread's child has inherited it open for writing
-    fs::write(&log, SYSTEMD_RUN).unwrap();
+    fs::write(&log, SYSTEMD_ANALYZE).unwrap();
     let copied = std::process::Command::new("cp")
         .args([&log, &program])
         .status();

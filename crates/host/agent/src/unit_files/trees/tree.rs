@@ -6,7 +6,7 @@
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, BufRead as _, BufReader};
-use std::os::unix::fs::{PermissionsExt as _, symlink};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
@@ -137,6 +137,51 @@ impl Tree {
             set.or_file_error("write", &path)?;
         }
         self.write_mark()
+    }
+
+    pub(super) fn manifest(&self) -> Digest {
+        self.manifest
+    }
+
+    pub(super) fn is_mount_point(&self) -> bool {
+        let device = |path: &Path| path.metadata().ok().map(|it| it.dev());
+        device(&self.path).is_some_and(|own| self.path.parent().and_then(device) != Some(own))
+    }
+
+    /// Whether the tree has a directory that its manifest does not list. Links are not followed.
+    pub(super) fn has_own_directory_at(&self, path: &str) -> bool {
+        let real = |path: &Path| path.canonicalize().ok();
+        let inside = real(&self.path).map(|root| root.join(path));
+        let is_listed = |manifest: Manifest| manifest.entries().contains_key(path);
+        real(&self.path.join(path)).is_some_and(|it| it.is_dir() && Some(it) == inside)
+            && !self.read_manifest().is_some_and(is_listed)
+    }
+
+    /// Whether that directory has entries.
+    pub(super) fn has_data_at(&self, path: &str) -> bool {
+        self.has_own_directory_at(path) && os::file::entries(self.path.join(path)).next().is_some()
+    }
+
+    /// Whether a program has written a file into the tree that its manifest does not list.
+    pub(super) fn has_data(&self) -> bool {
+        let Some(manifest) = self.read_manifest() else {
+            return false;
+        };
+        let is_listed = |path: &Path| {
+            let name = path.strip_prefix(&self.path).ok().and_then(Path::to_str);
+            name.is_some_and(|name| manifest.entries().contains_key(name))
+        };
+        let mut directories = vec![self.path.clone()];
+        while let Some(directory) = directories.pop() {
+            for entry in os::file::entries(directory) {
+                match entry.file_type() {
+                    Ok(kind) if kind.is_dir() => directories.push(entry.path()),
+                    Ok(kind) if kind.is_symlink() || is_listed(&entry.path()) => {}
+                    _ => return true,
+                }
+            }
+        }
+        false
     }
 
     /// Moves the files out of the way, so that the tree does not exist any more.

@@ -1,0 +1,88 @@
+//! `fleetd run-task SOCKET`: the main process of a task's service.
+
+use std::fs::{self, File};
+use std::io::{self, BufRead as _, BufReader, IoSliceMut, Read as _, Write as _};
+use std::mem::MaybeUninit;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::Path;
+use std::process::{self, ExitStatus};
+
+use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
+
+use super::{END_OF_STEP, Request, Step, Streams, Work};
+use crate::program::start_error;
+
+/// Carries out the request that it gets at `socket`, and reports the status there. If this process is
+/// ended first, the missing report shows that. systemd would take SIGTERM for a success.
+///
+/// # Errors
+/// The connection fails. Other errors go to the task's error output.
+pub fn run_task(socket: &Path) -> io::Result<()> {
+    let mut connection = UnixStream::connect(socket)?;
+    let streams = receive_streams(&connection)?;
+    let mut line = String::new();
+    BufReader::new(&connection).read_line(&mut line)?;
+    let request: Request = serde_json::from_str(&line)?;
+    if !request.has_input {
+        let mut watched = connection.try_clone()?;
+        std::thread::spawn(move || {
+            // nothing more arrives, so this returns when the task is given up
+            _ = watched.read(&mut [0]);
+            process::exit(0);
+        });
+    }
+    let mut errors = File::from(streams[2].try_clone()?);
+    match request.carry_out(streams) {
+        // ignore a failure: the task was given up
+        Ok(status) => _ = connection.write_all(&status.into_raw().to_be_bytes()),
+        Err(error) => writeln!(errors, "{error}")?,
+    }
+    Ok(())
+}
+
+fn receive_streams(connection: &UnixStream) -> io::Result<Streams> {
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
+    let (mut messages, mut byte) = (RecvAncillaryBuffer::new(&mut space), [0]);
+    let buffers = &mut [IoSliceMut::new(&mut byte)];
+    recvmsg(connection, buffers, &mut messages, RecvFlags::CMSG_CLOEXEC)?;
+    let descriptors: Vec<OwnedFd> = match messages.drain().next() {
+        Some(RecvAncillaryMessage::ScmRights(descriptors)) => descriptors.collect(),
+        _ => Vec::new(),
+    };
+    Streams::try_from(descriptors).map_err(|_| io::Error::other("fleetd has refused the task"))
+}
+
+impl Request {
+    fn carry_out(self, streams: Streams) -> io::Result<ExitStatus> {
+        for (path, text) in &self.files {
+            fs::write(path, text)?;
+        }
+        let steps = match self.work {
+            Work::One(step) => return step.run(streams),
+            Work::Each(steps) => steps,
+        };
+        let [input, output, _] = streams;
+        let mut ends = File::from(output.try_clone()?);
+        for step in steps {
+            step.run([input.try_clone()?, output.try_clone()?, output.try_clone()?])?;
+            write!(ends, "{END_OF_STEP}")?;
+        }
+        Ok(ExitStatus::default())
+    }
+}
+
+impl Step {
+    fn run(self, [input, output, errors]: Streams) -> io::Result<ExitStatus> {
+        let (program, arguments) = self.line.split_first().ok_or(io::ErrorKind::InvalidInput)?;
+        let mut command = crate::command!(program);
+        command.args(arguments).envs(self.variables);
+        command.stdin(input).stdout(output).stderr(errors);
+        let child = command.as_std_mut().spawn();
+        let mut child = child.map_err(|error| start_error(&command, &error))?;
+        // the command has copies of the streams, which would hide it if the program closes one
+        drop(command);
+        child.wait()
+    }
+}

@@ -1,0 +1,151 @@
+//! Takes the data of Quadlets out of the trees of their files.
+//!
+//! Where `/opt/fleet` is `/var/opt/fleet`, releases before 1.6.0 gave a Quadlet's link the path of its
+//! data. The container then wrote into the tree, and each new version began without the data.
+//!
+//! Each step can be repeated, and a container keeps running: its mount follows the directory.
+
+use std::fs;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use agent_plan::Version;
+use os::program::Task;
+use quadlet::{FILES_APART, Quadlet, with_files_apart};
+use systemd::Systemd;
+
+use super::{PREVIOUS, Tree, Trees, linked_manifest};
+use crate::agent::AgentError;
+use crate::failure::with_causes;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{FileError, UnitFiles, create_directory, remove_file, replace_file};
+
+const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
+
+impl UnitFiles {
+    /// Recovers the data of all units. If that fails for one, its tree stays, and it gets no other.
+    pub(crate) async fn recover_data(&self, systemd: &dyn Systemd) -> Result<(), AgentError> {
+        if !self.trees.places.are_joined() {
+            return Ok(());
+        }
+        let found = self.scan()?.into_values();
+        let mut versions = Vec::from_iter(found.filter_map(|it| it.file.version().cloned()));
+        versions.retain(|version| self.trees.has_link_apart(&version.spec));
+        let mut must_reload = false;
+        let warn = |version: &Arc<Version>, error: &FileError| {
+            let unit = &version.spec.names.record;
+            tracing::error!(%unit, error = %with_causes(error), "cannot separate data from shipped files");
+        };
+        versions.retain(|version| {
+            let switched = self.switch_to_link_apart(version);
+            must_reload |= matches!(switched, Ok(true));
+            switched.inspect_err(|error| warn(version, error)).is_ok()
+        });
+        if must_reload {
+            systemd.reload().await?;
+        }
+        for version in &versions {
+            if let Err(error) = self.trees.move_data(version).await {
+                warn(version, &error);
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets a unit find its files without the usual link. Returns whether it has that link.
+    fn switch_to_link_apart(&self, version: &Version) -> Result<bool, FileError> {
+        let unit = &version.spec.names.record;
+        let Some(manifest) = linked_manifest(&self.trees.places.usual_link(unit)) else {
+            return Ok(false);
+        };
+        let tree = self.trees.tree(manifest);
+        if tree.is_mount_point() {
+            return Err(FileError::HasData(tree.path));
+        }
+        self.trees.link_in(FILES_APART, unit, manifest)?;
+        let path = self.path(unit);
+        let service = fs::read_to_string(&path).or_file_error("read", &path)?;
+        replace_file(&path, &with_files_apart(unit, &service)).map(|()| true)
+    }
+}
+
+impl Trees {
+    async fn move_data(&self, version: &Version) -> Result<(), FileError> {
+        let unit = &version.spec.names.record;
+        let data = self.places.usual_link(unit);
+        let had_link = linked_manifest(&data).is_some();
+        if had_link {
+            remove_file(&data)?;
+        }
+        let previous = linked_manifest(&self.link_path_in(PREVIOUS, unit)).map(|it| self.tree(it));
+        for path in data_paths(version) {
+            let place = data.join(&path);
+            if let Some(tree) = self.tree_of(unit) {
+                // instances on one machine have shared the directory, and continue to
+                if let Some(shared) = fs::read_link(tree.path.join(&path))
+                    .ok()
+                    .filter(|_| had_link)
+                {
+                    tracing::warn!(%unit, path = %shared.display(), "sharing the data of another unit, as before");
+                    create_directory(place.parent().unwrap_or(&data), 0o755)?;
+                    super::replace_link(&place, &shared.display().to_string())?;
+                }
+                let is_free = os::file::entries(&place).next().is_none();
+                tree.give_up(&path, &data, is_free).await?;
+            }
+            if let Some(tree) = previous.as_ref().filter(|tree| tree.has_data_at(&path)) {
+                tree.give_up(&path, &data, !place.exists()).await?;
+            }
+        }
+        if let Some(tree) = self.tree_of(unit).filter(|it| had_link && it.has_data()) {
+            tracing::error!(%unit, path = %tree.path.display(), "further data is among the shipped files; move it yourself");
+        }
+        Ok(())
+    }
+}
+
+fn data_paths(version: &Version) -> Vec<String> {
+    let quadlet = Quadlet::of(&version.file);
+    quadlet.map_or_else(Vec::new, |it| it.data_paths(&version.spec.names.record))
+}
+
+impl Tree {
+    /// Whether data that a unit mounts is still in the tree. The unit would start without it.
+    pub(super) fn has_data_of(&self, version: &Version) -> bool {
+        data_paths(version)
+            .iter()
+            .any(|path| self.has_data_at(path))
+    }
+
+    /// Moves a directory that is not among the files to the same path below `data`, and leaves a link to
+    /// it. If that path has other data, the directory goes beside it.
+    async fn give_up(&self, path: &str, data: &Path, is_free: bool) -> Result<(), FileError> {
+        if !self.has_own_directory_at(path) {
+            return Ok(());
+        }
+        let (from, mut to) = (self.path.join(path), data.to_owned());
+        if !is_free {
+            to.push(format!(".recovered-{:.12}", self.manifest().to_string()));
+        }
+        to.push(path);
+        create_directory(to.parent().unwrap_or(data), 0o755)?;
+        rename(&from, &to).await.or_file_error("move", &from)?;
+        tracing::warn!(from = %from.display(), to = %to.display(), "moved data out of shipped files");
+        super::replace_link(&from, &to.display().to_string())
+    }
+}
+
+/// Only a task may move the directory of another user.
+async fn rename(from: &Path, to: &Path) -> io::Result<()> {
+    match fs::rename(from, to) {
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let line = ["mv", "-T", &from.to_string_lossy(), &to.to_string_lossy()];
+            let mut process = Task::new("Move data out of shipped files", &line).start()?;
+            process.wait(MOVE_TIMEOUT).await?.checked().map(drop)
+        }
+        renamed => renamed,
+    }?;
+    os::file::sync_parent(to)
+}

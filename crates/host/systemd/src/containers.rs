@@ -1,0 +1,169 @@
+//! Finds the control groups and the ports of the containers that ordinary services run.
+//!
+//! The agent notes the unit of each container's name, and the engine has the name of each container's ID
+//! in its files. No engine is asked: the guard must find a container even if dockerd hangs.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use model::container::{Container, Engine, OWNERS_DIRECTORY};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+
+/// The control groups in which engines have their containers if systemd does not manage these.
+pub(crate) const PARENT_GROUPS: [&str; 2] = ["docker", "libpod_parent"];
+
+/// Where the Docker of Ubuntu's snap has its data.
+const SNAP_DATA: &str = "/var/snap/docker/common/var-lib-docker";
+
+/// The units of containers.
+#[derive(Debug, Default)]
+pub struct ContainerUnits {
+    units: BTreeMap<Container, String>,
+    /// The directory that has `etc`, `run` and `var`.
+    root: PathBuf,
+}
+
+/// The part of Docker's `config.v2.json` that has the name.
+#[derive(Deserialize)]
+struct DockerConfiguration {
+    #[serde(rename = "Name")]
+    name: String,
+}
+
+/// An entry of podman's `containers.json`.
+#[derive(Deserialize)]
+struct PodmanEntry {
+    id: String,
+    #[serde(default)]
+    names: Vec<String>,
+}
+
+impl ContainerUnits {
+    /// Reads which containers the selected units of this machine have.
+    pub fn of(is_selected: impl Fn(&str) -> bool) -> ContainerUnits {
+        ContainerUnits::below("/".as_ref(), is_selected)
+    }
+
+    pub(crate) fn below(root: &Path, is_selected: impl Fn(&str) -> bool) -> ContainerUnits {
+        let links = os::file::entries(root.join("run/fleet").join(OWNERS_DIRECTORY));
+        let units = links.filter_map(|link| {
+            let container = Container::parse(link.file_name().to_str()?)?;
+            let unit = fs::read_link(link.path()).ok()?.to_str()?.to_owned();
+            is_selected(&unit).then_some((container, unit))
+        });
+        ContainerUnits {
+            units: units.collect(),
+            root: root.to_owned(),
+        }
+    }
+
+    /// Whether none of the units has a container.
+    pub fn is_empty(&self) -> bool {
+        self.units.is_empty()
+    }
+
+    /// Returns the container whose control group has this name, and its unit.
+    pub fn find_group(&self, name: &str) -> Option<(&Container, &str)> {
+        if self.is_empty() {
+            return None;
+        }
+        let name = name.strip_suffix(".scope").unwrap_or(name);
+        let (engine, id) = match name.strip_prefix("libpod-") {
+            Some(id) => (Engine::Podman, id),
+            None => (Engine::Docker, name.strip_prefix("docker-").unwrap_or(name)),
+        };
+        if id.len() != 64 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return None;
+        }
+        let container = match engine {
+            Engine::Docker => docker_container(&self.docker_directory().join(id)),
+            Engine::Podman => self.podman_container(id),
+        };
+        let container = container?;
+        // podman may be installed as `docker`
+        let as_docker = || {
+            self.units
+                .get_key_value(&Container::new(Engine::Docker, container.name())?)
+        };
+        let (container, unit) = self.units.get_key_value(&container).or_else(as_docker)?;
+        Some((container, unit))
+    }
+
+    /// Returns the unit for whose container Docker publishes a port of the machine. Of several, it is the
+    /// one that has changed last.
+    pub fn publisher(&self, port: u16) -> Option<&str> {
+        if self.is_empty() {
+            return None;
+        }
+        let port = port.to_string();
+        let publishers = os::file::entries(self.docker_directory()).filter_map(|entry| {
+            let unit = self.units.get(&docker_container(&entry.path())?)?;
+            let settings: Value = read_json(&entry.path().join("hostconfig.json"))?;
+            let lists = settings["PortBindings"].as_object()?.values();
+            let mut bindings = lists.filter_map(Value::as_array).flatten();
+            bindings.find(|binding| binding["HostPort"] == *port)?;
+            Some((entry.metadata().ok()?.modified().ok()?, unit.as_str()))
+        });
+        publishers.max().map(|(_, unit)| unit)
+    }
+
+    /// The directory in which Docker has a directory for each container.
+    fn docker_directory(&self) -> PathBuf {
+        let configured = || {
+            let settings: Value = read_json(&self.root.join("etc/docker/daemon.json"))?;
+            settings["data-root"].as_str().map(str::to_owned)
+        };
+        let data = self.data_root_of_dockerd().or_else(configured);
+        let of_snap = Some(SNAP_DATA).filter(|path| self.inside(path).exists());
+        let data = data.as_deref().or(of_snap).unwrap_or("/var/lib/docker");
+        self.inside(data).join("containers")
+    }
+
+    fn data_root_of_dockerd(&self) -> Option<String> {
+        let pid = fs::read_to_string(self.root.join("run/docker.pid")).ok()?;
+        let line =
+            fs::read_to_string(self.root.join(format!("proc/{}/cmdline", pid.trim()))).ok()?;
+        let mut words = line
+            .split(['\0', '='])
+            .skip_while(|it| *it != "--data-root");
+        words.nth(1).map(str::to_owned)
+    }
+
+    /// podman has a further list for the containers of `--rm`, in either of its directories.
+    fn podman_container(&self, id: &str) -> Option<Container> {
+        let settings = fs::read_to_string(self.root.join("etc/containers/storage.conf"));
+        let settings = settings.unwrap_or_default();
+        let configured = settings.lines().filter_map(|line| {
+            let (key, value) = line.split_once('=')?;
+            let is_directory = ["graphroot", "runroot"].contains(&key.trim());
+            value.split('"').nth(1).filter(|_| is_directory)
+        });
+        let usual = ["/var/lib/containers/storage", "/run/containers/storage"];
+        let directories = configured.chain(usual).map(|path| self.inside(path));
+        let of_drivers = directories.flat_map(os::file::entries).map(|it| it.path());
+        let lists = of_drivers.flat_map(|it| {
+            ["containers.json", "volatile-containers.json"].map(|list| it.join(list))
+        });
+        let mut entries = lists
+            .filter_map(|list| read_json::<Vec<PodmanEntry>>(&list))
+            .flatten();
+        let entry = entries.find(|entry| entry.id == id)?;
+        Container::new(Engine::Podman, entry.names.first()?)
+    }
+
+    fn inside(&self, path: &str) -> PathBuf {
+        self.root.join(path.trim_start_matches('/'))
+    }
+}
+
+fn docker_container(directory: &Path) -> Option<Container> {
+    let configuration: DockerConfiguration = read_json(&directory.join("config.v2.json"))?;
+    Container::new(Engine::Docker, configuration.name.trim_start_matches('/'))
+}
+
+fn read_json<T: DeserializeOwned>(path: &Path) -> Option<T> {
+    serde_json::from_slice(&fs::read(path).ok()?).ok()
+}

@@ -1,58 +1,68 @@
 //! From a computer with SSH access and a package to a site with HTTPS, through an upgrade and a power cut.
 
+mod long;
+
 use anyhow::{Result, ensure};
-use integration::{Fleet, Lab, Uplink};
+use integration::{Fleet, Lab, Machine, Operator, Uplink};
 
 use crate::eventually::wait_for_text;
 use crate::front::{self, SHOP};
 use crate::packages::build_package;
 use crate::support::SLEEP;
 
-#[test]
-fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
-    let mut lab = Lab::unique("over-ssh")?.with_router(&[Uplink::Public; 3])?;
-    lab.boot_with(3, |_| Ok(()))?;
+/// Returns a computer from which ssh reaches the machines by their names.
+fn prepare_laptop(lab: &Lab) -> Result<Operator<'_>> {
     let laptop = lab.operator(Fleet::built()?.programs())?;
     let home = laptop.home().display();
     let mut config =
         format!("User core\nStrictHostKeyChecking accept-new\nUserKnownHostsFile {home}/known\n");
     for machine in lab.machines() {
-        machine.enable_apt()?;
         laptop.allow_login_on(machine)?;
         config += &format!("Host {}\nHostName {}\n", machine.name(), machine.address());
     }
+    std::fs::write(laptop.home().join("config"), config)?;
+    // ssh does not look for its configuration in $HOME
+    let wrapper = r#"printf '#!/bin/sh\nexec /usr/bin/ssh -F ~/config "$@"\n' >ssh; chmod +x ssh"#;
+    expect_on(&laptop, wrapper, 0, "")?;
+    Ok(laptop)
+}
+
+/// Runs a command line, which must have an exit code and print a text. Returns all that it prints.
+fn expect_on(laptop: &Operator, line: &str, code: i32, text: &str) -> Result<String> {
+    let output = laptop
+        .command(&format!("PATH=$HOME:$PATH; exec 2>&1; {line}"))
+        .output()?;
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
+    ensure!(
+        output.status.code() == Some(code) && printed.contains(text),
+        "{line}: {printed}"
+    );
+    println!("$ {line}\n{printed}");
+    Ok(printed)
+}
+
+fn allow_sudo(machine: &Machine) -> Result<()> {
+    machine.write_file(
+        "/etc/sudoers",
+        "Defaults !pam_acct_mgmt, !pam_session, !pam_setcred, !fqdn\ncore ALL=NOPASSWD: ALL\n",
+    )
+}
+
+#[test]
+fn fresh_machines_become_a_cluster_and_are_upgraded() -> Result<()> {
+    let mut lab = Lab::unique("over-ssh")?.with_router(&[Uplink::Public; 3])?;
+    lab.boot_with(3, |_| Ok(()))?;
+    lab.machines().iter().try_for_each(Machine::enable_apt)?;
+    let laptop = prepare_laptop(&lab)?;
     let [m1, m2, m3] = [lab.machine("m1")?, lab.machine("m2")?, lab.machine("m3")?];
     build_package(m1, "1.4.0", "deb")?;
     build_package(m1, "1.4.1", "deb")?;
-    std::fs::write(laptop.home().join("config"), config)?;
     std::fs::write(laptop.home().join("web.service"), SLEEP)?;
-    let expect = |line: &str, code: i32, text: &str| {
-        let output = laptop
-            .command(&format!("PATH=$HOME:$PATH; exec 2>&1; {line}"))
-            .output()?;
-        let printed = String::from_utf8_lossy(&output.stdout).into_owned();
-        ensure!(
-            output.status.code() == Some(code) && printed.contains(text),
-            "{line}: {printed}"
-        );
-        println!("$ {line}\n{printed}");
-        Ok(printed)
-    };
-    // ssh does not look for its configuration in $HOME
-    expect(
-        r#"printf '#!/bin/sh\nexec /usr/bin/ssh -F ~/config "$@"\n' >ssh; chmod +x ssh"#,
-        0,
-        "",
-    )?;
+    let expect = |line: &str, code: i32, text: &str| expect_on(&laptop, line, code, text);
 
     let create = "fleetctl cluster create --closed --front m1 m2";
     expect(create, 1, "m1: logging in failed")?;
-    for machine in lab.machines() {
-        machine.write_file(
-            "/etc/sudoers",
-            "Defaults !pam_acct_mgmt, !pam_session, !pam_setcred, !fqdn\ncore ALL=NOPASSWD: ALL\n",
-        )?;
-    }
+    lab.machines().iter().try_for_each(allow_sudo)?;
     expect(
         "fleetctl cluster create m1 core@m1",
         1,

@@ -1,6 +1,8 @@
 //! Machines that fleetctl sets up and upgrades over SSH. It runs there what an administrator would.
 
+mod installation;
 mod package;
+mod programs;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,7 +13,10 @@ use identity::JoinToken;
 use ssh::RootShell;
 use terminal::output;
 
+pub(crate) use self::installation::{Installation, all_or_errors, install_missing};
+use self::package::{Kind, Processor};
 pub(crate) use self::package::{Package, PackageOptions};
+use self::programs::{Program, Supply};
 use crate::server_selection::user_directory;
 
 /// A machine that answers over SSH, as it was before any change.
@@ -20,8 +25,11 @@ pub(crate) struct Host {
     pub(crate) machine_id: String,
     /// The version of the installed package.
     pub(crate) version: Option<String>,
-    /// How the name of a package for it ends, such as `_amd64.deb`.
-    package_suffix: String,
+    /// The kinds of packages that it takes, the best first.
+    kinds: Vec<Kind>,
+    processor: Processor,
+    caddy: Supply,
+    restic: Supply,
     membership: Membership,
 }
 
@@ -60,9 +68,17 @@ impl Host {
 
     async fn inspect(shell: RootShell) -> Result<Host> {
         let answer = shell.run(include_str!("hosts/inspect.sh"), &[]).await?;
-        let mut lines = answer.splitn(5, '\n').map(str::to_owned);
-        let [machine_id, package_suffix, version, fleetd, ca] =
-            std::array::from_fn(|_| lines.next().unwrap_or_default());
+        let mut lines = answer.splitn(8, '\n').map(str::to_owned);
+        let [
+            machine_id,
+            processor,
+            kinds,
+            version,
+            fleetd,
+            caddy,
+            restic,
+            ca,
+        ] = std::array::from_fn(|_| lines.next().unwrap_or_default());
         let membership = match fleetd.as_str() {
             _ if !ca.is_empty() => Membership::Certified(ca + "\n"),
             "used" => Membership::Uncertified,
@@ -72,7 +88,10 @@ impl Host {
             shell,
             machine_id,
             version: Some(version).filter(|it| !it.is_empty()),
-            package_suffix,
+            kinds: Vec::from_iter(kinds.split(' ').filter_map(Kind::named)),
+            processor: Processor::parse(&processor),
+            caddy: Program::Caddy.supply(&caddy),
+            restic: Program::Restic.supply(&restic),
             membership,
         })
     }
@@ -109,39 +128,8 @@ impl Host {
     /// Finds the machine's package.
     pub(crate) fn package(&self, options: &PackageOptions) -> Result<Package> {
         options
-            .find(&self.package_suffix)
+            .find(&self.kinds, &self.processor)
             .with_context(|| format!("{self}: finding its package failed"))
-    }
-
-    /// Finds the machine's package, unless one is installed.
-    pub(crate) fn missing_package(&self, options: &PackageOptions) -> Result<Option<Package>> {
-        self.version
-            .is_none()
-            .then(|| self.package(options))
-            .transpose()
-    }
-
-    /// Installs the distribution's Caddy, unless the machine has one.
-    pub(crate) async fn install_caddy(&self) -> Result<()> {
-        if self.shell.run("command -v caddy", &[]).await.is_err() {
-            self.step("installing Caddy", include_str!("hosts/caddy.sh"), &[])
-                .await?;
-        }
-        Ok(())
-    }
-
-    /// Installs a package with the programs that it recommends. A running fleetd restarts.
-    pub(crate) async fn install(&self, Package { path, version }: &Package) -> Result<()> {
-        let content =
-            std::fs::read(path).with_context(|| format!("Unable to read {}", path.display()))?;
-        let script = format!(
-            "size={}\n{}",
-            content.len(),
-            include_str!("hosts/install.sh")
-        );
-        self.step(&format!("installing Flotilla {version}"), &script, &content)
-            .await
-            .map(drop)
     }
 }
 

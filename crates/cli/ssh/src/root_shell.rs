@@ -106,7 +106,7 @@ impl RootShell {
     pub async fn run(&self, script: &str, input: &[u8]) -> io::Result<String> {
         // the loop discards the password if sudo has not read it
         let script = format!(
-            "echo {BEGINNING}; PATH=$PATH:/usr/sbin:/sbin\n\
+            "echo {BEGINNING}; PATH=/usr/local/bin:$PATH:/usr/sbin:/sbin:/opt/bin\n\
              while read -r line && [ \"$line\" != {BEGINNING} ]; do :; done\n{script}"
         );
         let as_root = if self.password.is_some() {

@@ -78,6 +78,7 @@ pub(crate) const SHORT_STORIES: Packages = &[
 
 /// What the long stories add.
 pub(crate) const LONG_STORIES: Packages = &[
+    "bzip2",
     "mariadb-client-core",
     "mariadb-server-core",
     "nmap",

@@ -17,6 +17,8 @@ const GLIBC: &str = "2.28";
 /// Links programs against an older C library than this machine's. It brings the linker, zig.
 const ZIGBUILD: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
 
+const RUST_FOR_MACOS: [&str; 2] = ["rust=1.94.0", "rust-std-aarch64-apple-darwin=1.94.0"];
+
 /// The Debian releases on which `--test` installs the package.
 const DEBIAN_RELEASES: [&str; 4] = ["bullseye", "bookworm", "trixie", "forky"];
 
@@ -108,15 +110,10 @@ fn test_deb(programs: &Path) -> Result<()> {
 /// directory.
 fn build_programs() -> Result<PathBuf> {
     deps::ensure(&[deps::BUILD])?;
-    let tools = target_dir().join("zigbuild");
-    if !tools.join("bin/cargo-zigbuild").exists() {
-        run_in_workspace(Command::new("python3").args(["-m", "venv"]).arg(&tools))?;
-        let mut pip = Command::new(tools.join("bin/pip"));
-        run_in_workspace(pip.args(["install", "--quiet"]).args(ZIGBUILD))?;
-    }
+    let tools = zigbuild()?;
     let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
     println!("Building fleetd and fleetctl: up to 25 minutes the first time");
-    let mut build = Command::new(tools.join("bin/cargo-zigbuild"));
+    let mut build = Command::new(tools.join("cargo-zigbuild"));
     build
         .args([
             "zigbuild",
@@ -127,14 +124,46 @@ fn build_programs() -> Result<PathBuf> {
             "fleetctl",
         ])
         .args(["--target", &format!("{target}.{GLIBC}")])
-        .env("PATH", path_with(&tools.join("bin"))?);
+        .env("PATH", path_with([tools])?);
     run_in_workspace(&mut build)?;
     Ok(target_dir().join(target).join("release"))
 }
 
-/// `$PATH` with another directory in front.
-fn path_with(directory: &Path) -> Result<std::ffi::OsString> {
+/// Compiles and links fleetctl for macOS. rustup may lack that target, so this takes conda-forge's Rust.
+///
+/// # Errors
+/// micromamba is missing, or the build fails.
+pub(crate) fn build_for_macos() -> Result<()> {
+    let rust = integration::conda_environment("rust-for-macos", &RUST_FOR_MACOS)?.join("bin");
+    let tools = zigbuild()?;
+    let mut build = Command::new(tools.join("cargo-zigbuild"));
+    build.args([
+        "zigbuild",
+        "--package=fleetctl",
+        "--target=aarch64-apple-darwin",
+    ]);
+    build
+        .env("CARGO", rust.join("cargo"))
+        .env("RUSTC", rust.join("rustc"));
+    build.env("CARGO_TARGET_DIR", target_dir().join("macos"));
+    build.env("CARGO_INCREMENTAL", "0");
+    run_in_workspace(build.env("PATH", path_with([tools, rust])?))
+}
+
+/// Installs zig and its driver for cargo, and returns the directory with their programs.
+fn zigbuild() -> Result<PathBuf> {
+    let tools = target_dir().join("zigbuild");
+    if !tools.join("bin/cargo-zigbuild").exists() {
+        run_in_workspace(Command::new("python3").args(["-m", "venv"]).arg(&tools))?;
+        let mut pip = Command::new(tools.join("bin/pip"));
+        run_in_workspace(pip.args(["install", "--quiet"]).args(ZIGBUILD))?;
+    }
+    Ok(tools.join("bin"))
+}
+
+/// `$PATH` with other directories in front.
+fn path_with(directories: impl IntoIterator<Item = PathBuf>) -> Result<std::ffi::OsString> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let directories = std::iter::once(directory.to_owned()).chain(env::split_paths(&path));
-    env::join_paths(directories).context("extending PATH")
+    env::join_paths(directories.into_iter().chain(env::split_paths(&path)))
+        .context("extending PATH")
 }

@@ -1,19 +1,37 @@
-# Prints a line each: the machine ID, the end of a package's name, the installed version, and whether
-# fleetd is in use. Then the certificate of the cluster's CA.
-fail() { echo "$1" >&2; exit 1; }
-[ -d /run/systemd/system ] || fail 'the machine does not run systemd'
-if command -v apt-get >/dev/null; then
-    suffix=_$(dpkg --print-architecture).deb
-    version=$(dpkg-query -Wf '${db:Status-Status} ${Version}' flotilla 2>/dev/null | sed -n 's/^installed //p')
-elif command -v dnf >/dev/null; then
-    suffix=.$(uname -m).rpm
+# Prints a line each: the machine ID, the processor, the kinds of packages that the machine takes, the
+# installed version, whether fleetd is in use, and the versions of Caddy and restic. Then the certificate
+# of the cluster's CA.
+[ -d /run/systemd/system ] || { echo 'the machine does not run systemd' >&2; exit 1; }
+has() { command -v "$1" >/dev/null; }
+
+deb=$(dpkg-query -Wf '${db:Status-Status} ${Version}' flotilla 2>/dev/null | sed -n 's/^installed //p')
+program=$(systemctl show --property=ExecStart --value fleet.service | sed -n 's/^{ path=\([^ ]*\) .*/\1/p')
+[ -n "$program" ] || program=$(command -v fleetd) || :
+version=$([ ! -x "$program" ] || "$program" --version | sed 's/.* //')
+if [ -e /etc/extensions/flotilla.raw ]; then
+    kinds=raw
+elif has apt-get && { [ -w /usr ] || [ -n "$deb" ]; }; then
+    kinds=deb version=$deb
+elif has dnf && [ -w /usr ]; then
+    kinds=rpm
     version=$(rpm -q --qf '%{VERSION}' flotilla) || version=
 else
-    fail 'the machine has neither apt nor dnf: install Flotilla there, and use "fleetctl cluster init" or "join"'
+    kinds=tar
+    # the extension needs systemd 255, and has no labels for SELinux
+    systemd=$(systemctl --version | sed -n '1s/^systemd \([0-9]*\).*/\1/p')
+    if [ -z "$version" ] && has systemd-sysext && [ "$systemd" -ge 255 ] &&
+        ! grep -qs 1 /sys/fs/selinux/enforce; then
+        kinds="$kinds raw"
+    fi
+    # apt may have a hook that makes /usr writable
+    ! has apt-get || kinds="$kinds deb"
 fi
+
 fleetd=unused
 if systemctl -q is-active fleet.service || systemctl -q is-enabled fleet.service 2>/dev/null; then
     fleetd=used
 fi
-printf '%s\n' "$(cat /etc/machine-id)" "$suffix" "$version" "$fleetd"
+version_of() { ! has "$1" || echo "installed $("$1" version 2>/dev/null | head -n 1)"; }
+printf '%s\n' "$(cat /etc/machine-id)" "$(uname -m) $(dpkg --print-architecture 2>/dev/null)" "$kinds" \
+    "$version" "$fleetd" "$(version_of caddy)" "$(version_of restic)"
 cat /var/lib/fleet/identity/ca.pem 2>/dev/null || true

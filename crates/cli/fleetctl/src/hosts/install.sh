@@ -1,11 +1,5 @@
-# Installs the package on stdin, which has $size bytes.
-work=$(mktemp -d -p /var/tmp)
-trap 'rm -r "$work"' EXIT
-cd "$work"
-cat >package
-[ "$(wc -c <package)" -eq "$size" ] || { echo 'the package has not arrived completely' >&2; exit 1; }
-
-with_apt() {
+# Installs the file "package", which is of the kind $kind.
+with_deb() {
     export DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1
     mv package flotilla.deb
     tunnels=
@@ -19,11 +13,50 @@ with_apt() {
         -o Dpkg::Use-Pty=0 -o Dpkg::Options::=--force-confold ./flotilla.deb $tunnels
 }
 
-with_dnf() {
+with_rpm() {
     mv package flotilla.rpm
     dnf install --assumeyes --setopt=install_weak_deps=True ./flotilla.rpm
 }
 
-# into a file, so that a lost connection does not interrupt the package manager
-if command -v apt-get; then manager=apt; else manager=dnf; fi
-"with_$manager" >log 2>&1 || { tail -n 20 log >&2; exit 1; }
+# On a new machine, "fleetctl cluster init" or "join" installs the other files.
+with_tar() {
+    tar -xzf package --no-same-owner usr/bin usr/lib/systemd/system || return
+    program=$(systemctl show --property=ExecStart --value fleet.service | sed -n 's/^{ path=\([^ ]*\) .*/\1/p')
+    bin=${program%/*}
+    [ -n "$bin" ] || bin=$(local_programs)
+    stage usr/bin/fleetd "$bin" && stage usr/bin/fleetctl "$bin" || return
+    "$bin/.fleetd.new" --check-config || { rm "$bin/.fleetd.new" "$bin/.fleetctl.new"; return 1; }
+    for unit in fleet.socket fleet.service; do
+        path=$(systemctl show --property=FragmentPath --value $unit)
+        [ -n "$path" ] || continue
+        sed "s|/usr/bin/fleet|$bin/fleet|" usr/lib/systemd/system/$unit >$unit &&
+            install -m 644 $unit "$path.new" && sync "$path.new" && mv -f "$path.new" "$path" || return
+    done
+    # fleetd is last, because its version tells a repeated command that nothing is left to do
+    mv -f "$bin/.fleetctl.new" "$bin/fleetctl" && mv -f "$bin/.fleetd.new" "$bin/fleetd" && restart_fleetd
+}
+
+with_raw() {
+    image=/etc/extensions/flotilla.raw
+    mkdir -p /etc/extensions && install -m 644 package $image.new && sync $image.new || return
+    [ ! -e $image ] || ln -f $image $image.old
+    mv -f $image.new $image
+    if ! { systemd-sysext refresh && /usr/bin/fleetd --check-config; }; then
+        if [ -e $image.old ]; then mv -f $image.old $image; else rm $image; fi
+        systemd-sysext refresh
+        return 1
+    fi
+    rm -f $image.old
+    systemctl enable --quiet systemd-sysext.service && systemd-sysusers fleet.conf && restart_fleetd
+}
+
+restart_fleetd() {
+    systemctl daemon-reload || return
+    # logind reads how long a reboot may be delayed
+    systemctl kill --signal=HUP systemd-logind.service || :
+    # the caller waits for fleetd, and tells why it does not start
+    systemctl try-restart fleet.service || :
+}
+
+# into a file, so that a lost connection does not interrupt the installation
+"with_$kind" >log 2>&1 || { tail -n 20 log >&2; exit 1; }

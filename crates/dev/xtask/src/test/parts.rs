@@ -81,6 +81,8 @@ pub(super) enum Part {
     Everyday,
     /// The packages, installed on four Debian releases
     Packages,
+    /// fleetctl, compiled for macOS
+    Macos,
 }
 
 impl Part {
@@ -156,6 +158,7 @@ impl Part {
                 chaos::everyday::run_long()
             }
             Part::Packages => package::run(&package::WITH_TESTS),
+            Part::Macos => package::build_for_macos(),
         }
     }
 

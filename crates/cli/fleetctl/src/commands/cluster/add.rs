@@ -4,7 +4,6 @@ use anyhow::{Context, Result, bail};
 use api_types::v2::TokenRequest;
 use clap::Args;
 use client::Client;
-use futures_util::future::join_all;
 use identity::JoinToken;
 use terminal::output;
 
@@ -38,21 +37,19 @@ const TOKEN_SECONDS: u64 = 120;
 const JOIN: &str = r#"read -r address token; fleetctl cluster join "$address" "$token""#;
 
 pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
-    admit(
-        client,
-        &Host::inspect_all(&options.hosts).await?,
-        &options.packages,
-    )
-    .await?;
+    let hosts = Host::inspect_all(&options.hosts).await?;
+    admit(client, &hosts, &options.packages, false).await?;
     crate::problems::check_machines(client).await;
     Ok(())
 }
 
-/// Makes machines members, unless one of them must be refused.
+/// Makes machines members, unless one of them must be refused. `gets_front`: the front is about to be
+/// enabled.
 pub(super) async fn admit(
     client: &Client,
     hosts: &[Host],
     packages: &PackageOptions,
+    gets_front: bool,
 ) -> Result<()> {
     let members = client
         .cluster_status()
@@ -74,10 +71,9 @@ pub(super) async fn admit(
         }
     }
     hosts::remember(hosts);
-    install_missing(new.iter().copied(), packages).await?;
-    if client.front().await.is_ok_and(|it| it.settings.enabled) {
-        install_caddy(hosts).await?;
-    }
+    let has_front = gets_front || super::front::is_enabled(client).await;
+    let is_new = |host: &Host| new.iter().any(|it| it.machine_id == host.machine_id);
+    hosts::install_missing(hosts, is_new, packages, has_front).await?;
     for host in new {
         let (address, token) = new_token(client).await?;
         output::print(
@@ -91,28 +87,6 @@ pub(super) async fn admit(
         );
     }
     Ok(())
-}
-
-/// Installs the package on all machines that have none, at the same time.
-pub(super) async fn install_missing(
-    hosts: impl IntoIterator<Item = &Host>,
-    packages: &PackageOptions,
-) -> Result<()> {
-    let mut missing = Vec::new();
-    for host in hosts {
-        missing.extend(host.missing_package(packages)?.map(|it| (host, it)));
-    }
-    join_all(missing.iter().map(|(host, it)| host.install(it)))
-        .await
-        .into_iter()
-        .collect()
-}
-
-pub(super) async fn install_caddy(hosts: &[Host]) -> Result<()> {
-    join_all(hosts.iter().map(Host::install_caddy))
-        .await
-        .into_iter()
-        .collect()
 }
 
 /// Returns the address of a member, and a token.

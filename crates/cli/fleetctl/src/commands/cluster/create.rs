@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::{IsTerminal, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
@@ -15,7 +15,7 @@ use terminal::output;
 use super::{add, front, network};
 use crate::args::GlobalOptions;
 use crate::connect::{new_client, read_machine_names};
-use crate::hosts::{Host, PackageOptions};
+use crate::hosts::{self, Host, PackageOptions};
 use crate::server_selection::{Servers, user_directory};
 
 /// Make a cluster of fresh machines, over SSH
@@ -37,6 +37,12 @@ pub(crate) struct Options {
     /// Serve the domains of units with HTTPS; you accept the terms of Let's Encrypt
     #[arg(long)]
     front: bool,
+    /// ACME directory of the front's certificate authority [default: Let's Encrypt]
+    #[arg(long, value_name = "URL", requires = "front")]
+    authority: Option<String>,
+    /// CA certificate of the ACME server, if the machines do not trust it
+    #[arg(long, value_name = "FILE", requires = "authority")]
+    authority_ca: Option<PathBuf>,
     /// Where the packages are.
     #[command(flatten)]
     packages: PackageOptions,
@@ -74,11 +80,14 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         .tunnel()
         .await
         .context("Unable to log in to the bastion of --tunnel")?;
+    if let Some(path) = &options.authority_ca {
+        File::open(path).with_context(|| format!("Unable to read {}", path.display()))?;
+    }
     let mut hosts = Host::inspect_all(&options.hosts).await?;
     if !file.exists() {
         let token = own_token(&unfinished)
             .with_context(|| format!("Unable to keep a token in {}", unfinished.display()))?;
-        init_first(&hosts, &token, &options.packages)
+        init_first(&hosts, &token, options)
             .await?
             .save(&file, false)?;
         for host in std::mem::take(&mut hosts) {
@@ -110,13 +119,13 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         }
         fs::remove_file(unfinished)?;
     }
-    add::admit(&client, &hosts, &options.packages).await?;
+    add::admit(&client, &hosts, &options.packages, options.front).await?;
     if std::io::stdout().is_terminal() {
         read_machine_names(&client).await;
     }
     if options.front {
-        add::install_caddy(&hosts).await?;
-        front::enable(&client, &front::Settings::default()).await?;
+        let (url, certificate) = (options.authority.clone(), options.authority_ca.clone());
+        front::enable(&client, &front::Settings::with_authority(url, certificate)).await?;
     }
     let state = if crate::problems::check_machines(&client).await {
         "ready"
@@ -145,18 +154,14 @@ fn own_token(path: &Path) -> Result<JoinToken> {
 }
 
 /// Creates the cluster on one machine, unless any of them would be refused later.
-async fn init_first(
-    hosts: &[Host],
-    token: &JoinToken,
-    packages: &PackageOptions,
-) -> Result<UserFile> {
+async fn init_first(hosts: &[Host], token: &JoinToken, options: &Options) -> Result<UserFile> {
     let mut first = hosts.first().context("no machine is named")?;
     for host in hosts {
         if host.is_member(token)? {
             first = host;
         }
     }
-    add::install_missing(hosts, packages).await?;
+    hosts::install_missing(hosts, |_| true, &options.packages, options.front).await?;
     first
         .step("creating the cluster", INIT, token.to_string().as_bytes())
         .await?;

@@ -82,6 +82,22 @@ pub(super) struct Settings {
     https_port: Option<u16>,
 }
 
+impl Settings {
+    /// The defaults, apart from the certificate authority.
+    pub(super) fn with_authority(authority: Option<String>, authority_ca: Option<PathBuf>) -> Self {
+        Settings {
+            authority,
+            authority_ca,
+            ..Settings::default()
+        }
+    }
+}
+
+/// Whether the cluster says that it has a front.
+pub(super) async fn is_enabled(client: &Client) -> bool {
+    client.front().await.is_ok_and(|it| it.settings.enabled)
+}
+
 const HELP: &str = "\
 Each machine of the front serves every Domain= on its ports 80 and 443, and needs the package caddy.
 By enabling the front, you accept the terms of the certificate authority.

@@ -9,7 +9,7 @@ use client::Client;
 use terminal::output;
 use tokio::time::{Instant, sleep};
 
-use crate::hosts::{self, Host, PackageOptions};
+use crate::hosts::{self, Host, Installation, PackageOptions};
 
 /// Install a new release on one machine after the other, over SSH
 #[derive(Debug, Args)]
@@ -45,28 +45,26 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
         [] => Host::inspect_all(&destinations(&before)?).await?,
         named => Host::inspect_all(named).await?,
     };
-    let mut turns = Vec::new();
-    for host in &hosts {
+    let has_front = super::front::is_enabled(client).await;
+    let turns = hosts.iter().map(|host| {
         let member = before.iter().find(|it| it.machine_id == host.machine_id);
         let member = member.with_context(|| {
             format!("{host} is no member of this cluster; see \"fleetctl cluster status\"")
         })?;
-        turns.push((member, host, host.package(&options.packages)?));
-    }
+        let installation = Installation::of_upgrade(host, &options.packages, has_front)?;
+        Ok((member, host, installation, host.package(&options.packages)?))
+    });
+    let mut turns = hosts::all_or_errors(turns.collect())?;
     hosts::remember(&hosts);
     // First those that an earlier attempt may have broken. The leader is last, so that the lead moves once.
-    turns.sort_by_key(|(member, host, package)| {
-        (
-            is_up(member),
-            host.version.as_ref() != Some(&package.version),
-            member.leader,
-        )
+    turns.sort_by_key(|(member, _, installation, _)| {
+        (is_up(member), installation.has_package(), member.leader)
     });
-    for (_, host, package) in turns {
-        if host.version.as_ref() != Some(&package.version) {
+    for (_, host, installation, package) in turns {
+        if installation.has_package() {
             require_others(client, host).await?;
-            host.install(&package).await?;
         }
+        installation.carry_out().await?;
         until_back(client, host)
             .await
             .context("Stopped the upgrade")?;

@@ -76,7 +76,7 @@ impl<'a> ManyUnits<'a> {
         );
         self.run(&match self.submission {
             Submission::Start => {
-                format!("for verb in unload destroy; do fleetctl $verb {name}@{{1..{count}}}; done")
+                format!("for verb in unload destroy; do fleetctl --request-timeout=120 $verb {name}@{{1..{count}}}; done")
             }
             Submission::Apply => format!("rm ./*.service; fleetctl apply --prune --set {name} ."),
         })

@@ -100,8 +100,12 @@ stories! {
         cluster.start("other.service", &format!("{SLEEP}[X-Fleet]\nPrefer=name={active_on}\n"))?;
         ensure!(cluster.wait_active("other.service")? == active_on);
         ensure!(cluster.wait_active("web.service")? == active_on);
+        let id = cluster.machine(&active_on)?.id().to_owned();
+        cluster.start("pinned.service", &format!("{SLEEP}[X-Fleet]\nMachineID={id}\n"))?;
 
         cluster.machine(&active_on)?.kill()?;
+        let offline = format!("machine {} is offline", &id[..8]);
+        wait_for_text(&[&offline], || cluster.fleetctl("why pinned"))?;
         wait_until_retained(cluster, "db.service", "the unit waits for it (Sticky=)")?;
         wait_until_moved(cluster, "other.service", &active_on)?;
         cluster.machine(&active_on)?.boot()?;
@@ -111,7 +115,6 @@ stories! {
         // the same for an orderly shutdown
         cluster.machine(&active_on)?.poweroff()?;
         wait_until_retained(cluster, "db.service", "the unit waits for it (Sticky=)")?;
-        let id = cluster.machine(&active_on)?.id().to_owned();
         cluster.fleetctl(&format!("forget {id}"))?;
         wait_until_moved(cluster, "db.service", &active_on).map(drop)
     }

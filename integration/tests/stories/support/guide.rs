@@ -117,6 +117,14 @@ fn follow_with(lab: &Lab, terminal: &Machine, servers: usize, page: &str) -> Res
                 run()
             };
             match outcome {
+                // a recipe is what users copy, so it gets no warning that it does not show
+                Ok(screen)
+                    if page.contains("recipes")
+                        && has_warning(&screen)
+                        && !has_warning(&step.shown) =>
+                {
+                    differences.push(format!("$ {command}\n{screen}"));
+                }
                 Ok(screen) => token = join_token(&screen).map_or(token, str::to_owned),
                 Err(error) => differences.push(format!("$ {command}\n{error:#}")),
             }
@@ -128,6 +136,10 @@ fn follow_with(lab: &Lab, terminal: &Machine, servers: usize, page: &str) -> Res
         differences.join("\n")
     );
     Ok(())
+}
+
+fn has_warning(output: &str) -> bool {
+    output.contains("WARNING:") || output.contains(" warning: ")
 }
 
 fn read(page: &str) -> Result<String> {

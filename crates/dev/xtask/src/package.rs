@@ -129,16 +129,17 @@ fn build_programs() -> Result<PathBuf> {
     Ok(target_dir().join(target).join("release"))
 }
 
-/// Compiles and links fleetctl for macOS. rustup may lack that target, so this takes conda-forge's Rust.
+/// Checks that fleetctl compiles for macOS; linking would need Apple's SDK. rustup may lack that target,
+/// so this takes conda-forge's Rust.
 ///
 /// # Errors
 /// micromamba is missing, or the build fails.
-pub(crate) fn build_for_macos() -> Result<()> {
+pub(crate) fn check_for_macos() -> Result<()> {
     let rust = integration::conda_environment("rust-for-macos", &RUST_FOR_MACOS)?.join("bin");
     let tools = zigbuild()?;
     let mut build = Command::new(tools.join("cargo-zigbuild"));
     build.args([
-        "zigbuild",
+        "check",
         "--package=fleetctl",
         "--target=aarch64-apple-darwin",
     ]);

@@ -158,7 +158,7 @@ impl Part {
                 chaos::everyday::run_long()
             }
             Part::Packages => package::run(&package::WITH_TESTS),
-            Part::Macos => package::build_for_macos(),
+            Part::Macos => package::check_for_macos(),
         }
     }
 

@@ -10,6 +10,7 @@ mod withdraw;
 use std::cell::LazyCell;
 use std::time::Duration;
 
+use model::Kind;
 use model::run::Stamp;
 use unitfile::UnitName;
 
@@ -63,8 +64,8 @@ pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
     fetch::postpone_removals(&mut draft, &mut due);
     let stopping = stop_units(&mut draft, &due);
     withdraw::keep_withdrawn(&mut draft);
-    change_files(&mut draft, &steps, &due, &stopping);
-    start_units(&mut draft, &due);
+    let has_next_batch = change_files(&mut draft, &steps, &due, &stopping);
+    start_units(&mut draft, &due, has_next_batch);
     keep_start_waits(&mut draft, &steps);
     if state.basis.is_schedule() {
         watch_failures(&mut draft);
@@ -147,12 +148,14 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
 ///
 /// Units that became due together are in one batch, so that systemd finds the files of all and can
 /// order their starts. A unit therefore waits while one that is due for as long is being looked up.
+///
+/// Returns whether further units are about to become ready for their start.
 fn change_files(
     draft: &mut Draft<'_>,
     steps: &[Step<'_>],
     due: &[&Step<'_>],
     stopping: &Stopping<'_>,
-) {
+) -> bool {
     let mut looked_up: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
     looked_up.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
     let (mut changes, mut removals) = (Vec::new(), Vec::new());
@@ -182,21 +185,30 @@ fn change_files(
             Need::Fetch(_) | Need::Stop(_) | Need::Start => {}
         }
     }
+    // a unit that waits or has failed before holds up no other
+    let is_unhindered = |unit: &&Unit| unit.wait.is_none() && unit.attempt.failure.is_none();
+    looked_up.retain(is_unhindered);
+    let in_batch = draft.state.units.values().filter(|unit| is_in_batch(unit));
+    let to_start = changes.iter().filter(|(.., may_start)| *may_start);
+    let coming = in_batch.chain(to_start.map(|(_, unit, ..)| *unit));
+    let mut coming = coming
+        .filter(is_unhindered)
+        .chain(looked_up.iter().copied());
+    let has_next_batch = coming.any(|unit| unit.order.intent.is_run());
     if draft.state.units.values().any(is_in_batch) {
-        return;
+        return has_next_batch;
     }
     for name in &removals {
         let is_referenced = name.is_template() && is_referenced(draft.state, name, &removals);
         draft.act(name, Action::RemoveFile { is_referenced });
     }
-    // a unit that waits or has failed before holds up no other
-    looked_up.retain(|unit| unit.wait.is_none() && unit.attempt.failure.is_none());
     let horizon = looked_up.iter().map(|unit| unit.order.due_since).min();
     for (name, unit, change, may_start) in changes {
         if horizon.is_none_or(|horizon| unit.order.due_since < horizon) {
             change_unit(draft, name, unit, change, may_start);
         }
     }
+    has_next_batch
 }
 
 fn is_in_batch(unit: &Unit) -> bool {
@@ -254,11 +266,20 @@ fn change_unit(
     }
 }
 
-fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>]) {
+fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>], has_next_batch: bool) {
     let units = &draft.state.units;
     let postponed = LazyCell::new(|| start::services_of_starting_sockets(units));
     let is_ready =
         |step: &&&Step<'_>| matches!(step.need, Need::Start) && !postponed.contains(step.name);
+    // A large change of the schedule arrives in parts. systemd would run a job again for each later part
+    // with a unit that requires it.
+    let has_job = due.iter().filter(is_ready).any(|step| {
+        let spec = step.unit.spec();
+        spec.is_some_and(|spec| spec.kind == Kind::Job { remains: false })
+    });
+    if has_job && has_next_batch {
+        return;
+    }
     for step in due.iter().filter(is_ready) {
         match start::socket_service(draft, step.name, step.unit) {
             SocketService::Clear => draft.act(step.name, Action::Start),

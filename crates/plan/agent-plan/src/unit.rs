@@ -231,15 +231,14 @@ impl Unit {
         let has_address = self
             .spec()
             .is_some_and(|spec| !spec.requirements.addresses.is_empty());
-        self.should_run()
-            && match &self.launch.ending {
-                Some(Ending::DependencyStopped(unit)) => address_of_service(unit).is_some(),
-                // systemd may have forgotten the service that the start has waited for
-                Some(Ending::Stopped) => {
-                    has_address && matches!(self.launch.crash, Crash::StartFailed(_))
-                }
-                _ => false,
-            }
+        let is_cause = match &self.launch.ending {
+            Some(Ending::DependencyStopped(unit)) => address_of_service(unit).is_some(),
+            // systemd may have forgotten the service that the start has waited for
+            Some(Ending::Stopped) => has_address,
+            _ => false,
+        };
+        // after `systemctl stop` of the unit, that service stops at the same time too
+        self.should_run() && is_cause && matches!(self.launch.crash, Crash::StartFailed(_))
     }
 
     pub(crate) fn advance(&mut self, transition: Transition) {

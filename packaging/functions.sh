@@ -55,13 +55,8 @@ apply_installation() {
 stop_fleetd_only() {
     # without this file, fleet:lease.service ends instead of taking the place of fleetd
     rm -f /run/fleet/lease.json
-    # The name servers are fleetd's program, too. Units then ask the machine's name servers.
-    [ ! -d /run/fleet/names ] || systemctl stop fleet-names.socket fleet-resolver.socket \
-        fleet-names.service fleet-resolver.service fleet-resolved-link.service \
-        'fleet-names-relay.sock*' 'fleet:names-*' || true
-    [ ! -e /run/fleet-front ] || systemctl stop fleet:front.service || true
-    # the tunnels and the closed ports stay for the units
-    [ ! -e /run/fleet/network/report.json ] || systemctl stop fleet:network.service || true
+    # The tunnels and the closed ports stay for the units, which then ask the machine's name servers.
+    [ ! -d /run/systemd/system ] || /usr/bin/fleetd stop-services || true
     { [ -d /run/systemd/system ] && systemctl --quiet is-active fleet.service; } || return 0
     touch "$was_running"
     drop_ins=/run/systemd/system/fleet.service.d

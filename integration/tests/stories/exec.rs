@@ -61,6 +61,21 @@ pub(crate) fn ensure_end_with_client(cluster: &Cluster, unit: &str) -> Result<()
     wait_for_text(&["left: end"], || machine.read(["sh", "-c", left])).map(drop)
 }
 
+/// The unit file of a task has neither the command nor its pipes. A sandbox that keeps the task from
+/// fleetd still runs the command, once.
+fn ensure_task_and_sandbox(cluster: &Cluster) -> Result<()> {
+    let file = cluster.fleetctl("exec app sh -c 'cat /run/systemd/system/fleet-exec-*'")?;
+    ensure!(
+        file.contains("run-task") && !file.contains("/proc/") && !file.contains("cat /run"),
+        "{file}"
+    );
+    let unit = "[Service]\nExecStart=/bin/sleep infinity\nRestrictAddressFamilies=AF_INET\nInaccessiblePaths=/run/fleet\n";
+    cluster.start("confined.service", unit)?;
+    let seen = cluster.fleetctl("exec confined sh -c 'echo once; cat' <<END\ninput\nEND")?;
+    ensure!(seen.trim_end() == "once\ninput", "{seen}");
+    Ok(())
+}
+
 fn ensure_terminal(cluster: &Cluster, unit: &str) -> Result<()> {
     let machine = cluster.machine("m1")?;
     machine.read(["python3", "-c", TERMINAL, unit]).map(drop)
@@ -74,6 +89,7 @@ fn a_command_runs_as_its_unit_runs() -> Result<()> {
         ensure_unchanged_bytes(cluster)?;
         ensure_terminal(cluster, "app")?;
         ensure_end_with_client(cluster, "app.service")?;
+        ensure_task_and_sandbox(cluster)?;
         cluster.start("root.service", "[Service]\nExecStart=/bin/sleep infinity\n")?;
         let upgrade = cluster.try_fleetctl("exec root sh -c 'systemctl daemon-reexec; exit 7'")?;
         ensure!(upgrade.status.code() == Some(7), "{upgrade:?}");

@@ -23,6 +23,19 @@ impl FileWatch {
         Ok(FileWatch { inotify, readable })
     }
 
+    /// Watches for [state files](crate::state_file) that are replaced or removed. Creates the directories.
+    pub fn of_state_files(directories: &[&Path]) -> io::Result<FileWatch> {
+        let watch = FileWatch::new()?;
+        for directory in directories {
+            std::fs::create_dir_all(directory)?;
+            watch.add(
+                directory,
+                AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
+            )?;
+        }
+        Ok(watch)
+    }
+
     /// Watches `path` for `events`. Returns the descriptor that these events will carry.
     pub fn add(&self, path: &Path, events: AddWatchFlags) -> io::Result<WatchDescriptor> {
         Ok(self.inotify.add_watch(path, events)?)

@@ -3,7 +3,8 @@
 pub mod file;
 #[cfg(target_os = "linux")]
 pub mod file_watch;
-pub mod own_service;
+pub mod parsed_file;
 pub mod program;
 pub mod readable;
+pub mod state_file;
 pub mod time;

@@ -25,7 +25,7 @@ pub use blocking::BlockingProcess;
 pub use ended::Ended;
 pub use process::{Guard, Process};
 #[cfg(target_os = "linux")]
-pub use task::{END_OF_STEP, Step, Task, run_task};
+pub use task::{END_OF_STEP, Peer, Step, Streams, Task, TaskSocket, run_task};
 pub use tokio::process::{Child, Command};
 
 /// The time limit of a program whose duration depends on the amount of data, or on a person.

@@ -7,10 +7,11 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use address::{AddressFiles, Report, boot_time};
+use address::{AddressFiles, Report};
 use fake_systemd::Notifier;
 use model::MachineId;
 use model::address::address_of_service;
+use os::time::boot_time;
 use tokio::time::{Instant, sleep};
 
 use crate::trace::Trace;

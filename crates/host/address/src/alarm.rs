@@ -6,7 +6,7 @@ use std::time::Duration;
 use nix::sys::timerfd::{ClockId, Expiration, TimerFd, TimerFlags, TimerSetTimeFlags};
 use os::readable::Readable;
 
-/// A timer on [`boot_time`](crate::boot_time). Unlike tokio's timers and the lifetimes of addresses, it
+/// A timer on [`boot_time`](os::time::boot_time). Unlike tokio's timers and the lifetimes of addresses, it
 /// also counts the time for which the machine was suspended.
 pub(crate) struct Alarm {
     timer: TimerFd,

@@ -1,7 +1,7 @@
 //! The files with which fleetd grants addresses, and with which the services report about them.
 
 use std::collections::BTreeSet;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -10,8 +10,8 @@ use std::time::Duration;
 use model::address::UnitAddress;
 use nix::errno::Errno;
 use nix::fcntl::{Flock, FlockArg};
-use nix::time::{ClockId, clock_gettime};
-use serde::de::DeserializeOwned;
+use os::state_file::StateFile;
+use os::time::boot_time;
 use serde::{Deserialize, Serialize};
 
 use crate::netlink::{self, InterfaceAddress};
@@ -128,7 +128,7 @@ impl AddressFiles {
     /// # Errors
     /// The file cannot be written.
     pub fn grant(&self, grant: &Grant) -> io::Result<()> {
-        self.write(&grant.address.ip().to_string(), grant)
+        self.grant_file(grant.address.ip()).write(grant)
     }
 
     /// Postpones the end of a grant that has not ended. A process may call this beside fleetd.
@@ -144,12 +144,8 @@ impl AddressFiles {
         let Some(grant) = self.read_grant(ip).filter(is_due) else {
             return Ok(());
         };
-        let extended = format!("{ip}.extended");
-        self.write(&extended, &Grant { until, ..grant })?;
-        fs::rename(
-            self.directory.join(extended),
-            self.directory.join(ip.to_string()),
-        )
+        self.grant_file(ip)
+            .write_as_deputy(&Grant { until, ..grant })
     }
 
     /// Revokes a grant. Returns false if the service is adding an address just now: try again.
@@ -157,24 +153,24 @@ impl AddressFiles {
     /// # Errors
     /// The file cannot be removed.
     pub fn revoke(&self, ip: IpAddr) -> io::Result<bool> {
-        let path = self.directory.join(ip.to_string());
-        if !path.exists() {
+        let file = self.grant_file(ip);
+        if !file.exists() {
             return Ok(true);
         }
         let Some(_lock) = self.lock(FlockArg::LockExclusiveNonblock)? else {
             return Ok(false);
         };
-        os::file::remove(path).map(|()| true)
+        file.remove().map(|()| true)
     }
 
     /// Returns the grant of an address.
     pub fn read_grant(&self, ip: IpAddr) -> Option<Grant> {
-        self.read(&ip.to_string())
+        self.grant_file(ip).get()
     }
 
     /// Returns what the service of an address has reported.
     pub fn report(&self, ip: IpAddr) -> Report {
-        self.read(&format!("{ip}.{REPORT}")).unwrap_or_default()
+        self.report_file(ip).get().unwrap_or_default()
     }
 
     /// Whether the machine does not have an address because its grant has run out.
@@ -229,7 +225,7 @@ impl AddressFiles {
     /// Removes the report about an address that is gone.
     pub fn forget(&self, ip: IpAddr) {
         // a file that is left is replaced later
-        let _ = fs::remove_file(self.directory.join(format!("{ip}.{REPORT}")));
+        let _ = self.report_file(ip).remove();
     }
 
     /// Reports what the service of an address has achieved.
@@ -237,7 +233,7 @@ impl AddressFiles {
     /// # Errors
     /// The file cannot be written.
     pub fn write_report(&self, ip: IpAddr, report: &Report) -> io::Result<()> {
-        self.write(&format!("{ip}.{REPORT}"), report)
+        self.report_file(ip).write(report)
     }
 
     /// Calls `add` with the present lifetime of an address. The grant cannot be revoked meanwhile.
@@ -265,23 +261,13 @@ impl AddressFiles {
         }
     }
 
-    fn read<T: DeserializeOwned>(&self, name: &str) -> Option<T> {
-        let text = fs::read(self.directory.join(name)).ok()?;
-        serde_json::from_slice(&text).ok()
+    fn grant_file(&self, ip: IpAddr) -> StateFile<Grant> {
+        StateFile::public(self.directory.join(ip.to_string()))
     }
 
-    /// Writes a file under another name and renames it, so that readers never see half of it.
-    fn write(&self, name: &str, content: &impl Serialize) -> io::Result<()> {
-        fs::create_dir_all(&self.directory)?;
-        os::file::replace(&self.directory.join(name), serde_json::to_vec(content)?)
+    fn report_file(&self, ip: IpAddr) -> StateFile<Report> {
+        StateFile::public(self.directory.join(format!("{ip}.{REPORT}")))
     }
-}
-
-/// The time since the machine booted. It includes the time for which the machine was suspended.
-pub fn boot_time() -> Duration {
-    let now = clock_gettime(ClockId::CLOCK_BOOTTIME);
-    // it exists since Linux 2.6.39
-    now.map_or(Duration::MAX, Duration::from)
 }
 
 #[cfg(test)]

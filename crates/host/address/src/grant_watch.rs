@@ -4,18 +4,14 @@ use std::io;
 use std::net::IpAddr;
 use std::path::Path;
 
-use os::file_watch::{AddWatchFlags, FileWatch};
+use os::file_watch::FileWatch;
 
 /// A watch on the directory with the grants.
 pub(crate) struct GrantWatch(FileWatch);
 
 impl GrantWatch {
     pub(crate) fn start(directory: &Path) -> io::Result<GrantWatch> {
-        std::fs::create_dir_all(directory)?;
-        let watch = FileWatch::new()?;
-        let changes = AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE;
-        watch.add(directory, changes)?;
-        Ok(GrantWatch(watch))
+        FileWatch::of_state_files(&[directory]).map(GrantWatch)
     }
 
     /// Waits until the grant of an address changes.

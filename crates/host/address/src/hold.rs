@@ -4,6 +4,7 @@ use std::io;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use os::time::boot_time;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -15,7 +16,7 @@ use crate::mac::{Mac, format_mac};
 use crate::neighbours::Neighbours;
 use crate::netlink::{self, Change, Monitor, Placement};
 use crate::plan;
-use crate::{AddressFiles, Grant, Report, boot_time};
+use crate::{AddressFiles, Grant, Report};
 
 /// Pause before another attempt to add the address.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

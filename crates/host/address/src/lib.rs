@@ -34,7 +34,7 @@ pub mod netlink;
 mod network_watch;
 mod plan;
 
-pub use files::{AddressFiles, Grant, Report, boot_time};
+pub use files::{AddressFiles, Grant, Report};
 pub use hold::hold;
 pub use interfaces::Interfaces;
 pub use network_watch::NetworkWatch;

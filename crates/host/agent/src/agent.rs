@@ -5,8 +5,9 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use address::{AddressFiles, boot_time};
+use address::AddressFiles;
 use model::UnitState;
+use os::time::boot_time;
 use records::Registry;
 use systemd::{Systemd, SystemdError};
 use tokio::sync::watch;
@@ -90,10 +91,7 @@ impl Agent {
         // start the guard first, because the new drop-ins release the units from the timers of an
         // earlier release
         fence.check_guard().await;
-        // update the service before fleetd is ready: needrestart runs as soon as the package
-        // manager has restarted it
-        let has_new_service = files.update_address_service()?;
-        if files.write_drop_ins()? || has_new_service {
+        if files.write_drop_ins()? {
             systemd.reload().await?;
         }
         Box::pin(files.recover_data(&*systemd)).await?;

@@ -3,44 +3,34 @@
 //! | file | content |
 //! |---|---|
 //! | `service` | the unit file, which gives the command the context of its unit |
+//! | `command` | starts the service, follows it and removes it |
 //! | `streams` | the pipes or the terminal between fleetd and the command |
 //! | `relay` | passes the client's frames to the streams, and back |
 
+mod command;
 mod relay;
 mod service;
 mod streams;
 
-use std::fs;
 use std::hash::{BuildHasher, RandomState};
+use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
-use agent_plan::{Version, volume_wait};
+use agent_plan::Version;
 use api_types::v2::exec::{Frame, Start};
 use futures_util::future::BoxFuture;
-use model::ActiveState;
+use os::program::{Peer, TaskSocket};
 use quadlet::{Quadlet, QuadletKind, SECRET_PREFIX, containers_of};
-use systemd::{Job, JobResult, SystemdError};
 use tokio::sync::mpsc::{Receiver, Sender};
-use tokio::sync::watch;
-use tokio::time::{sleep, timeout};
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::unit_context::read_drop_ins;
-use crate::unit_files::exec::{PREFIX, remove_service, service_path};
-use service::Service;
-use streams::{CommandEnds, Streams};
-
-/// The exit codes with which systemd ends a process that it cannot set up; see systemd.exec(5).
-const SETUP_FAILURES: std::ops::RangeInclusive<u8> = 200..=245;
-
-/// How often to ask systemd after the connection to it was lost.
-const POLL_PAUSE: Duration = Duration::from_millis(200);
-
-/// How long a command waits for the volumes of its unit to arrive.
-const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
+use crate::unit_files::exec::PREFIX;
+use command::{Command, ServiceFile};
+use service::{Service, Texts};
+use streams::Streams;
 
 const NO_CONTAINER: &str =
     "its ExecStart= has no \"docker run --name NAME\"; leave out --container";
@@ -82,19 +72,34 @@ impl Executor for Agent {
             let (streams, ends) = opened.map_err(|error| ExecError::of(&error))?;
             let id = format!("{PREFIX}{:08x}", RandomState::new().hash_one(()) >> 32);
             // prepend the ID, so that `%i` and `%j` expand as they do in the unit
-            let name =
-                UnitName::parse(&format!("{id}-{unit}")).map_err(|error| ExecError::of(&error))?;
+            let name = |id: &str| {
+                UnitName::parse(&format!("{id}-{unit}")).map_err(|error| ExecError::of(&error))
+            };
+            let (task, confined) = (name(&id)?, name(&format!("{id}c"))?);
+            let socket = TaskSocket::bind(&id, task.to_string(), Peer::AnyUser);
             let service = Service {
                 unit: &version.spec.names.systemd,
                 id: &id,
                 start: &start,
+                socket: socket.as_ref().map_or(Path::new(""), TaskSocket::path),
                 stream_options: &ends.options,
             };
-            let text = self.service_text(&service, &version).await?;
-            fs::write(service_path(&self.files, &name), text)
-                .map_err(|error| ExecError::of(&error))?;
+            let texts = self.service_texts(&service, &version).await?;
+            let command = Command {
+                words: service::words(&start),
+                ends,
+                socket,
+                task: ServiceFile {
+                    name: task,
+                    text: texts.task,
+                },
+                confined: texts.confined.map(|text| ServiceFile {
+                    name: confined,
+                    text,
+                }),
+            };
             tokio::spawn(async move {
-                let run = |killed| self.run_service(&name, &version, ends, killed);
+                let run = |killed| self.run_command(command, &version, killed);
                 Box::pin(relay::relay(streams, input, output, run)).await;
             });
             Ok(())
@@ -116,11 +121,11 @@ impl Agent {
         version.ok_or_else(|| ExecError(missing.to_owned()))
     }
 
-    async fn service_text(
+    async fn service_texts(
         &self,
         service: &Service<'_>,
         version: &Version,
-    ) -> Result<String, ExecError> {
+    ) -> Result<Texts, ExecError> {
         let execution = self.systemd.execution(service.unit).await;
         let execution = execution.map_err(|error| ExecError::of(&error))?;
         let drop_ins = read_drop_ins(&execution.drop_ins).map_err(ExecError)?;
@@ -133,7 +138,7 @@ impl Agent {
             let container = containers
                 .first()
                 .ok_or(ExecError(NO_CONTAINER.to_owned()))?;
-            let (engine, name) = (container.engine.program(), container.name());
+            let (engine, name) = (&engine_path(container.engine.program())?, container.name());
             return Ok(service.in_container(engine, name, &files, &execution));
         };
         if quadlet.kind() != QuadletKind::Container {
@@ -142,7 +147,11 @@ impl Agent {
         }
         if execution.main_pid != 0 && !quadlet.is_job() {
             let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
-            let podman = format!("podman {}", quadlet.values("GlobalArgs").join(" "));
+            let podman = format!(
+                "{} {}",
+                engine_path("podman")?,
+                quadlet.values("GlobalArgs").join(" ")
+            );
             return Ok(service.in_container(&podman, &quadlet.podman_name(), &files, &execution));
         }
         let container = quadlet.for_command(service.id, &service.run_arguments());
@@ -155,109 +164,10 @@ impl Agent {
         let files = Vec::from_iter([&generated].into_iter().chain(&drop_ins));
         Ok(service.in_new_container(&files, &execution))
     }
+}
 
-    /// Waits until the machine holds the volumes of a unit, and registers a command in it.
-    async fn admit(&self, unit: &Arc<Version>) -> Result<watch::Receiver<()>, String> {
-        let mut access = self.volumes.access.subscribe();
-        let granted = access.wait_for(|all| volume_wait(all, &unit.spec).is_none());
-        let _ = timeout(VOLUME_TIMEOUT, granted).await;
-        // register the command before checking the access: a keeper withdraws the access before it
-        // ends the commands, so none can slip through
-        let admission = self.fence.commands.add(unit);
-        let wait = volume_wait(&access.borrow(), &unit.spec);
-        wait.map_or(Ok(admission), |wait| {
-            Err(format!("{wait}; try again when the unit runs"))
-        })
-    }
-
-    /// Returns the last frame, when no process of the service is left.
-    async fn run_service(
-        &self,
-        service: &UnitName,
-        unit: &Arc<Version>,
-        ends: CommandEnds,
-        killed: relay::Killed,
-    ) -> Frame {
-        let mut admission = match self.admit(unit).await {
-            Ok(admission) => admission,
-            Err(reason) => {
-                remove_service(&self.files, service);
-                return Frame::Failure(reason);
-            }
-        };
-        let started_at = SystemTime::now();
-        // never cancel this call: the stop must reach systemd after the start
-        let result = match self.systemd.start(service).await {
-            Ok(job) => tokio::select! {
-                result = self.follow(service, job) => self.result_of(service, result, started_at).await,
-                _ = killed => Err("the command was ended".to_owned()),
-                _ = admission.changed() => Err("the command was ended, because its unit has stopped or its data is leaving".to_owned()),
-            },
-            Err(error) => Err(with_causes(&error)),
-        };
-        // retry until the command has stopped, or it would take the closed input for complete
-        while !self.try_stop(service).await {
-            sleep(POLL_PAUSE).await;
-        }
-        remove_service(&self.files, service);
-        drop(ends);
-        result.map_or_else(Frame::Failure, Frame::Exit)
-    }
-
-    /// Returns whether systemd has given its last answer.
-    async fn try_stop(&self, service: &UnitName) -> bool {
-        match self.systemd.stop(service).await {
-            Ok(job) => job.result().await != JobResult::Lost,
-            Err(error) => !matches!(error, SystemdError::Unreachable { .. }),
-        }
-    }
-
-    /// Waits for the end of the command, even if systemd leaves the bus meanwhile, as in an upgrade.
-    async fn follow(&self, service: &UnitName, job: Job) -> JobResult {
-        let mut result = job.result().await;
-        while result == JobResult::Lost {
-            sleep(POLL_PAUSE).await;
-            let status = self
-                .systemd
-                .status(std::slice::from_ref(service))
-                .await
-                .unwrap_or_default();
-            result = match status
-                .get(service)
-                .filter(|status| !status.starting)
-                .map(model::Status::active_state)
-            {
-                Some(ActiveState::Active) => JobResult::Done,
-                Some(ActiveState::Failed) => JobResult::Failed("failed".to_owned()),
-                Some(ActiveState::Inactive) => JobResult::Canceled,
-                _ => JobResult::Lost,
-            };
-        }
-        result
-    }
-
-    async fn result_of(
-        &self,
-        service: &UnitName,
-        result: JobResult,
-        started_at: SystemTime,
-    ) -> Result<u8, String> {
-        let explanation = || self.systemd.explain_failure(service, started_at);
-        match result {
-            JobResult::Done => {}
-            JobResult::Failed(reason) => return Err(explanation().await.unwrap_or(reason)),
-            JobResult::Lost | JobResult::Canceled | JobResult::Skipped => {
-                return Err("the command was stopped on its machine".to_owned());
-            }
-        }
-        let status = self.systemd.exit_status(service).await;
-        let status = status.map_err(|error| with_causes(&error))?;
-        let status = status.ok_or("systemd has not run the command")?;
-        if SETUP_FAILURES.contains(&status)
-            && let Some(line) = explanation().await.filter(|line| line.contains("Failed "))
-        {
-            return Err(line);
-        }
-        Ok(status)
-    }
+/// Finds podman or Docker. The `PATH` of the unit may lack it.
+fn engine_path(program: &str) -> Result<String, ExecError> {
+    let path = os::program::find(program).map_err(|error| ExecError::of(&error))?;
+    Ok(path.display().to_string())
 }

@@ -16,6 +16,7 @@ mod health;
 mod history;
 mod launch_marks;
 mod names;
+mod own_services;
 mod ports;
 mod provisional;
 mod quadlets;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use model::condition::{Condition, Subject};
 use systemd::Status;
+use systemd::own_services::{LASTING_DIRECTORY, RUNTIME_DIRECTORY};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
@@ -15,7 +16,7 @@ use unitfile::UnitName;
 use crate::Inspector;
 
 /// Where fleetd installs its units, and where an administrator masks them.
-const DIRECTORIES: [&str; 2] = ["/etc/systemd/system", "/run/systemd/system"];
+const DIRECTORIES: [&str; 2] = [LASTING_DIRECTORY, RUNTIME_DIRECTORY];
 
 /// A unit that was just installed is inactive for a moment. A new failure counts if it lasts this long.
 const CONFIRMATION: Duration = Duration::from_secs(1);

@@ -45,7 +45,7 @@ mod view_files;
 
 use std::net::{IpAddr, SocketAddr};
 
-pub use files::{NameFiles, ParsedFile};
+pub use files::NameFiles;
 pub use filter::AddressFilter;
 pub use forward::forward;
 pub use link::{connect_relay, disconnect_relay};
@@ -54,7 +54,7 @@ pub use publish::{publish_zone, wait_until_used};
 pub use reply::{Query, Role, Transport};
 pub use server::serve;
 pub use table::keep_table;
-pub use units::{NameUnits, ON_DEMAND_UNITS, SERVER_SOCKET, is_alias};
+pub use units::{NameUnits, is_alias};
 pub use view::View;
 pub use view_files::UnitView;
 

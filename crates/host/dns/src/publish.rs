@@ -111,7 +111,7 @@ impl ZoneFile {
     /// Returns whether the file has the zone.
     fn write(&mut self, zone: Zone) -> bool {
         if self.written.as_ref() != Some(&zone) {
-            if let Err(error) = self.files.write_zone(&zone) {
+            if let Err(error) = self.files.zone().write(&zone) {
                 tracing::warn!(%error, "cannot write the DNS zone; retrying");
                 return false;
             }

@@ -10,6 +10,7 @@ use front_plan::routes::Routes;
 use listenfd::ListenFd;
 use model::names::Zone;
 use nix::sys::socket::{setsockopt, sockopt};
+use os::parsed_file::ParsedFile;
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{OnceCell, Semaphore};
@@ -19,7 +20,7 @@ use tokio_util::task::TaskTracker;
 
 use crate::View;
 use crate::datagram::{self, Ends};
-use crate::files::{NameFiles, ParsedFile};
+use crate::files::NameFiles;
 use crate::forward::forward;
 use crate::link::source_for;
 use crate::reply::{Query, Role, Transport};
@@ -69,8 +70,8 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
         role,
         files: files.clone(),
         first_zone: OnceCell::new(),
-        zone: files.zone_reader(),
-        routes: files.routes_reader(),
+        zone: files.zone().cached(),
+        routes: files.routes().cached(),
         name_servers: ParsedFile::new(resolv_conf::PATH.into(), resolv_conf::name_servers),
         views: files.views_reader(),
         forwarded: std::array::from_fn(|_| Arc::new(Semaphore::new(MAX_FORWARDED))),
@@ -288,7 +289,7 @@ impl Server {
         {
             if let Some(routes) = &*self.routes.get() {
                 return query.reply(
-                    Some(&routes.zone(&name, address::boot_time())),
+                    Some(&routes.zone(&name, os::time::boot_time())),
                     None,
                     rotation,
                 );

@@ -5,34 +5,22 @@ use std::io;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use model::names::{
-    DOMAIN, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET,
-};
+use model::names::{DOMAIN, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SOCKET};
+use model::own_service as table;
 use os::file::replace;
+use systemd::own_services::{self, Definition};
 use systemd::{JobResult, Status, Systemd};
 use unitfile::UnitName;
 
 use crate::{LOOPBACK, NameFiles, RESOLVER_ADDRESS, SERVER_ADDRESS, link, resolv_conf};
 
-/// The socket of the name server, which is always open.
-pub const SERVER_SOCKET: &str = "fleet-names.socket";
-const SERVER_SERVICE: &str = "fleet-names.service";
-const RELAY_SOCKET: &str = "fleet-names-relay.socket";
-const RELAY_SERVICE: &str = "fleet:names-relay.service";
-const RESOLVED: &str = "systemd-resolved.service";
-const ROUTE_PATH: &str = "fleet-resolved-route.path";
-const ROUTE_SERVICE: &str = "fleet:resolved-route.service";
+const SERVER_SOCKET: &str = table::NAMES_SOCKET.name;
+const RELAY_SOCKET: &str = table::RELAY_SOCKET.name;
+const RELAY_SERVICE: &str = table::RELAY.name;
+const ROUTE_PATH: &str = table::ROUTE_PATH.name;
+const ROUTE_SERVICE: &str = table::ROUTE.name;
 const ROUTE_SCRIPT: &str = "resolved-route.sh";
-
-/// The units that start when names are used.
-pub const ON_DEMAND_UNITS: [&str; 6] = [
-    SERVER_SERVICE,
-    RESOLVER_SOCKET,
-    RESOLVER_SERVICE,
-    RELAY_SOCKET,
-    RELAY_SERVICE,
-    RESOLVED_LINK_SERVICE,
-];
+const RESOLVED: &str = "systemd-resolved.service";
 
 /// The services that also have their [former name](former_name), unless a user's unit has it.
 const RENAMED: [&str; 3] = [RELAY_SERVICE, RELAY_LINK_SERVICE, ROUTE_SERVICE];
@@ -85,25 +73,14 @@ impl NameUnits {
 
     /// Returns whether the server's socket listens.
     async fn try_install(&self, systemd: &dyn Systemd) -> io::Result<bool> {
-        fs::create_dir_all(&self.files.directory)?;
-        let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
-        let resolver_conf = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]);
-        replace(&self.files.resolver_conf(), resolver_conf.as_bytes())?;
-        let script = include_bytes!("resolved-route.sh");
-        replace(&self.files.directory.join(ROUTE_SCRIPT), script)?;
-        let replaced = self.write_units()?;
+        self.write_files()?;
+        let replaced = own_services::install(&self.all_definitions()).await?;
         self.release_former_names(systemd).await?;
-        if self.add_aliases(systemd).await? || !replaced.is_empty() {
+        if self.add_aliases(systemd).await? {
             systemd.reload().await.map_err(io::Error::other)?;
         }
-        if replaced.contains(&SERVER_SOCKET) {
-            stop(systemd, &[SERVER_SOCKET, SERVER_SERVICE]).await?;
-        }
-        for name in replaced.iter().filter(|name| name.ends_with(".service")) {
-            systemd
-                .try_restart(&unit(name)?)
-                .await
-                .map_err(io::Error::other)?;
+        if replaced.contains(&table::NAMES_SOCKET) {
+            stop(systemd, &[SERVER_SOCKET, table::NAMES.name]).await?;
         }
         let job = systemd.start(&unit(SERVER_SOCKET)?).await;
         let result = job.map_err(io::Error::other)?.result().await;
@@ -134,16 +111,14 @@ impl NameUnits {
             return Ok(());
         }
         self.release_former_names(systemd).await?;
-        let names = self.units().map(|(name, _)| name);
-        stop(systemd, &names).await?;
-        let paths = names.iter().map(|name| self.directory.join(name));
         let aliases = RENAMED.map(|name| self.directory.join(former_name(name)));
         let aliases = aliases.into_iter().filter(|path| is_alias(path));
-        for path in paths.chain(aliases).chain([self.link_wanted_by_resolved()]) {
+        for path in aliases.chain([self.link_wanted_by_resolved()]) {
             os::file::remove(path)?;
         }
-        fs::remove_dir_all(&self.files.directory)?;
-        systemd.reload().await.map_err(io::Error::other)
+        let services = Vec::from_iter(self.all_definitions().iter().map(|unit| unit.service));
+        own_services::uninstall(&services).await?;
+        fs::remove_dir_all(&self.files.directory)
     }
 
     /// Replaces the services of 1.3.0 while their sockets stay open.
@@ -186,21 +161,17 @@ impl NameUnits {
         Ok(must_reload)
     }
 
-    /// Returns the units that had another text before. systemd finds new ones without a reload.
-    fn write_units(&self) -> io::Result<Vec<&'static str>> {
-        let mut replaced = Vec::new();
-        for (name, text) in self.units() {
-            let (path, text) = (self.directory.join(name), format!("{HEADER}{text}"));
-            let previous = fs::read_to_string(&path).ok();
-            if previous.as_ref() != Some(&text) {
-                replace(&path, text.as_bytes())?;
-                replaced.extend(previous.map(|_| name));
-            }
-        }
+    /// Writes the files to which the units refer.
+    fn write_files(&self) -> io::Result<()> {
+        fs::create_dir_all(&self.files.directory)?;
+        let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
+        let resolver_conf = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]);
+        replace(&self.files.resolver_conf(), resolver_conf.as_bytes())?;
+        let script = include_bytes!("resolved-route.sh");
+        replace(&self.files.directory.join(ROUTE_SCRIPT), script)?;
         let link = self.link_wanted_by_resolved();
         link.parent().map_or(Ok(()), fs::create_dir_all)?;
-        os::file::replace_link(&link, self.directory.join(RESOLVED_LINK_SERVICE))?;
-        Ok(replaced)
+        os::file::replace_link(&link, self.directory.join(RESOLVED_LINK_SERVICE))
     }
 
     /// For a systemd-resolved that is installed later.
@@ -209,32 +180,46 @@ impl NameUnits {
             .join(format!("{RESOLVED}.wants/{RESOLVED_LINK_SERVICE}"))
     }
 
-    /// Each socket comes before its service, which it would start again.
-    fn units(&self) -> [(&'static str, String); 10] {
+    /// The unit files that need nothing but a reload and a restart. The server's socket is not among
+    /// them, and neither are the units of a release that lacked some of today's.
+    pub fn definitions(&self) -> Vec<Definition> {
+        let mut units = Vec::from(self.all_definitions());
+        let is_complete = units
+            .iter()
+            .all(|unit| own_services::is_installed(unit.service));
+        units.retain(|unit| is_complete && unit.service != table::NAMES_SOCKET);
+        units
+    }
+
+    fn all_definitions(&self) -> [Definition; 10] {
         let server = format!("Name server for {DOMAIN}");
         let resolver = format!("Resolver of the services that use {DOMAIN}");
         let relay = format!("Relay of the units that use {DOMAIN}");
         let addresses = [&[SERVER_ADDRESS], self.addresses.as_slice()].concat();
         [
-            (SERVER_SOCKET, socket(&server, &addresses)),
-            (SERVER_SERVICE, self.service(&server, "serve-names")),
+            (table::NAMES_SOCKET, socket(&server, &addresses)),
+            (table::NAMES, self.service(&server, "serve-names")),
             (
-                RESOLVER_SOCKET,
+                table::RESOLVER_SOCKET,
                 socket(&resolver, &[RESOLVER_ADDRESS]) + &self.resolv_conf_commands(),
             ),
-            (RESOLVER_SERVICE, self.service(&resolver, "resolve-names")),
-            (RELAY_LINK_SERVICE, self.relay_link()),
+            (table::RESOLVER, self.service(&resolver, "resolve-names")),
+            (table::RELAY_LINK, self.relay_link()),
             (
-                RELAY_SOCKET,
+                table::RELAY_SOCKET,
                 socket(&relay, &[([0, 0, 0, 0], 53).into()])
                     + &format!("Service={RELAY_SERVICE}\n")
                     + &link::socket_options(),
             ),
-            (RELAY_SERVICE, self.service(&relay, "relay-names")),
-            (ROUTE_PATH, route_path()),
-            (ROUTE_SERVICE, self.route_service()),
-            (RESOLVED_LINK_SERVICE, self.resolved_link()),
+            (table::RELAY, self.service(&relay, "relay-names")),
+            (table::ROUTE_PATH, route_path()),
+            (table::ROUTE, self.route_service()),
+            (table::RESOLVED_LINK, self.resolved_link()),
         ]
+        .map(|(service, text)| Definition {
+            service,
+            text: format!("{HEADER}{text}"),
+        })
     }
 
     /// It runs even if the socket has failed, to lead the units elsewhere.

@@ -14,10 +14,11 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use model::names::PODMAN_VARIABLE;
-use os::file::replace;
+use os::parsed_file::ParsedFile;
+use os::state_file::StateFile;
 use unitfile::{Hash, UnitName};
 
-use crate::files::{ParsedFile, overwrite};
+use crate::files::overwrite;
 use crate::resolv_conf::{self, MAX_SERVERS};
 use crate::view::{MAX_VIEWS, addresses};
 use crate::{NameFiles, View};
@@ -53,7 +54,7 @@ impl NameFiles {
                 views.resize(views.len().max(number + 1), View::default());
                 views[number] = view.clone();
                 self.write_view(number, view)?;
-                replace(&self.views_path(), &serde_json::to_vec(&views)?)?;
+                StateFile::public(self.views_path()).write(&views)?;
                 number
             }
         };

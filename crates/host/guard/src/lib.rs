@@ -31,12 +31,12 @@ pub use watch::{Host, watch};
 pub use writers::{other_writers, send, writers};
 
 /// The service of the guard.
-pub const SERVICE: &str = "fleet:fence.service";
+pub const SERVICE: &str = model::own_service::FENCE.name;
 
 /// The service that renews the lease while fleetd is down. A shutdown stops it after the fenced units.
-pub const LEASE_SERVICE: &str = "fleet:lease.service";
+pub const LEASE_SERVICE: &str = model::own_service::LEASE.name;
 
-/// The unit file of that service, without `ExecStart=`. Neither a shutdown nor `systemctl isolate` stops
+/// The unit file of the guard, without `ExecStart=`. Neither a shutdown nor `systemctl isolate` stops
 /// it, because they may take longer to stop the units than the lease lasts.
 pub const UNIT_FILE: &str = "\
 # written by fleetd; ends fenced units and pauses the writers of replicated volumes when the machine's lease ends

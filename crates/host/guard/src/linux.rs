@@ -143,7 +143,7 @@ async fn set_read_only(directory: &Path, is_read_only: bool) -> io::Result<()> {
 #[async_trait]
 impl Host for Linux {
     fn uptime(&self) -> Duration {
-        systemd::uptime()
+        os::time::boot_time()
     }
 
     async fn systemd_start(&self) -> Option<Duration> {

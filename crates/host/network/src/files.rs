@@ -1,16 +1,15 @@
 //! What fleetd and the service tell each other. Each file has one writer.
 
-use std::marker::PhantomData;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
 use model::address::IpNetwork;
 use model::network::NetworkState;
 use model::requirements::Exposure;
 use network_plan::{Holders, Mesh, Paths};
-use os::file_watch::{AddWatchFlags, FileWatch};
-use serde::de::DeserializeOwned;
+use os::file_watch::FileWatch;
+use os::state_file::StateFile;
 use serde::{Deserialize, Serialize};
 use tokio::time::{Instant, timeout_at};
 
@@ -40,37 +39,37 @@ impl NetworkFiles {
     }
 
     /// The members. The file exists until the network is disabled.
-    pub fn mesh(self) -> JsonFile<Mesh> {
-        JsonFile::new(LASTING, "mesh.json")
+    pub fn mesh(self) -> StateFile<Mesh> {
+        StateFile::private(Path::new(LASTING).join("mesh.json"))
     }
 
     /// The ports of the machine's units.
-    pub fn ports(self) -> JsonFile<Exposure> {
-        JsonFile::new(LASTING, "ports.json")
+    pub fn ports(self) -> StateFile<Exposure> {
+        StateFile::private(Path::new(LASTING).join("ports.json"))
     }
 
     /// The directory in which the agent keeps a file for each unit of the cluster.
-    pub fn receipts(self) -> JsonFile<PathBuf> {
-        JsonFile::new(LASTING, "receipts.json")
+    pub fn receipts(self) -> StateFile<PathBuf> {
+        StateFile::private(Path::new(LASTING).join("receipts.json"))
     }
 
     /// The claims of addresses, which are outdated after a boot.
-    pub fn holders(self) -> JsonFile<Holders> {
-        JsonFile::new(RUNTIME, "holders.json")
+    pub fn holders(self) -> StateFile<Holders> {
+        StateFile::private(Path::new(RUNTIME).join("holders.json"))
     }
 
     /// The range that the machine has used, also before this boot.
-    pub(crate) fn used_range(self) -> JsonFile<IpNetwork> {
-        JsonFile::new(LASTING, "range.json")
+    pub(crate) fn used_range(self) -> StateFile<IpNetwork> {
+        StateFile::private(Path::new(LASTING).join("range.json"))
     }
 
-    pub(crate) fn report(self) -> JsonFile<Report> {
-        JsonFile::new(RUNTIME, "report.json")
+    pub(crate) fn report(self) -> StateFile<Report> {
+        StateFile::private(Path::new(RUNTIME).join("report.json"))
     }
 
     /// What the machine registers; none without a network.
     pub fn state(self) -> Option<NetworkState> {
-        let mesh = self.mesh().read().ok()??;
+        let mesh = self.mesh().get()?;
         if let Ok(Some(report)) = self.report().read() {
             return Some(report.state);
         }
@@ -108,55 +107,6 @@ impl NetworkFiles {
     /// # Errors
     /// Their directories cannot be created or watched.
     pub fn watch(self) -> io::Result<FileWatch> {
-        let watch = FileWatch::new()?;
-        for directory in [LASTING, RUNTIME] {
-            fs::create_dir_all(directory)?;
-            watch.add(
-                Path::new(directory),
-                AddWatchFlags::IN_MOVED_TO | AddWatchFlags::IN_DELETE,
-            )?;
-        }
-        Ok(watch)
-    }
-}
-
-/// A file with one value. Errors name its path.
-pub struct JsonFile<T> {
-    pub(crate) path: PathBuf,
-    value: PhantomData<T>,
-}
-
-impl<T: Serialize + DeserializeOwned> JsonFile<T> {
-    fn new(directory: &str, name: &str) -> Self {
-        JsonFile {
-            path: Path::new(directory).join(name),
-            value: PhantomData,
-        }
-    }
-
-    /// Whether the file exists.
-    pub fn exists(&self) -> bool {
-        self.path.exists()
-    }
-
-    /// Returns the value; none if the file does not exist.
-    pub fn read(&self) -> io::Result<Option<T>> {
-        let value = fs::read(&self.path).and_then(|it| Ok(serde_json::from_slice(&it)?));
-        os::file::if_exists(value).map_err(|error| self.error("read", &error))
-    }
-
-    /// Replaces the file, unless it has this value.
-    pub fn write(&self, value: &T) -> io::Result<()> {
-        let content = serde_json::to_vec(value)?;
-        if fs::read(&self.path).is_ok_and(|it| it == content) {
-            return Ok(());
-        }
-        let created = self.path.parent().map_or(Ok(()), fs::create_dir_all);
-        let written = created.and_then(|()| os::file::replace_durably(&self.path, content, 0o600));
-        written.map_err(|error| self.error("write", &error))
-    }
-
-    fn error(&self, verb: &str, error: &io::Error) -> io::Error {
-        io::Error::other(format!("cannot {verb} {}: {error}", self.path.display()))
+        FileWatch::of_state_files(&[LASTING, RUNTIME].map(Path::new))
     }
 }

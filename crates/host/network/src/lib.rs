@@ -33,11 +33,11 @@ mod wireguard;
 use std::time::Duration;
 
 pub use bridges::is_inside;
-pub use files::{JsonFile, NetworkFiles};
+pub use files::NetworkFiles;
 pub use listeners::Listeners;
 pub use service::serve;
 pub use sockets::FIRST_EPHEMERAL_PORT;
-pub use units::{SERVICE, install, uninstall};
+pub use units::{definitions, install, uninstall};
 
 /// The time limit of wg, nft and systemctl.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);

@@ -5,6 +5,7 @@ use std::io;
 use address::netlink::{change, dump, enable_ipv4_option, set_own_address};
 use model::address::IpNetwork;
 use model::network::INTERFACE;
+use model::own_service::WIREGUARD;
 use netlink_packet_core::{NLM_F_CREATE, NLM_F_EXCL};
 use netlink_packet_route::link::{InfoKind, LinkAttribute, LinkFlags, LinkInfo, LinkMessage};
 use netlink_packet_route::route::{
@@ -14,8 +15,6 @@ use netlink_packet_route::{AddressFamily, RouteNetlinkMessage};
 use network_plan::Mesh;
 use nix::errno::Errno;
 use nix::net::if_::if_nametoindex;
-
-use crate::units::USERSPACE_SERVICE;
 
 /// With WireGuard's default of 1,420, large answers hang on a path that silently drops large packets.
 const MTU: u32 = 1280;
@@ -131,7 +130,7 @@ async fn create() -> io::Result<()> {
     }
     let missing = |_| io::Error::other("the kernel has no WireGuard; install wireguard-go");
     os::program::find("wireguard-go").map_err(missing)?;
-    os::own_service::systemctl(&["restart", USERSPACE_SERVICE.0]).await
+    systemd::own_services::systemctl(&["restart", WIREGUARD.name]).await
 }
 
 fn link() -> LinkMessage {

@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 use std::{fs, io};
 
-use model::condition::FRONT_SERVICE;
+use model::own_service::FRONT;
 use model::requirements::Exposure;
 use network_plan::{Host, Mesh, filter};
-use os::own_service::OwnService;
+use systemd::own_services;
 use tokio::time::sleep;
 
 use crate::bridges::bridges;
@@ -47,7 +47,7 @@ impl PacketFilter {
         }
         let may_close_front = mesh.network.active
             && self.ports.private().next().is_some()
-            && OwnService(FRONT_SERVICE).is_installed();
+            && own_services::is_installed(FRONT);
         self.needs_listeners = mesh.network.closed || may_close_front;
         let scanned = if self.needs_listeners {
             // a network that is not closed also works on a kernel that cannot tell the owners

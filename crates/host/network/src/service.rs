@@ -5,17 +5,17 @@ use std::time::Duration;
 
 use address::netlink::Monitor;
 use model::network::{INTERFACE, NetworkState};
+use model::own_service::WIREGUARD;
 use network_plan::{Holders, Mesh, PathState, Paths, Tunnels, tunnel_changes};
 use nix::libc;
 use nix::sys::socket::SockProtocol;
-use os::own_service::systemctl;
 use sd_notify::NotifyState;
+use systemd::own_services::systemctl;
 use tokio::time::{Instant, sleep_until};
 
 use crate::echo::Echo;
 use crate::files::Report;
 use crate::packet_filter::PacketFilter;
-use crate::units::USERSPACE_SERVICE;
 use crate::{NetworkFiles, container_rules, link, nftables, wireguard};
 
 /// WireGuard announces no changes. While all paths work, its peers are compared this often.
@@ -115,7 +115,7 @@ impl Service {
             .is_err_and(|it| it.kind() == io::ErrorKind::TimedOut)
         {
             // wireguard-go hangs; the next round starts it again
-            _ = systemctl(&["stop", USERSPACE_SERVICE.0]).await;
+            _ = systemctl(&["stop", WIREGUARD.name]).await;
         }
         let problem = match (filtered.and(connected), collision) {
             (Err(error), _) => error.to_string(),

@@ -3,16 +3,11 @@
 use std::io;
 
 use model::network::INTERFACE;
-use os::own_service::{OwnService, systemctl};
+use model::own_service::{NETWORK, WIREGUARD};
 use os::program::own_program;
+use systemd::own_services::{self, Definition, systemctl};
 
 use crate::NetworkFiles;
-
-/// The service that connects the machine.
-pub const SERVICE: OwnService = OwnService("fleet:network.service");
-
-/// Runs wireguard-go. An upgrade leaves it running, because its end would remove the interface.
-pub(crate) const USERSPACE_SERVICE: OwnService = OwnService("fleet:wireguard.service");
 
 /// Starts the service, or replaces that of another release. Returns when it has tried to set the
 /// network up.
@@ -21,14 +16,9 @@ pub(crate) const USERSPACE_SERVICE: OwnService = OwnService("fleet:wireguard.ser
 /// A file cannot be written, or the service does not start.
 #[boxed::future]
 pub async fn install(files: NetworkFiles) -> io::Result<()> {
-    let mut verb = "start";
-    for (service, text) in units(files) {
-        if service.install(&text).await? {
-            verb = "restart";
-        }
-    }
-    SERVICE.start_at_boot()?;
-    systemctl(&[verb, SERVICE.0]).await
+    own_services::install(&definitions(files)).await?;
+    own_services::start_at_boot(NETWORK)?;
+    systemctl(&["start", NETWORK.name]).await
 }
 
 /// Removes the network from this machine, if it has one.
@@ -38,30 +28,25 @@ pub async fn install(files: NetworkFiles) -> io::Result<()> {
 #[boxed::future]
 pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     if files.mesh().exists() {
-        os::file::remove(files.mesh().path)?;
+        files.mesh().remove()?;
     }
-    if !SERVICE.is_installed() {
+    if !own_services::is_installed(NETWORK) {
         return Ok(());
     }
     // without the mesh, the service is ready when it has removed the interface, the route and the table
-    systemctl(&["restart", SERVICE.0]).await?;
-    USERSPACE_SERVICE.uninstall().await?;
-    [
-        files.ports().path,
-        files.receipts().path,
-        files.holders().path,
-        files.used_range().path,
-    ]
-    .into_iter()
-    .try_for_each(os::file::remove)?;
-    SERVICE.uninstall().await
+    systemctl(&["restart", NETWORK.name]).await?;
+    files.ports().remove()?;
+    files.receipts().remove()?;
+    files.holders().remove()?;
+    files.used_range().remove()?;
+    own_services::uninstall(&[WIREGUARD, NETWORK]).await
 }
 
-/// The version makes an upgrade restart the service. Without default dependencies, a shutdown does not
-/// stop it: nftables.service then flushes the rules, while units may still run.
-fn units(files: NetworkFiles) -> [(OwnService, String); 2] {
+/// The unit files of the network. Without default dependencies, a shutdown does not stop the
+/// services: nftables.service then flushes the rules, while units may still run.
+pub fn definitions(files: NetworkFiles) -> Vec<Definition> {
     let program = own_program().display().to_string().replace('%', "%%");
-    let (version, report) = (env!("CARGO_PKG_VERSION"), files.report().path);
+    let (version, report) = (env!("CARGO_PKG_VERSION"), files.report());
     let unit = |description: &str, options: String| {
         format!(
             "# written by fleetd {version}\n\
@@ -76,17 +61,20 @@ fn units(files: NetworkFiles) -> [(OwnService, String); 2] {
     let service = format!(
         "Type=notify\nExecStart={program} run-network\nExecStopPost=rm -f {}\n\
          Restart=always\nRestartSec=1",
-        report.display()
+        report.path().display()
     );
     // it forks when the interface and its control socket exist
     let userspace = format!(
         "Type=forking\nEnvironment=LOG_LEVEL=error\nTimeoutStopSec=2\nExecStart=wireguard-go {INTERFACE}"
     );
-    [
-        (
-            USERSPACE_SERVICE,
-            unit("WireGuard for a kernel that lacks it", userspace),
-        ),
-        (SERVICE, unit("Network of the cluster", service)),
+    vec![
+        Definition {
+            service: WIREGUARD,
+            text: unit("WireGuard for a kernel that lacks it", userspace),
+        },
+        Definition {
+            service: NETWORK,
+            text: unit("Network of the cluster", service),
+        },
     ]
 }

@@ -267,7 +267,7 @@ impl Systemd for DbusSystemd {
     }
 
     fn uptime(&self) -> std::time::Duration {
-        crate::uptime()
+        os::time::boot_time()
     }
 
     async fn unit_path(&self) -> Result<Vec<PathBuf>, SystemdError> {

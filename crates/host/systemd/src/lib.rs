@@ -61,6 +61,7 @@ mod journal;
 mod latest_run;
 mod object_path;
 mod own_job;
+pub mod own_services;
 mod process;
 mod references;
 mod shutdown_inhibitor;
@@ -277,14 +278,6 @@ pub trait Systemd: Debug + Send + Sync + 'static {
     /// Returns the queue of changed units. It has one consumer: entries are removed when they are
     /// read.
     fn changes(&self) -> Arc<ChangeQueue>;
-}
-
-/// The [`Systemd::uptime`] of this machine.
-pub fn uptime() -> Duration {
-    // the clock exists since Linux 2.6.39
-    nix::time::ClockId::CLOCK_BOOTTIME
-        .now()
-        .map_or(Duration::ZERO, Duration::from)
 }
 
 /// The pattern of all instances of a template. In the patterns of systemd and journalctl, a backslash

@@ -74,6 +74,7 @@ pub mod namespace;
 pub mod network;
 pub mod operation;
 pub mod order;
+pub mod own_service;
 mod pending_reason;
 pub mod progress;
 pub mod protocol;

@@ -50,8 +50,15 @@ pub enum Command {
         /// What becomes of queries for other names.
         role: Role,
     },
-    /// Carry out the task that fleetd offers at this socket. Only systemd runs this command.
-    RunTask(PathBuf),
+    /// Stop the services that end with the package. Only its scripts run this command.
+    StopServices,
+    /// Carry out the task that fleetd offers. Only systemd runs this command.
+    RunTask {
+        /// Where fleetd offers the task.
+        socket: PathBuf,
+        /// The program through which a command runs, with its arguments; may be empty.
+        wrapper: Vec<String>,
+    },
     /// Work on a volume. Only fleetd runs this command, with these arguments.
     Volume(Vec<String>),
     /// Lead units to the relay of DNS queries, or past it. Only systemd runs this command.
@@ -149,9 +156,13 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                 },
                 "keep-lease" => Ok(Command::KeepLease),
                 "run-network" => Ok(Command::RunNetwork),
+                "stop-services" => Ok(Command::StopServices),
                 "run-task" => arguments
                     .next()
-                    .map(|it| Command::RunTask(it.into()))
+                    .map(|socket| Command::RunTask {
+                        socket: socket.into(),
+                        wrapper: arguments.collect(),
+                    })
                     .ok_or(UsageError::Argument(program)),
                 "guard-front" => arguments
                     .next()

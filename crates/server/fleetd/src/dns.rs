@@ -25,13 +25,8 @@ pub(crate) async fn provide(
     systemd: &dyn Systemd,
     tasks: &TaskGroup,
 ) -> Option<NameFiles> {
-    let files = paths.directories.names.clone()?;
-    let units = NameUnits {
-        directory: paths.directories.runtime_units.clone(),
-        program: os::program::own_program(),
-        files: files.clone(),
-        addresses: config.dns_listen.clone(),
-    };
+    let units = units(config, paths)?;
+    let files = units.files.clone();
     let result = if config.dns {
         units.install(systemd).await
     } else {
@@ -58,6 +53,16 @@ pub(crate) async fn provide(
         follow.map(|result| result.map(|never| match never {}))
     });
     Some(files)
+}
+
+/// The name servers of this machine; none for the fleetd of a user.
+pub(crate) fn units(config: &Config, paths: &Paths) -> Option<NameUnits> {
+    Some(NameUnits {
+        directory: paths.directories.runtime_units.clone(),
+        program: os::program::own_program(),
+        files: paths.directories.names.clone()?,
+        addresses: config.dns_listen.clone(),
+    })
 }
 
 /// Writes the zone from the first use of the names on. Other machines may ask at any time.

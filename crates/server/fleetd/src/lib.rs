@@ -19,6 +19,7 @@ mod mesh;
 mod metrics;
 mod network_changes;
 pub mod notify;
+mod own_services;
 pub mod paths;
 pub mod process;
 mod refusal;

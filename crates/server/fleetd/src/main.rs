@@ -58,8 +58,11 @@ fn main() -> ExitCode {
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
         }
-        Ok(args::Command::RunTask(socket)) => {
-            if let Err(error) = run_task(&socket) {
+        Ok(args::Command::StopServices) => {
+            return run_service(c"fleet-stop", systemd::own_services::stop_for_removal());
+        }
+        Ok(args::Command::RunTask { socket, wrapper }) => {
+            if let Err(error) = run_task(&socket, wrapper) {
                 // the journal keeps only warnings and errors of a task
                 eprintln!("<3>{error}");
                 return ExitCode::FAILURE;
@@ -142,9 +145,9 @@ fn run_service(name: &CStr, service: impl Future<Output = std::io::Result<()>>) 
     }
 }
 
-fn run_task(socket: &Path) -> std::io::Result<()> {
+fn run_task(socket: &Path, wrapper: Vec<String>) -> std::io::Result<()> {
     nix::sys::prctl::set_name(c"fleet-task")?;
-    os::program::run_task(socket)
+    os::program::run_task(socket, wrapper)
 }
 
 /// Logs an error, or prints it if it occurred before the log was started.

@@ -36,7 +36,7 @@ use crate::mesh;
 use crate::network_changes::{NetworkChanges, choose_addresses};
 use crate::paths::{self, Paths};
 use crate::signals::{Signal, Signals};
-use crate::{dns, kept_out, notify, registry_connection, sockets};
+use crate::{dns, kept_out, notify, own_services, registry_connection, sockets};
 
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -209,7 +209,10 @@ impl Process {
         member: Option<&ThisMember>,
         embedded_store: bool,
     ) -> anyhow::Result<Connection> {
-        let mesh = mesh::follow(&self.paths.directories, &machine.id, member);
+        let mesh = async {
+            own_services::upgrade(config, &self.paths).await;
+            mesh::follow(&self.paths.directories, &machine.id, member).await
+        };
         let mut mesh = pin!(maybe_done(mesh));
         // after a restart the network is up already, and the lease cannot wait for systemd
         if self.is_first_start() {

@@ -8,14 +8,12 @@ use std::{fs, io};
 use front_plan::Sites;
 use front_plan::caddy::{ADMIN, Edition};
 use front_plan::directives::own_handler;
+use model::own_service::{FRONT, FRONT_GUARD};
 use os::command;
-use os::own_service::{OwnService, systemctl};
 use os::program::{Run, Task, find};
+use os::state_file::StateFile;
 use serde_json::Value;
-
-use crate::guard;
-
-const SERVICE: OwnService = OwnService(model::condition::FRONT_SERVICE);
+use systemd::own_services::{self, Definition, systemctl};
 
 /// The sites for a boot without the cluster. This file and the configurations have private keys, and only
 /// root can read them.
@@ -29,12 +27,11 @@ const FORMER_CONFIGURATION: &str = "/var/lib/fleet/front.json";
 /// The stamp of the program that was started, and its port for HTTP.
 const STARTED: &str = "/run/fleet/front-started.json";
 
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The settings of a check. It has the front's rights, or it would accept files that the front cannot
 /// read. It has a `/dev/shm` of its own, which a full disk does not affect.
-const CHECK_PROPERTIES: [&str; 4] = [
-    "DynamicUser=yes",
+const CHECK_PROPERTIES: [&str; 3] = [
     "TemporaryFileSystem=/dev/shm:mode=1777",
     "WorkingDirectory=/dev/shm",
     "Environment=HOME=/dev/shm",
@@ -66,7 +63,9 @@ pub(crate) async fn validate(configuration: &Value) -> io::Result<Result<(), Str
 fn check_with(arguments: &[&str]) -> io::Result<Task> {
     let caddy = Program::find()?.path;
     let line = [&[caddy.as_str()], arguments].concat();
-    Ok(Task::new("Check sites of the front", &line).properties(CHECK_PROPERTIES))
+    Ok(Task::new("Check sites of the front", &line)
+        .unprivileged()
+        .properties(CHECK_PROPERTIES))
 }
 
 /// Returns the output of a check, or Caddy's complaint.
@@ -90,7 +89,7 @@ pub fn http_port() -> u16 {
 }
 
 fn started() -> Option<(Stamp, u16)> {
-    serde_json::from_slice(&fs::read(STARTED).ok()?).ok()
+    StateFile::public(STARTED).get()
 }
 
 /// The inode, size and time of a file. An upgrade changes them.
@@ -122,16 +121,12 @@ impl Program {
 
     /// Starts Caddy, or gives it a configuration. Caddy ignores one that it has already.
     pub(crate) async fn serve(&self, configuration: &Value, ports: [u16; 2]) -> io::Result<()> {
-        SERVICE.install(&unit_file(&self.path)).await?;
+        own_services::install(&[definition(&self.path)]).await?;
         if Path::new(FORMER_CONFIGURATION).exists() {
-            systemctl(&["disable", SERVICE.0]).await?;
+            systemctl(&["disable", FRONT.name]).await?;
             os::file::remove(FORMER_CONFIGURATION)?;
         }
-        os::file::replace_durably(
-            Path::new(NEXT_CONFIGURATION),
-            configuration.to_string(),
-            0o600,
-        )?;
+        StateFile::private(NEXT_CONFIGURATION).write(configuration)?;
         let action = match started() {
             _ if !is_running() => "restart",
             Some((stamp, _)) if stamp != self.stamp => "restart",
@@ -142,10 +137,7 @@ impl Program {
         };
         fs::rename(NEXT_CONFIGURATION, CONFIGURATION)?;
         start(action, ports).await?;
-        os::file::replace(
-            Path::new(STARTED),
-            serde_json::to_vec(&(self.stamp, ports[0]))?,
-        )
+        StateFile::public(STARTED).write(&(self.stamp, ports[0]))
     }
 
     async fn reload(&self) -> io::Result<()> {
@@ -166,7 +158,7 @@ impl Program {
 }
 
 async fn start(action: &str, [http, https]: [u16; 2]) -> io::Result<()> {
-    if systemctl(&[action, SERVICE.0]).await.is_ok() {
+    if systemctl(&[action, FRONT.name]).await.is_ok() {
         return Ok(());
     }
     let log = command!(
@@ -174,7 +166,7 @@ async fn start(action: &str, [http, https]: [u16; 2]) -> io::Result<()> {
         "--output=cat",
         "--lines=30",
         "--unit",
-        SERVICE.0
+        FRONT.name
     )
     .run(TIMEOUT)
     .await?;
@@ -191,7 +183,7 @@ async fn start(action: &str, [http, https]: [u16; 2]) -> io::Result<()> {
 
 /// Ends Caddy without waiting for its requests. It has no state to save.
 pub(crate) async fn end_at_once() {
-    if let Err(error) = systemctl(&["kill", "--signal=QUIT", SERVICE.0]).await {
+    if let Err(error) = systemctl(&["kill", "--signal=QUIT", FRONT.name]).await {
         tracing::debug!(%error, "cannot end the front");
     }
 }
@@ -200,7 +192,7 @@ pub(crate) async fn end_at_once() {
 #[boxed::future]
 pub async fn uninstall() {
     let deleted = delete_keys();
-    if let Err(error) = SERVICE.uninstall().await.and(deleted) {
+    if let Err(error) = own_services::uninstall(&[FRONT]).await.and(deleted) {
         tracing::error!(%error, "cannot remove the front");
     }
 }
@@ -217,15 +209,14 @@ pub(crate) fn delete_keys() -> io::Result<()> {
 }
 
 pub(crate) fn saved_sites() -> Option<Sites> {
-    serde_json::from_slice(&fs::read(SITES).ok()?).ok()
+    StateFile::private(SITES).get()
 }
 
 /// Saves the sites for the next boot. If that fails, it deletes the earlier sites, which may lack
 /// an access rule.
 pub(crate) async fn save_sites(sites: &Sites) -> io::Result<()> {
-    let text = serde_json::to_vec(sites)?;
-    let written =
-        tokio::task::spawn_blocking(|| os::file::replace_durably(Path::new(SITES), text, 0o600));
+    let sites = sites.clone();
+    let written = tokio::task::spawn_blocking(move || StateFile::private(SITES).write(&sites));
     written.await?.inspect_err(|_| _ = os::file::remove(SITES))
 }
 
@@ -238,11 +229,18 @@ fn complaint(log: &str) -> String {
     error.or(log.lines().last()).unwrap_or_default().to_owned()
 }
 
+/// The unit file for a front that was started since the boot. The front of release 1.4.0 must keep
+/// its file until the guard runs.
+pub fn definitions() -> Vec<Definition> {
+    let program = started().and(Program::find().ok());
+    Vec::from_iter(program.map(|program| definition(&program.path)))
+}
+
 /// `GOGC=` halves the work of Go's garbage collector, for half as much memory again. That pays for the
 /// stages that a request passes.
-fn unit_file(caddy: &str) -> String {
-    let guard = guard::SERVICE;
-    format!(
+fn definition(caddy: &str) -> Definition {
+    let guard = FRONT_GUARD.name;
+    let text = format!(
         "# written by fleetd\n\
          [Unit]\nDescription=Front of the cluster\nBindsTo={guard}\nAfter=network.target {guard}\nBefore=fleet.service\n\
          ConditionPathExists={CONFIGURATION}\nStartLimitIntervalSec=0\n\
@@ -250,5 +248,9 @@ fn unit_file(caddy: &str) -> String {
          StandardOutput=journal\nRestart=always\nRestartSec=2\nTimeoutStopSec=10\nLimitNOFILE=524288\n\
          DynamicUser=yes\nAmbientCapabilities=CAP_NET_BIND_SERVICE\nCapabilityBoundingSet=CAP_NET_BIND_SERVICE\n\
          RuntimeDirectory=fleet-front\nRuntimeDirectoryMode=0700\nEnvironment=HOME=/run/fleet-front GOGC=200\n"
-    )
+    );
+    Definition {
+        service: FRONT,
+        text,
+    }
 }

@@ -27,7 +27,7 @@ pub async fn leave(names: &NameFiles, departure: Departure) {
     if let Some(mut routes) = written_routes(names) {
         // let the guard stop Caddy, because `systemctl stop` would wait until fleetd has ended
         routes.open_until = Duration::ZERO;
-        if let Err(error) = names.write_routes(&routes) {
+        if let Err(error) = names.routes().write(&routes) {
             tracing::warn!(%error, "cannot close the front before its routes expire");
         }
         // Caddy would hold the shutdown up for requests that wait for an instance in vain

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use address::boot_time;
 use front_plan::table::Table;
 use front_plan::{Front, Key, PREFIX, Records};
 use members::Vault;
 use model::{Cluster, MachineId};
+use os::time::boot_time;
 use records::{LeaderWatch, Registry};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};

@@ -3,18 +3,17 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::time::Duration;
 
-use address::boot_time;
 use dns::NameFiles;
 use front_plan::connections::Peers;
-use model::condition::FRONT_SERVICE;
+use model::own_service::{FRONT, FRONT_GUARD};
 use os::command;
-use os::own_service::systemctl;
 use os::program::{Run, own_program};
+use os::time::boot_time;
+use systemd::own_services::{start_transient, systemctl};
 use tokio::time::{sleep, timeout};
-
-pub(crate) const SERVICE: &str = "fleet:front-guard.service";
 
 const INTERVAL: Duration = Duration::from_millis(500);
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -25,7 +24,7 @@ const TIMEOUT: Duration = Duration::from_secs(2);
 /// There are no routes.
 #[boxed::future]
 pub async fn serve(names: &NameFiles) -> io::Result<()> {
-    let (reader, mut peers) = (names.routes_reader(), Peers::default());
+    let (reader, mut peers) = (names.routes().cached(), Peers::default());
     loop {
         let (routes, now) = (reader.get(), boot_time());
         let routes =
@@ -54,15 +53,9 @@ async fn close_connections(peers: &mut Peers, former: &BTreeSet<SocketAddr>) -> 
     if open.is_empty() {
         return Ok(());
     }
-    let uid = command!(
-        "systemctl",
-        "show",
-        "--value",
-        "--property=UID",
-        FRONT_SERVICE
-    )
-    .run(TIMEOUT)
-    .await?;
+    let uid = command!("systemctl", "show", "--value", "--property=UID", FRONT.name)
+        .run(TIMEOUT)
+        .await?;
     let endless = peers.select_endless(&open, uid.trim(), former).into_iter();
     let filters =
         Vec::from_iter(endless.map(|[local, peer]| format!("( src {local} and dst {peer} )")));
@@ -77,7 +70,7 @@ async fn close_connections(peers: &mut Peers, former: &BTreeSet<SocketAddr>) -> 
 
 /// Starts the guard as a transient service, unless it runs.
 pub(crate) async fn start(names: &NameFiles) -> io::Result<()> {
-    if systemctl(&["start", SERVICE]).await.is_ok() {
+    if systemctl(&["start", FRONT_GUARD.name]).await.is_ok() {
         return Ok(());
     }
     let properties = [
@@ -91,12 +84,7 @@ pub(crate) async fn start(names: &NameFiles) -> io::Result<()> {
         "NoNewPrivileges=yes",
         "ProtectSystem=strict",
     ];
-    command!("systemd-run", "--quiet", "--collect", "--unit", SERVICE)
-        .args(properties.map(|property| format!("--property={property}")))
-        .arg(own_program())
-        .arg("guard-front")
-        .arg(names.path())
-        .run(crate::caddy::TIMEOUT)
-        .await
-        .map(drop)
+    let program = own_program();
+    let line = [&program, Path::new("guard-front"), names.path()];
+    start_transient(FRONT_GUARD, &properties, &line).await
 }

@@ -8,13 +8,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use address::boot_time;
 use dns::NameFiles;
 use front_plan::routes::{Answer, Evidence, Routes};
 use members::RemoteMembers;
 use model::Machine;
 use network::Listeners;
 use network_plan::PortOwners;
+use os::time::boot_time;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
@@ -62,7 +62,7 @@ impl RouteKeeper {
     /// Renews the routes whenever they are overdue.
     #[boxed::future]
     pub async fn run(&self) -> Infallible {
-        let (reader, mut written) = (self.names.routes_reader(), None);
+        let (reader, mut written) = (self.names.routes().cached(), None);
         let mut previous = reader.get();
         loop {
             let (latest, now) = (reader.get(), boot_time());
@@ -84,7 +84,7 @@ impl RouteKeeper {
                 .await
                 .filter(|_| reader.get() == latest)
             {
-                match self.names.write_routes_beside_fleetd(&next) {
+                match self.names.routes().write_as_deputy(&next) {
                     Ok(()) if written.replace(next).is_none() => {
                         tracing::warn!(
                             "fleetd does not renew the routes of the front: keeping them"

@@ -40,7 +40,7 @@ use model::Machine;
 use records::Registry;
 use tokio::sync::watch;
 
-pub use caddy::{adapt, http_port, uninstall};
+pub use caddy::{adapt, definitions, http_port, uninstall};
 pub use departure::{Departure, leave};
 pub use follow::Follower;
 pub use front_plan::routes::{Answer, Instance};

@@ -7,13 +7,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use address::boot_time;
 use dns::NameFiles;
 use front_plan::routes::{Answer, Evidence, Routes};
 use front_plan::{Front, Sites};
 use futures_util::future::join_all;
 use members::ClusterHandle;
 use model::MachineId;
+use os::time::boot_time;
 use records::Registry;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
@@ -139,7 +139,7 @@ impl<'a> Router<'a> {
             .own_conditions()
             .read(|conditions| routes.note_checks(conditions));
         if routes != self.routes {
-            match self.names.map(|files| files.write_routes(&routes)) {
+            match self.names.map(|files| files.routes().write(&routes)) {
                 Some(Err(error)) => tracing::error!(%error, "cannot write the routes of the front"),
                 _ => self.routes = routes,
             }
@@ -183,5 +183,5 @@ pub(crate) async fn ask_all<'a, F: Future<Output = io::Result<Answer>>>(
 
 /// The routes that this machine's Caddy reads.
 pub fn written_routes(names: &NameFiles) -> Option<Routes> {
-    Option::clone(&names.routes_reader().get())
+    names.routes().get()
 }

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use tokio::process::{ChildStderr, ChildStdin, ChildStdout};
 
 pub use self::runner::run_task;
-use self::socket::TaskSocket;
+pub use self::socket::{Peer, TaskSocket};
 use super::{Process, own_program, start_error};
 
 /// Ends the output of each program of [`Task::each`].
@@ -35,6 +35,7 @@ pub struct Task {
     prefix: &'static str,
     /// The options of systemd-run.
     options: Vec<String>,
+    peer: Peer,
     request: Request,
 }
 
@@ -61,6 +62,8 @@ struct Request {
 enum Work {
     One(Step),
     Each(Vec<Step>),
+    /// The program takes the place of the runner, so its status is that of the service.
+    Become(Step),
 }
 
 impl Task {
@@ -83,6 +86,7 @@ impl Task {
         Task {
             prefix: "fleet:task",
             options: vec![format!("--description={description}")],
+            peer: Peer::Root,
             request: Request {
                 files: Vec::new(),
                 work,
@@ -99,6 +103,12 @@ impl Task {
     /// Adds settings of its service, such as `Nice=5`.
     pub fn properties(self, properties: impl IntoIterator<Item: Display>) -> Task {
         self.options(properties.into_iter().map(|it| format!("--property={it}")))
+    }
+
+    /// Runs the task as a user of its own, with few rights.
+    pub fn unprivileged(self) -> Task {
+        let peer = Peer::AnyUser;
+        Task { peer, ..self }.properties(["DynamicUser=yes"])
     }
 
     /// Adds options of systemd-run.
@@ -127,13 +137,7 @@ impl Task {
     pub fn start(self) -> io::Result<Process> {
         let id = format!("{:012x}", RandomState::new().hash_one(()) >> 16);
         let service = format!("{}-{id}.service", self.prefix);
-        // a dynamic user is not known yet, so every user may connect then
-        let has_user = self
-            .options
-            .iter()
-            .any(|it| it == "--property=DynamicUser=yes");
-        let mode = if has_user { 0o666 } else { 0o600 };
-        let socket = TaskSocket::bind(&id, service.clone(), mode)?;
+        let socket = TaskSocket::bind(&id, service.clone(), self.peer)?;
         let (own_ends, task_ends) = pipes()?;
 
         // this waits until all processes of the service have ended
@@ -161,7 +165,7 @@ impl Task {
 impl Request {
     fn program_name(&self) -> String {
         let step = match &self.work {
-            Work::One(step) => Some(step),
+            Work::One(step) | Work::Become(step) => Some(step),
             Work::Each(steps) => steps.first(),
         };
         let program = step.and_then(|step| Path::new(step.line.first()?).file_name());
@@ -170,7 +174,7 @@ impl Request {
 }
 
 /// The input, the output and the error output.
-type Streams = [OwnedFd; 3];
+pub type Streams = [OwnedFd; 3];
 
 /// Returns the ends for this process, and those for the task.
 fn pipes() -> io::Result<(Streams, Streams)> {

@@ -151,7 +151,7 @@ async fn serve(machine: &Machine, follower: &Follower, vault: &Vault) -> Result<
             machine,
             &sites,
             Evidence::Records(&front.instances),
-            address::boot_time(),
+            os::time::boot_time(),
         );
         let (id, report) = (
             machine.id.as_str(),

@@ -1,7 +1,8 @@
 //! An address that this machine has claimed: its grant and its events.
 
-use address::{Grant, boot_time};
+use address::Grant;
 use model::event::{Event, EventKind};
+use os::time::boot_time;
 use tokio::time::Instant;
 use unitfile::UnitName;
 

@@ -1,8 +1,10 @@
 //! The unit file of the service that runs a command.
 
 use std::fmt::Write as _;
+use std::path::Path;
 
 use api_types::v2::exec::Start;
+use os::program::own_program;
 use systemd::Execution;
 use unitfile::{UnitFile, UnitName, quote_argument, quote_word};
 
@@ -26,18 +28,32 @@ pub(super) struct Service<'a> {
     /// Tells this command from others.
     pub(super) id: &'a str,
     pub(super) start: &'a Start,
-    /// The options that connect it to fleetd.
+    /// Where the service gets the command and its streams.
+    pub(super) socket: &'a Path,
+    /// The options with which systemd opens the streams itself.
     pub(super) stream_options: &'a str,
+}
+
+/// The unit files with which a command can run.
+pub(super) struct Texts {
+    /// Runs fleetd's program, which connects to the socket and becomes the command.
+    pub(super) task: String,
+    /// For a sandbox that hides that program or forbids sockets, as `RootDirectory=` and
+    /// `RestrictAddressFamilies=` can. It needs only a shell, but SELinux forbids its pipes.
+    pub(super) confined: Option<String>,
 }
 
 impl Service<'_> {
     /// Runs the command beside the unit's processes. `files` are its file and its drop-ins.
-    pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> String {
-        // run the command through a shell, which reports a missing program to the client; systemd
-        // would only log it
+    pub(super) fn on_machine(&self, files: &[&UnitFile], execution: &Execution) -> Texts {
+        // the shell reports a missing program to the client; systemd would only log it
         let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "sh"]);
-        let commands = format!("ExecStart=-{shell} {}\n", self.command());
-        self.text(files, execution, &commands)
+        let command = command_line(words(self.start).iter().map(String::as_str));
+        let confined = format!("{}ExecStart=-{shell} {command}\n", self.stream_options);
+        Texts {
+            confined: Some(self.text(files, execution, &confined)),
+            ..self.task(files, execution, "", "")
+        }
     }
 
     /// Runs the command in the unit's running container. `engine` is a program with its global options.
@@ -47,16 +63,17 @@ impl Service<'_> {
         container: &str,
         files: &[&UnitFile],
         execution: &Execution,
-    ) -> String {
+    ) -> Texts {
         let (arguments, mark) = (self.stream_arguments(), format!("FLEET_EXEC={}", self.id));
         let exec = format!("{engine} exec {arguments} --env={mark} {container}");
-        let commands = format!(
-            "ExecStart=-{} {}\nExecStopPost=-+{}\n",
-            with_names_of(self.unit, &exec, true),
-            self.command(),
-            command_line(["/bin/sh", "-c", KILL_MARKED, &mark])
-        );
-        self.text(files, execution, &commands)
+        let kill = command_line(["/bin/sh", "-c", KILL_MARKED, &mark]);
+        let wrapper = with_names_of(self.unit, &exec, true);
+        self.task(
+            files,
+            execution,
+            &wrapper,
+            &format!("ExecStopPost=-+{kill}\n"),
+        )
     }
 
     /// The arguments of `podman run` for [`in_new_container`](Self::in_new_container).
@@ -66,7 +83,7 @@ impl Service<'_> {
 
     /// Runs the command in a container of its own. The first of the `files` is the service that podman
     /// has generated for that.
-    pub(super) fn in_new_container(&self, files: &[&UnitFile], execution: &Execution) -> String {
+    pub(super) fn in_new_container(&self, files: &[&UnitFile], execution: &Execution) -> Texts {
         let generated = |section, option| {
             let values = files[0].values(section, option);
             values.map(|value| with_names_of(self.unit, value, true))
@@ -82,9 +99,6 @@ impl Service<'_> {
         for line in generated("Service", "ExecStartPre") {
             let _ = writeln!(commands, "ExecStartPre={}", silenced(&line));
         }
-        for line in generated("Service", "ExecStart") {
-            let _ = writeln!(commands, "ExecStart=-{line} {}", self.command());
-        }
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
         let secrets =
             generated("Service", "ExecStopPost").filter(|line| line.contains(" secret rm "));
@@ -92,7 +106,10 @@ impl Service<'_> {
             let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
         }
         commands += "Delegate=yes\nKillMode=mixed\n";
-        self.text(files, execution, &commands)
+        let wrapper = generated("Service", "ExecStart")
+            .last()
+            .unwrap_or_else(|| "false".to_owned());
+        self.task(files, execution, &wrapper, &commands)
     }
 
     fn stream_arguments(&self) -> &'static str {
@@ -102,18 +119,34 @@ impl Service<'_> {
         }
     }
 
-    fn command(&self) -> String {
-        if self.start.command.is_empty() {
-            command_line(SHELL)
-        } else {
-            command_line(self.start.command.iter().map(String::as_str))
+    /// `wrapper` is the command line that goes before the command, and `options` are further lines.
+    fn task(
+        &self,
+        files: &[&UnitFile],
+        execution: &Execution,
+        wrapper: &str,
+        options: &str,
+    ) -> Texts {
+        let [program, socket] =
+            [&own_program(), self.socket].map(|path| path.display().to_string());
+        let runner = command_line([&program, "run-task", &socket]);
+        // only systemd can make the unit's user the owner of a terminal
+        let terminal = self
+            .start
+            .terminal
+            .as_ref()
+            .map_or("", |_| self.stream_options);
+        let commands = format!("{terminal}{options}ExecStart=-{runner} {wrapper}\n");
+        Texts {
+            task: self.text(files, execution, &commands),
+            confined: None,
         }
     }
 
     /// Returns the unit file of the command's service. With `-` before the command and
     /// `RemainAfterExit=`, systemd keeps the exit status, and no failed unit remains.
     fn text(&self, files: &[&UnitFile], execution: &Execution, commands: &str) -> String {
-        let (unit, streams) = (self.unit, self.stream_options);
+        let unit = self.unit;
         let context = context(unit, files, execution);
         let terminal = self.start.terminal.iter();
         let variables = terminal.map(|terminal| quote_word(&format!("TERM={}", terminal.name)));
@@ -121,14 +154,23 @@ impl Service<'_> {
             String::from_iter(variables.map(|variable| format!("Environment={variable}\n")));
         format!(
             "# written by fleetd for \"fleetctl exec\"\n[Unit]\nDescription=Command in {unit}\n\
-             Conflicts=shutdown.target\nBefore=shutdown.target\n{context}{streams}{variables}{commands}\
+             Conflicts=shutdown.target\nBefore=shutdown.target\n{context}{variables}{commands}\
              Type=oneshot\nRemainAfterExit=yes\nTimeoutStartSec=infinity\nTimeoutStopSec=5\n\
              IgnoreSIGPIPE=no\nSendSIGHUP=yes\n"
         )
     }
 }
 
-/// Keeps the output of a further command out of that which the client gets.
+/// The program of a command, and its arguments.
+pub(super) fn words(start: &Start) -> Vec<String> {
+    if start.command.is_empty() {
+        SHELL.map(str::to_owned).into()
+    } else {
+        start.command.clone()
+    }
+}
+
+/// Keeps the output of a further command off the client's terminal.
 fn silenced(line: &str) -> String {
     let command = line.trim_start_matches(['-', '+', '!']);
     let prefix = &line[..line.len() - command.len()];

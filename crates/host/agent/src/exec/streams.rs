@@ -1,7 +1,6 @@
 //! The pipes or the terminal between fleetd and a command.
 //!
-//! systemd opens the command's ends by their paths, before it drops any rights. They are real pipes, so
-//! that a command can also open `/dev/stdin` and `/dev/stderr`.
+//! They are real pipes, so that a command can also open `/dev/stdin` and `/dev/stderr`.
 
 use std::fs::{File, OpenOptions, Permissions};
 use std::io;
@@ -25,9 +24,17 @@ pub(super) struct Streams {
 
 /// The ends for the command. The output ends only after they are dropped.
 pub(super) struct CommandEnds {
-    /// The lines of `[Service]` that name them.
+    /// The lines of `[Service]` with which systemd opens them by their paths.
     pub(super) options: String,
-    _files: Vec<File>,
+    files: [File; 3],
+}
+
+impl CommandEnds {
+    /// Returns copies for the command's task.
+    pub(super) fn duplicate(&self) -> io::Result<os::program::Streams> {
+        let [input, output, errors] = self.files.each_ref().map(File::try_clone);
+        Ok([input?.into(), output?.into(), errors?.into()])
+    }
 }
 
 impl Streams {
@@ -56,8 +63,7 @@ fn open_pipes() -> io::Result<(Streams, CommandEnds)> {
         errors: Some(Receiver::from_owned_fd(errors.into())?),
         terminal: None,
     };
-    let _files = files.into();
-    Ok((streams, CommandEnds { options, _files }))
+    Ok((streams, CommandEnds { options, files }))
 }
 
 fn open_terminal(terminal: &Terminal) -> io::Result<(Streams, CommandEnds)> {
@@ -67,12 +73,14 @@ fn open_terminal(terminal: &Terminal) -> io::Result<(Streams, CommandEnds)> {
     unlockpt(&master)?;
     let path = ptsname_r(&master)?;
     let mut open = OpenOptions::new();
-    open.read(true).custom_flags(OFlag::O_NOCTTY.bits());
+    open.read(true)
+        .write(true)
+        .custom_flags(OFlag::O_NOCTTY.bits());
     let ends = CommandEnds {
         options: format!(
             "TTYPath={path}\nStandardInput=tty-force\nStandardOutput=tty\nStandardError=tty\n"
         ),
-        _files: vec![open.open(&path)?],
+        files: [open.open(&path)?, open.open(&path)?, open.open(&path)?],
     };
     resize(&master, terminal.size);
     let copy = || master.as_fd().try_clone_to_owned();

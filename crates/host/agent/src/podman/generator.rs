@@ -14,8 +14,7 @@ use quadlet::GeneratorInput;
 
 use super::{Podman, transient};
 
-const PROPERTIES: [&str; 8] = [
-    "DynamicUser=yes",
+const PROPERTIES: [&str; 7] = [
     "ProtectSystem=strict",
     "ProtectHome=yes",
     "RestrictAddressFamilies=AF_UNIX",
@@ -76,7 +75,9 @@ impl Podman {
             variables: vec![("QUADLET_UNIT_DIRS".to_owned(), directory.clone())],
         };
         let steps = Vec::from_iter(directories.iter().map(step));
-        let task = Task::each("Generate services from Quadlets", steps).properties(PROPERTIES);
+        let task = Task::each("Generate services from Quadlets", steps)
+            .unprivileged()
+            .properties(PROPERTIES);
         let ended = task.start()?.wait(GENERATOR_TIMEOUT).await?;
         if !ended.status.success() {
             return Err(transient::error_in(&ended.errors));

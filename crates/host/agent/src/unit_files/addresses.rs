@@ -4,15 +4,13 @@
 //! Each unit has a drop-in that pulls in one `fleet-address@.service` for each of its addresses. These
 //! services stop when no unit needs them.
 
-use std::path::PathBuf;
-
 use model::Requirements;
 use model::address::{ADDRESS_SERVICE, address_service};
-use os::program::own_program;
 use unitfile::UnitName;
 
 use super::drop_in::DropIn;
-use super::{FileError, UnitFiles, escape_specifiers, write_if_changed};
+use super::own_services::address_template;
+use super::{FileError, UnitFiles, write_if_changed};
 
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-address.conf");
 
@@ -27,7 +25,8 @@ impl UnitFiles {
         if addresses.is_empty() || name.is_template() {
             return self.remove_addresses(name);
         }
-        write_if_changed(&self.address_service_path(), &self.address_service())?;
+        let template = self.directories.runtime_units.join(ADDRESS_SERVICE);
+        write_if_changed(&template, &address_template(&self.directories).text)?;
         let services: Vec<String> = addresses
             .iter()
             .filter_map(|address| Some(address_service(address.ip())?.to_string()))
@@ -48,35 +47,5 @@ impl UnitFiles {
     /// Removes what binds a unit to its addresses. Returns whether there was something.
     pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
         self.remove_drop_in(name, DROP_IN)
-    }
-
-    /// Replaces the template of the services if another release has written it. Returns whether systemd
-    /// must reload its files.
-    pub(crate) fn update_address_service(&self) -> Result<bool, FileError> {
-        let path = self.address_service_path();
-        Ok(path.exists() && write_if_changed(&path, &self.address_service())?)
-    }
-
-    fn address_service_path(&self) -> PathBuf {
-        self.directories.runtime_units.join(ADDRESS_SERVICE)
-    }
-
-    /// The template of the services that add addresses. systemd reads it when the first one starts.
-    ///
-    /// A restart of a service would restart the units that require it. With `RefuseManualStop=`, systemd
-    /// refuses that, and needrestart does not try it after an upgrade of fleetd or a library.
-    fn address_service(&self) -> String {
-        let program = escape_specifiers(&own_program());
-        let addresses = escape_specifiers(&self.directories.addresses);
-        format!(
-            "# written by fleetd; gives this machine an address while a unit with Address= needs it\n\
-             [Unit]\nDescription=Address %i of a fleet unit\nAfter=network.target\n\
-             StopWhenUnneeded=yes\nRefuseManualStop=yes\nStartLimitIntervalSec=0\nCollectMode=inactive-or-failed\n\
-             [Service]\nType=notify\nExecStart={program} hold-address {addresses} %i\n\
-             TimeoutStartSec=infinity\nTimeoutStopSec=5\nOOMScoreAdjust=-900\n\
-             CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW\nNoNewPrivileges=yes\n\
-             ProtectSystem=full\nProtectHome=yes\nPrivateTmp=yes\n\
-             RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET\n"
-        )
     }
 }

@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME, UNIT_FILE};
+use guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME};
 use model::UnitSpec;
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use quadlet::{EngineCommand, Quadlet, engine_commands};
@@ -14,6 +14,7 @@ use unitfile::{UnitFile, UnitName};
 
 use super::drop_in::{DropIn, remove_empty_directory};
 use super::error::OrFileError as _;
+use super::own_services::guard_service;
 use super::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
 
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
@@ -113,13 +114,7 @@ impl UnitFiles {
     /// Writes the unit file of the guard. Returns whether it has changed.
     pub(crate) fn write_guard_service(&self) -> Result<bool, FileError> {
         let directory = &self.directories.runtime_units;
-        let [program, tokens, drop_ins] = [
-            &os::program::own_program(),
-            directory,
-            &self.lasting_drop_ins,
-        ]
-        .map(|path| escape_specifiers(path));
-        let text = format!("{UNIT_FILE}ExecStart={program} guard-lease {tokens} {drop_ins}\n");
+        let text = guard_service(directory, &self.lasting_drop_ins).text;
         write_if_changed(&directory.join(SERVICE), &text)
     }
 

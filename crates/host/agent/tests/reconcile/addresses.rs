@@ -2,8 +2,9 @@
 
 use std::time::Duration;
 
-use address::{AddressFiles, Grant, boot_time};
+use address::{AddressFiles, Grant};
 use model::UnitState;
+use os::time::boot_time;
 
 use crate::test_machine::{SLEEP, TestMachine, unit};
 

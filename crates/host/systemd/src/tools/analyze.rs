@@ -20,8 +20,7 @@ use super::Tools;
 use crate::Bus;
 
 /// The settings of the transient service.
-const PROPERTIES: [&str; 17] = [
-    "DynamicUser=yes",
+const PROPERTIES: [&str; 16] = [
     "ProtectSystem=strict",
     "ProtectHome=yes",
     "PrivateDevices=yes",
@@ -97,6 +96,7 @@ impl Tools {
         };
         let steps = Vec::from_iter(runs.iter().map(step));
         let mut process = Task::each("Check unit files for fleetctl", steps)
+            .unprivileged()
             .properties(PROPERTIES)
             .options(ENVIRONMENT.map(|it| format!("--setenv={it}")))
             .start()?;

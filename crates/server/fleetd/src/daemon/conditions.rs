@@ -5,21 +5,22 @@ use std::sync::Arc;
 
 use checks::{Helper, Inspector};
 use dns::NameFiles;
-use model::condition::FRONT_SERVICE;
-use model::names::RELAY_LINK_SERVICE;
+use model::own_service::{self, Check};
 
 use super::membership::{MembershipReceiver, membership_changed, next_membership};
 
 /// The services of Flotilla that a machine may have.
 pub(super) fn helpers(names: Option<&NameFiles>) -> Vec<Helper> {
-    let permanent = [dns::SERVER_SOCKET, network::SERVICE.0];
-    let on_demand = dns::ON_DEMAND_UNITS.into_iter().chain([guard::SERVICE]);
-    on_demand
-        .map(Helper::OnDemand)
-        .chain(permanent.map(Helper::Permanent))
-        .chain([Helper::WebServer(FRONT_SERVICE, front::http_port)])
-        .chain(names.map(|files| Helper::Preparation(RELAY_LINK_SERVICE, files.link_mark())))
-        .collect()
+    let helpers = own_service::ALL.iter().filter_map(|service| {
+        Some(match service.check {
+            Check::None => return None,
+            Check::NotFailed => Helper::OnDemand(service.name),
+            Check::Active => Helper::Permanent(service.name),
+            Check::Answers => Helper::WebServer(service.name, front::http_port),
+            Check::LinkIsUp => Helper::Preparation(service.name, names?.link_mark()),
+        })
+    });
+    helpers.collect()
 }
 
 pub(super) async fn run(

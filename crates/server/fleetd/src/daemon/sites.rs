@@ -36,7 +36,7 @@ impl ThisMachine for LocalSites {
                 .names
                 .as_ref()
                 .and_then(front::written_routes)
-                .filter(|routes| routes.is_open(address::boot_time()));
+                .filter(|routes| routes.is_open(os::time::boot_time()));
             Ok(Answer::Instances {
                 instances: instances.collect(),
                 current_sites: routes.and_then(|routes| routes.current_sites),

@@ -4,16 +4,15 @@ use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, Write};
 use std::net::IpAddr;
-use std::path::PathBuf;
-use std::time::Duration;
+use std::path::{Path, PathBuf};
 
 use dns::NameFiles;
 use front::RouteKeeper;
-use guard::LEASE_SERVICE as SERVICE;
+use model::own_service::LEASE;
 use model::{Machine, MachineId};
-use os::command;
-use os::program::{Run, own_program};
+use os::program::own_program;
 use serde::{Deserialize, Serialize};
+use systemd::own_services::{start_transient, systemctl};
 
 /// The file with the [`Handoff`]. fleetd locks it, so the kernel tells the service when fleetd has ended.
 pub(super) const PATH: &str = "/run/fleet/lease.json";
@@ -22,7 +21,8 @@ pub(super) const PATH: &str = "/run/fleet/lease.json";
 const PROGRAM: &str = "/run/fleet/fleetd";
 
 /// The service is as urgent and as confined as fleetd. systemd 239 must know each property.
-const PROPERTIES: [&str; 19] = [
+const PROPERTIES: [&str; 20] = [
+    "Description=Keeps this machine's fleet lease while fleetd restarts",
     "After=network.target dbus.service",
     "StartLimitIntervalSec=0",
     "Restart=on-failure",
@@ -43,9 +43,6 @@ const PROPERTIES: [&str; 19] = [
     "SystemCallFilter=@system-service",
     "SystemCallErrorNumber=EPERM",
 ];
-
-/// Maximum time for systemd to stop or start the service.
-const JOB_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// All that the service knows. It does not read fleet.conf, which may be the reason why fleetd is down.
 ///
@@ -106,29 +103,21 @@ impl LeaseService {
         std::fs::rename(new, PATH)?;
         os::file::replace_link(PROGRAM.as_ref(), own_program())?;
         // systemd keeps the service of an earlier fleetd loaded while fenced units refer to it
-        let restarted = command!("systemctl", "restart", SERVICE)
-            .run(JOB_TIMEOUT)
-            .await;
-        if restarted.is_ok() {
-            return Ok(LeaseService { _lock: file });
+        if systemctl(&["restart", LEASE.name]).await.is_err() {
+            start_transient(LEASE, &PROPERTIES, &[PROGRAM, "keep-lease"].map(Path::new)).await?;
         }
-        let mut start = command!("systemd-run", "--quiet", "--collect", "--unit", SERVICE);
-        start.arg("--description=Keeps this machine's fleet lease while fleetd restarts");
-        start.args(PROPERTIES.map(|property| format!("--property={property}")));
-        start.arg("--").arg(PROGRAM).arg("keep-lease");
-        start.run(JOB_TIMEOUT).await?;
         Ok(LeaseService { _lock: file })
     }
 
     /// Whether a fleetd has asked the service to take its place, and has not dismissed it.
     pub(crate) fn is_engaged() -> bool {
-        std::path::Path::new(PATH).exists()
+        Path::new(PATH).exists()
     }
 
     /// Lets the lease end with fleetd.
     pub(crate) fn dismiss() {
         if let Err(error) = os::file::remove(PATH) {
-            tracing::warn!(%error, "cannot dismiss {SERVICE}");
+            tracing::warn!(%error, "cannot dismiss {}", LEASE.name);
         }
     }
 }

@@ -6,10 +6,11 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use address::{AddressFiles, boot_time};
+use address::AddressFiles;
 use guard::{GuardFiles, Resource};
 use model::Machine;
 use model::address::address_service;
+use os::time::boot_time;
 use records::{InheritedLease, LeaseExpired, Membership, Registry};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};

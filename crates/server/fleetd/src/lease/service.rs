@@ -125,7 +125,7 @@ async fn keep_lease(
             drop_ins: handoff.drop_ins.clone(),
         },
         addresses: AddressFiles::new(&handoff.addresses),
-        uptime: Arc::new(systemd::uptime),
+        uptime: Arc::new(os::time::boot_time),
     };
     let connected = stop.run_until_cancelled(connect(handoff)).await;
     let Some(registry) = connected.transpose()?.flatten() else {

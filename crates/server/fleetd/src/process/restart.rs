@@ -108,7 +108,7 @@ impl Process {
                 drop_ins: directories.units.clone(),
             },
             addresses: AddressFiles::new(&directories.addresses),
-            uptime: Arc::new(systemd::uptime),
+            uptime: Arc::new(os::time::boot_time),
         };
         let names = directories.names.clone();
         let keeper = names.filter(|_| !LeaseService::is_engaged()).map(|names| {

@@ -1,11 +1,11 @@
-//! `fleetd run-task SOCKET`: the main process of a task's service.
+//! `fleetd run-task SOCKET [WRAPPER]...`: the main process of a task's service.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, IoSliceMut, Read as _, Write as _};
 use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
-use std::os::unix::process::ExitStatusExt as _;
+use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::Path;
 use std::process::{self, ExitStatus};
 
@@ -17,9 +17,12 @@ use crate::program::start_error;
 /// Carries out the request that it gets at `socket`, and reports the status there. If this process is
 /// ended first, the missing report shows that. systemd would take SIGTERM for a success.
 ///
+/// `wrapper` goes before a program that replaces the runner, as `podman exec NAME` does. It comes from
+/// the unit file, so that systemd expands its variables.
+///
 /// # Errors
 /// The connection fails. Other errors go to the task's error output.
-pub fn run_task(socket: &Path) -> io::Result<()> {
+pub fn run_task(socket: &Path, wrapper: Vec<String>) -> io::Result<()> {
     let mut connection = UnixStream::connect(socket)?;
     let streams = receive_streams(&connection)?;
     let mut line = String::new();
@@ -34,7 +37,7 @@ pub fn run_task(socket: &Path) -> io::Result<()> {
         });
     }
     let mut errors = File::from(streams[2].try_clone()?);
-    match request.carry_out(streams) {
+    match request.carry_out(streams, wrapper) {
         // ignore a failure: the task was given up
         Ok(status) => _ = connection.write_all(&status.into_raw().to_be_bytes()),
         Err(error) => writeln!(errors, "{error}")?,
@@ -55,12 +58,13 @@ fn receive_streams(connection: &UnixStream) -> io::Result<Streams> {
 }
 
 impl Request {
-    fn carry_out(self, streams: Streams) -> io::Result<ExitStatus> {
+    fn carry_out(self, streams: Streams, wrapper: Vec<String>) -> io::Result<ExitStatus> {
         for (path, text) in &self.files {
             fs::write(path, text)?;
         }
         let steps = match self.work {
             Work::One(step) => return step.run(streams),
+            Work::Become(step) => process::exit(execute(&[wrapper, step.line].concat(), streams)),
             Work::Each(steps) => steps,
         };
         let [input, output, _] = streams;
@@ -85,4 +89,20 @@ impl Step {
         drop(command);
         child.wait()
     }
+}
+
+/// Replaces this process with a program. If that fails, it returns the exit code of a shell.
+fn execute(line: &[String], [input, output, errors]: Streams) -> i32 {
+    let program = line.first().map_or("", String::as_str);
+    let mut command = process::Command::new(program);
+    command.args(line.iter().skip(1));
+    command.envs(std::env::current_dir().map(|directory| ("PWD", directory)));
+    let error = command.stdin(input).stdout(output).stderr(errors).exec();
+    // this process has the program's streams by now
+    if error.kind() == io::ErrorKind::NotFound {
+        eprintln!("{program}: not found");
+        return 127;
+    }
+    eprintln!("{program}: {error}");
+    126
 }

@@ -13,22 +13,32 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::process::ChildStdout;
 
-use super::{Request, Streams};
+use super::{Request, Step, Streams, Work};
 
 const DIRECTORY: &str = "/run/fleet";
 
 /// systemd keeps track of processes in one of these hierarchies: that of cgroup v2, or its own of v1.
 const HIERARCHIES: [&str; 2] = ["", "name=systemd"];
 
-/// Dropping it removes its file.
-pub(super) struct TaskSocket {
+/// The user of a task's service.
+#[derive(Debug, Clone, Copy)]
+pub enum Peer {
+    /// Only root may connect.
+    Root,
+    /// The user is not known yet, so every user may connect.
+    AnyUser,
+}
+
+/// The socket of one task. Dropping it removes its file.
+pub struct TaskSocket {
     listener: UnixListener,
     path: PathBuf,
     service: String,
 }
 
 impl TaskSocket {
-    pub(super) fn bind(id: &str, service: String, mode: u32) -> io::Result<TaskSocket> {
+    /// Listens for the runner of `service`. `id` tells the socket from those of other tasks.
+    pub fn bind(id: &str, service: String, peer: Peer) -> io::Result<TaskSocket> {
         let path = Path::new(DIRECTORY).join(format!("task-{id}.sock"));
         let listener = UnixListener::bind(&path).map_err(|error| {
             let message = format!("cannot create the socket of a task in {DIRECTORY}: {error}");
@@ -39,11 +49,16 @@ impl TaskSocket {
             path,
             service,
         };
+        let mode = match peer {
+            Peer::Root => 0o600,
+            Peer::AnyUser => 0o666,
+        };
         fs::set_permissions(&socket.path, Permissions::from_mode(mode))?;
         Ok(socket)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    /// The argument of `fleetd run-task`.
+    pub fn path(&self) -> &Path {
         &self.path
     }
 
@@ -61,11 +76,22 @@ impl TaskSocket {
             _ = tokio::io::copy(&mut launcher, &mut sink) => return Err(io::ErrorKind::NotConnected.into()),
         };
         drop(self);
-        send_streams(&runner, streams).await?;
-        let mut line = serde_json::to_vec(&request)?;
-        line.push(b'\n');
-        runner.write_all(&line).await?;
+        send(&mut runner, &request, streams).await?;
         Ok(ExitStatus::from_raw(runner.read_i32().await?))
+    }
+
+    /// Waits for the runner of a service that the caller starts itself, and turns it into a program.
+    /// Until this has returned, the program has not run.
+    pub async fn hand_over(self, line: Vec<String>, streams: Streams) -> io::Result<()> {
+        let request = Request {
+            files: Vec::new(),
+            work: Work::Become(Step {
+                line,
+                ..Step::default()
+            }),
+            has_input: true,
+        };
+        send(&mut self.accept_runner().await?, &request, streams).await
     }
 
     async fn accept_runner(&self) -> io::Result<UnixStream> {
@@ -96,6 +122,13 @@ impl Drop for TaskSocket {
     fn drop(&mut self) {
         _ = fs::remove_file(&self.path);
     }
+}
+
+async fn send(runner: &mut UnixStream, request: &Request, streams: Streams) -> io::Result<()> {
+    send_streams(runner, streams).await?;
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    runner.write_all(&line).await
 }
 
 /// Passes the descriptors with one byte, and closes them here.

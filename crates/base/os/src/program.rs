@@ -19,6 +19,7 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::OnceLock;
 use std::time::Duration;
 
 pub use blocking::BlockingProcess;
@@ -132,9 +133,12 @@ pub fn find(program: impl AsRef<Path>) -> io::Result<PathBuf> {
     })
 }
 
-/// The path of this program. The kernel marks it if another version was installed since.
+/// The path of this program at the first call. When another version is installed, the kernel marks the
+/// path as deleted, or follows a rename of the old file.
 pub fn own_program() -> PathBuf {
-    let path = std::env::current_exe().unwrap_or_else(|_| "/usr/bin/fleetd".into());
+    static PATH: OnceLock<PathBuf> = OnceLock::new();
+    let path =
+        PATH.get_or_init(|| std::env::current_exe().unwrap_or_else(|_| "/usr/bin/fleetd".into()));
     let text = path.to_string_lossy();
     text.strip_suffix(" (deleted)").unwrap_or(&text).into()
 }

@@ -48,6 +48,7 @@ mod health;
 mod isolation;
 mod last_schedule;
 mod leave;
+mod left_containers;
 mod liveness;
 mod lookup;
 mod own_units;

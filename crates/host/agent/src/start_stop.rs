@@ -9,24 +9,19 @@ use agent_plan::{Failure, StartResult, UnitEvent, Version};
 use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use model::requirements::can_reload;
-use os::program::Task;
-use systemd::{
-    Hold, Job as Queued, JobResult, JournalBusy, Status, Systemd, SystemdError, running_containers,
-};
+use systemd::{Hold, Job as Queued, JobResult, JournalBusy, Status, Systemd, SystemdError};
 use tokio::sync::mpsc::UnboundedSender;
 use tokio::time::sleep;
 use unitfile::{UnitName, UnitType};
 
 use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
+use crate::left_containers::stop_containers;
 use crate::task_result::TaskResult;
 use crate::turn::Turn;
 
 /// Pause after systemd did not answer.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
-
-/// An engine waits 10 seconds for a container, unless that asks for more.
-const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Most services are ordered after these, which are up before the cluster starts any unit.
 const NETWORK_TARGETS: [&str; 2] = ["network.target", "network-online.target"];
@@ -322,32 +317,6 @@ impl StartStop {
             .results
             .send(TaskResult::of_units([(name.clone(), event)]));
     }
-}
-
-/// Stops the containers that a unit has left behind: systemd ends only the engine's command line.
-async fn stop_containers(version: &Version) -> Result<(), Failure> {
-    let unit = &version.spec.names.record;
-    if quadlet::containers_of(unit, &version.file).is_empty() {
-        return Ok(());
-    }
-    for container in running_containers(unit.as_str()) {
-        tracing::info!(%unit, %container, "stopping the container that the unit has left");
-        let line = [container.engine.program(), "stop", container.name()];
-        let stop = async {
-            let task = Task::new("Stop a container", &line).properties(["DefaultDependencies=no"]);
-            task.start()?.wait(CONTAINER_STOP_TIMEOUT).await?.checked()
-        };
-        // with `--rm`, the container may have gone meanwhile
-        if let Err(error) = stop.await
-            && running_containers(unit.as_str()).contains(&container)
-        {
-            let name = container.name();
-            return Err(Failure::transient(format!(
-                "its container {name} still runs: {error}"
-            )));
-        }
-    }
-    Ok(())
 }
 
 /// Runs the `ExecReload=` of a unit, and waits for its end.

@@ -6,14 +6,12 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use model::container::{Container, Engine, OWNERS_DIRECTORY};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-
-/// The control groups in which engines have their containers if systemd does not manage these.
-pub(crate) const PARENT_GROUPS: [&str; 2] = ["docker", "libpod_parent"];
 
 /// Where the Docker of Ubuntu's snap has its data.
 const SNAP_DATA: &str = "/var/snap/docker/common/var-lib-docker";
@@ -24,6 +22,7 @@ pub struct ContainerUnits {
     units: BTreeMap<Container, String>,
     /// The directory that has `etc`, `run` and `var`.
     root: PathBuf,
+    docker_directories: OnceLock<Vec<PathBuf>>,
 }
 
 /// The part of Docker's `config.v2.json` that has the name.
@@ -57,6 +56,7 @@ impl ContainerUnits {
         ContainerUnits {
             units: units.collect(),
             root: root.to_owned(),
+            docker_directories: OnceLock::new(),
         }
     }
 
@@ -79,7 +79,9 @@ impl ContainerUnits {
             return None;
         }
         let container = match engine {
-            Engine::Docker => docker_container(&self.docker_directory().join(id)),
+            Engine::Docker => self
+                .docker_directories()
+                .find_map(|directory| docker_container(&directory.join(id))),
             Engine::Podman => self.podman_container(id),
         };
         let container = container?;
@@ -99,19 +101,47 @@ impl ContainerUnits {
             return None;
         }
         let port = port.to_string();
-        let publishers = os::file::entries(self.docker_directory()).filter_map(|entry| {
-            let unit = self.units.get(&docker_container(&entry.path())?)?;
-            let settings: Value = read_json(&entry.path().join("hostconfig.json"))?;
-            let lists = settings["PortBindings"].as_object()?.values();
-            let mut bindings = lists.filter_map(Value::as_array).flatten();
-            bindings.find(|binding| binding["HostPort"] == *port)?;
-            Some((entry.metadata().ok()?.modified().ok()?, unit.as_str()))
-        });
+        let publishers = self
+            .docker_directories()
+            .flat_map(os::file::entries)
+            .filter_map(|entry| {
+                let unit = self.units.get(&docker_container(&entry.path())?)?;
+                let settings: Value = read_json(&entry.path().join("hostconfig.json"))?;
+                // only the state has the ports that Docker has chosen
+                let state: Value = read_json(&entry.path().join("config.v2.json"))?;
+                let tables = [
+                    &settings["PortBindings"],
+                    &state["NetworkSettings"]["Ports"],
+                ];
+                let lists = tables
+                    .into_iter()
+                    .filter_map(Value::as_object)
+                    .flat_map(|table| table.values());
+                let mut bindings = lists.filter_map(Value::as_array).flatten();
+                bindings.find(|binding| binding["HostPort"] == *port)?;
+                Some((entry.metadata().ok()?.modified().ok()?, unit.as_str()))
+            });
         publishers.max().map(|(_, unit)| unit)
     }
 
-    /// The directory in which Docker has a directory for each container.
-    fn docker_directory(&self) -> PathBuf {
+    /// The directories in which Docker has a directory for each container. With `userns-remap`, that
+    /// is `UID.GID/containers`.
+    fn docker_directories(&self) -> impl Iterator<Item = &PathBuf> {
+        let find = || {
+            let data = self.docker_data();
+            let remapped = os::file::entries(data.clone())
+                .map(|entry| entry.path())
+                .filter(|path| path.extension().is_some());
+            [data]
+                .into_iter()
+                .chain(remapped)
+                .map(|path| path.join("containers"))
+                .collect()
+        };
+        self.docker_directories.get_or_init(find).iter()
+    }
+
+    fn docker_data(&self) -> PathBuf {
         let configured = || {
             let settings: Value = read_json(&self.root.join("etc/docker/daemon.json"))?;
             settings["data-root"].as_str().map(str::to_owned)
@@ -119,7 +149,7 @@ impl ContainerUnits {
         let data = self.data_root_of_dockerd().or_else(configured);
         let of_snap = Some(SNAP_DATA).filter(|path| self.inside(path).exists());
         let data = data.as_deref().or(of_snap).unwrap_or("/var/lib/docker");
-        self.inside(data).join("containers")
+        self.inside(data)
     }
 
     fn data_root_of_dockerd(&self) -> Option<String> {

@@ -12,7 +12,6 @@ use std::path::{Path, PathBuf};
 use model::container::Container;
 use nix::unistd::Pid;
 
-use crate::containers::PARENT_GROUPS;
 use crate::{Bus, ContainerUnits};
 
 /// Where cgroup v2 is mounted: alone, or beside the hierarchies of v1.
@@ -113,13 +112,35 @@ fn of_units(
         // systemd escapes names that could be those of the kernel's files, such as `cpu.service`
         let name = name.strip_prefix('_').unwrap_or(&name);
         // the groups below other units belong to their processes, which may give them any name
-        if name.ends_with(".slice") || PARENT_GROUPS.contains(&name) {
+        if name.ends_with(".slice") {
             groups.extend(children(&group));
+        } else if !containers.is_empty() && is_engine_parent(name) {
+            found.extend(of_containers(&group, containers));
         }
         if let Some((_, unit)) = containers.find_group(name) {
             found.push((unit.to_owned(), group));
         } else if is_selected(name) {
             found.push((name.to_owned(), group));
+        }
+    }
+    found
+}
+
+/// Whether a group is neither a unit nor a container. Without systemd's driver, an engine has its
+/// containers in such a group, by default `docker` or `libpod_parent`.
+fn is_engine_parent(name: &str) -> bool {
+    !name.contains('.') && name.len() < 64
+}
+
+/// Returns the groups of `containers` below a parent of an engine.
+fn of_containers(parent: &Path, containers: &ContainerUnits) -> Vec<(String, PathBuf)> {
+    let mut found = Vec::new();
+    for group in children(parent) {
+        let name = group.file_name().unwrap_or_default().to_string_lossy();
+        if let Some((_, unit)) = containers.find_group(&name) {
+            found.push((unit.to_owned(), group));
+        } else if is_engine_parent(&name) {
+            found.extend(of_containers(&group, containers));
         }
     }
     found

@@ -21,8 +21,21 @@ const PROGRAMS: [&str; 5] = [
 ];
 const COMMANDS: [&str; 5] = ["run", "start", "compose", "play", "up"];
 
-/// With one of these, a command may reach the engine of another machine.
-const OTHER_ENGINE: [&str; 4] = ["DOCKER_HOST=", "DOCKER_CONTEXT=", "CONTAINER_HOST=", "ssh "];
+/// With one of these variables, programs or options, a command may reach the engine of another machine.
+const OTHER_ENGINE: [&str; 12] = [
+    "DOCKER_HOST",
+    "DOCKER_CONTEXT",
+    "CONTAINER_HOST",
+    "ssh",
+    "-H",
+    "--host",
+    "-c",
+    "--context",
+    "--connection",
+    "-r",
+    "--remote",
+    "--url",
+];
 
 /// A command in `ExecStart=` that runs containers outside of the unit's control group.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,23 +66,78 @@ pub fn engine_commands(unit: &UnitName, file: &UnitFile) -> Vec<EngineCommand> {
     let mut found = Vec::new();
     for line in start_commands(file) {
         if PROGRAMS.iter().any(|it| line.contains(it)) && Quadlet::of(file).is_none() {
-            let outer = words(&with_variables(line, file));
-            let scripts = outer.iter().filter(|word| word.contains(' '));
-            for words in scripts.map(|it| words(it)).chain([outer.clone()]) {
-                let words = Vec::from_iter(words.iter().map(|it| expand_specifiers(it, unit)));
-                let commands = words.split_inclusive(|it| it.ends_with([';', '&', '|']));
-                found.extend(commands.filter_map(read_command));
+            let is_local = !may_be_remote(line, file);
+            for words in commands(line, file) {
+                let words = Vec::from_iter(words.iter().map(|word| expand_specifiers(word, unit)));
+                found.extend(read_command(&words, is_local));
             }
         }
     }
-    let variables = file
-        .values("Service", "Environment")
-        .chain(start_commands(file));
-    let mut texts = variables.filter(|_| !found.is_empty());
-    if texts.any(|text| OTHER_ENGINE.iter().any(|it| text.contains(it))) {
-        found.iter_mut().for_each(|it| it.container = None);
-    }
     found
+}
+
+/// The words of each command in a line, including those in the scripts among its arguments.
+fn commands(line: &str, file: &UnitFile) -> Vec<Vec<String>> {
+    // systemd splits the value of `$NAME`, and not that of `${NAME}`
+    let expand = |word: &String| match with_variables(word, file) {
+        value if word.starts_with('$') && !word.contains(['{', ' ']) => words(&value),
+        value => vec![value],
+    };
+    let outer = Vec::from_iter(words(line).iter().flat_map(expand));
+    let scripts = outer.iter().filter(|word| word.contains(' '));
+    let inner = scripts
+        .flat_map(|script| split_script(script))
+        .map(|command| words(&command));
+    inner
+        .chain(outer.split(|word| word == ";").map(<[String]>::to_vec))
+        .collect()
+}
+
+/// Splits a script at `;`, `&` and `|`, except within quotes. `$(...)` stays one word.
+fn split_script(script: &str) -> Vec<String> {
+    let (mut commands, mut command) = (Vec::new(), String::new());
+    let (mut quote, mut depth) = (None, 0_usize);
+    for char in script.chars() {
+        match char {
+            '(' if depth > 0 || command.ends_with('$') => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            _ if depth > 0 => {}
+            ';' | '&' | '|' if quote.is_none() => commands.push(std::mem::take(&mut command)),
+            _ => {
+                if quote.take_if(|open| *open == char).is_none() && "\"'".contains(char) {
+                    quote.get_or_insert(char);
+                }
+                command.push(char);
+            }
+        }
+    }
+    commands.push(command);
+    commands
+}
+
+/// Only what stands before `run` can choose the engine. The rest, such as `-v /srv/ssh:/ssh`, is for
+/// the container.
+fn may_be_remote(line: &str, file: &UnitFile) -> bool {
+    let chooses = |word: &String, is_of_engine: bool| {
+        let name = word.split('=').next().unwrap_or_default();
+        let name = if name.starts_with("-H") {
+            "-H"
+        } else {
+            name.rsplit('/').next().unwrap_or(name)
+        };
+        OTHER_ENGINE.contains(&name) && (is_of_engine || !name.starts_with('-'))
+    };
+    let mut variables = file.values("Service", "Environment").flat_map(assignments);
+    variables.any(|assignment| chooses(&assignment, false))
+        || commands(line, file).iter().any(|words| {
+            let before = words
+                .iter()
+                .take_while(|word| !COMMANDS.contains(&word.as_str()));
+            let engine = find_program(words).map_or(usize::MAX, |(position, _)| position);
+            before
+                .enumerate()
+                .any(|(position, word)| chooses(word, position > engine))
+        })
 }
 
 /// Returns the values of `ExecStart=` with the option that gives Docker's containers the cluster's names.
@@ -86,17 +154,34 @@ pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
         let prefixes = line.split(['/', ' ']).next().unwrap_or_default();
         let has_servers = line.contains(PODMAN_VARIABLE)
             || prefixes.contains(':')
-            || OTHER_ENGINE.iter().any(|it| line.contains(it))
+            || may_be_remote(line, file)
+            || commands(line, file)
+                .iter()
+                .any(|words| may_hide_options(words))
             || invocations.iter().any(|it| it.options().any(has_own));
-        let runs = ["docker run ", "docker container run "].into_iter();
-        runs.filter(|_| !has_servers)
-            .fold(line.to_owned(), |line, run| {
-                line.replace(run, &format!("{run}${PODMAN_VARIABLE} "))
-            })
+        let (mut adapted, mut follows_docker) = (String::new(), false);
+        for piece in line.split_inclusive(char::is_whitespace) {
+            adapted += piece;
+            match piece.trim() {
+                "" | "\\" | "container" => {}
+                "run" if std::mem::take(&mut follows_docker) && !has_servers => {
+                    adapted += &format!("${PODMAN_VARIABLE} ")
+                }
+                word => follows_docker = word.ends_with("docker"),
+            }
+        }
+        adapted
     };
     let lines = start_commands(file);
     let adapted = Vec::from_iter(lines.iter().map(|line| with_option(line)));
     (adapted != lines).then_some(adapted)
+}
+
+/// Whether a variable from an environment file stands among the options, as in `docker run $OPTIONS a`.
+/// Docker refuses `--dns` beside some of them.
+fn may_hide_options(words: &[String]) -> bool {
+    let mut others = words.iter().rev().skip(1);
+    others.any(|word| word.starts_with('$') && !word.contains(['{', ':', '=', '/']))
 }
 
 fn start_commands(file: &UnitFile) -> Vec<&str> {
@@ -118,24 +203,27 @@ fn with_variables(line: &str, file: &UnitFile) -> String {
     })
 }
 
-fn read_command(words: &[String]) -> Option<EngineCommand> {
-    let (position, program) = words.iter().enumerate().find_map(|(position, word)| {
+fn find_program(words: &[String]) -> Option<(usize, &'static str)> {
+    words.iter().enumerate().find_map(|(position, word)| {
         let name = word.rsplit('/').next()?;
         let name = name.trim_start_matches(['-', '+', '!', '@', ':']);
         Some((position, PROGRAMS.into_iter().find(|it| *it == name)?))
-    })?;
+    })
+}
+
+fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
+    let (position, program) = find_program(words)?;
     let arguments = &words[position + 1..];
     let command = arguments.iter().position(|it| COMMANDS.contains(&&**it))?;
-    let (before, rest) = (&arguments[..command], &arguments[command + 1..]);
+    let rest = &arguments[command + 1..];
     let options = Invocation::parse(rest);
     if options.values("--cgroups").any(|mode| mode == "split") {
         return None;
     }
     let is_attached = |word: &String| ["-a", "-ai", "-ia", "--attach"].contains(&word.as_str());
     let name = match arguments[command].as_str() {
-        // an option before the command may choose another machine's engine
-        _ if before.iter().any(|word| word != "container") => None,
-        "run" => options.values("--name").next(),
+        _ if !is_local => None,
+        "run" => options.values("--name").last(),
         // without `--attach`, the service may only nudge the container of another
         "start" if rest.iter().any(is_attached) => rest
             .iter()
@@ -177,6 +265,26 @@ mod tests {
             ),
             ("-podman container run -d --name a b", "podman:a"),
             ("docker start -a a", "docker:a"),
+            (
+                "docker run -v /srv/ssh:/.ssh -e DOCKER_HOST=x --name a b",
+                "docker:a",
+            ),
+            ("docker run -e \"DB=a;b;\" --name b --name a c", "docker:a"),
+            (
+                "sh -c 'docker run -e H=$$(cat /a | b) --name a b'",
+                "docker:a",
+            ),
+            (
+                "docker run -e J=${J} --name a b\nEnvironment=\"J=x y\"",
+                "docker:a",
+            ),
+            ("docker --config /root/dc run --name a b", "docker:a"),
+            ("docker run --no-healthcheck b --name a", "unknown"),
+            ("ssh far 'docker run --name a b'", "unknown"),
+            (
+                "docker run --name a b\nEnvironment=DOCKER_HOST=tcp://far",
+                "unknown",
+            ),
             ("docker start a", "unknown"),
             ("docker run nginx --name a", "unknown"),
             ("docker run --name %H nginx", "unknown"),
@@ -203,6 +311,8 @@ mod tests {
         let expected = "/usr/bin/docker run $FLEET_DNS_OPTIONS --rm a";
         assert_eq!(adapted("/usr/bin/docker run --rm a").unwrap(), [expected]);
         assert_eq!(adapted(expected), None);
+        assert_eq!(adapted("docker run $OPTIONS a"), None);
+        assert!(adapted("docker \\\n  run a").is_some());
         assert_eq!(adapted("docker run --dns 10.0.0.1 a"), None);
         assert_eq!(adapted("docker run --net=container:b a"), None);
         assert_eq!(adapted("docker run $N a\nEnvironment=N=--net=none"), None);

@@ -26,8 +26,9 @@ const OPTIONS: [(&str, &str, &str); 13] = [
 ];
 
 /// The usual options without a value. Any other would take the image for its value.
-const SWITCHES: &str =
-    "--detach --init --interactive --privileged --read-only --replace --rm --tty";
+const SWITCHES: &str = "--detach --disable-content-trust --env-host --http-proxy --init --interactive --no-healthcheck \
+     --no-hosts --oom-kill-disable --passwd --privileged --publish-all --quiet --read-only --read-only-tmpfs \
+     --replace --rm --rmi --sig-proxy --tls-verify --tty --unsetenv-all --use-api-socket";
 
 /// The short options without a value.
 const SHORT_SWITCHES: [char; 5] = ['d', 'i', 't', 'q', 'P'];

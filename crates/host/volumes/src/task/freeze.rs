@@ -40,6 +40,10 @@ pub(super) struct Frozen {
     _suppression: mpsc::Sender<()>,
 }
 
+fn is_frozen(group: &Path) -> bool {
+    fs::read_to_string(group.join("cgroup.freeze")).is_ok_and(|state| state.trim() == "1")
+}
+
 impl Frozen {
     pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
         let mark =
@@ -49,6 +53,8 @@ impl Frozen {
         for writer in writers {
             let unit = writer.unit.as_str();
             let own = systemd::groups_of(Bus::System, |name| name == unit).into_iter();
+            // a container that its user has paused must stay paused
+            let own = own.filter(|(_, group)| group.ends_with(unit) || !is_frozen(group));
             groups.extend(own.map(|(_, group)| group.display().to_string()));
             let shown = run!("systemctl", "show", WATCHDOG_PROPERTIES, "--", unit)?;
             watched.extend(watched_process(&shown));

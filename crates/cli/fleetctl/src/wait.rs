@@ -16,6 +16,7 @@ mod deployment;
 mod failure;
 mod follow;
 mod held;
+mod last_lines;
 mod operation;
 mod restored;
 mod rollout;

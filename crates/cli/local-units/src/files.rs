@@ -31,7 +31,8 @@ use anyhow::Context;
 use client::{Client, UploadProgress};
 use model::content::Digest;
 use model::files::{
-    Manifest, check_path, files_version, manifests, named_paths, with_files_version,
+    Manifest, check_path, files_version, manifests, named_paths, shipped_project,
+    with_files_version,
 };
 use model::requirements::check_named_paths;
 use model::resources::format_size;
@@ -47,6 +48,7 @@ pub(crate) use directory::{UnitFiles, is_added_drop_in, is_drop_in_directory};
 pub use download::download;
 pub(crate) use download::read_manifest;
 pub(crate) use excludes::Excludes;
+use scan::Selection;
 pub(crate) use summary::FileType;
 use summary::Summaries;
 
@@ -84,21 +86,15 @@ impl LocalTree {
 
     /// Reads an image that is in `directory`.
     pub(crate) fn of_image(directory: &Path) -> anyhow::Result<LocalTree> {
-        scan::scan(
-            directory,
-            &[IMAGE_DIRECTORY.to_owned()],
-            Excludes::below(directory),
-            &BuildContext::default(),
-            &mut Summaries::default(),
-        )
+        let selection = Selection::new(directory, vec![IMAGE_DIRECTORY.to_owned()]);
+        scan::scan(&selection, directory, &mut Summaries::default())
     }
 }
 
 /// The files that a command has read. It reads each of them once.
 #[derive(Debug, Default)]
 pub struct LocalTrees {
-    /// By the directory of the unit file, and the paths that `Files=` names.
-    trees: BTreeMap<(PathBuf, Vec<String>, BuildContext), Arc<LocalTree>>,
+    trees: BTreeMap<Selection, Arc<LocalTree>>,
     /// The directory that is applied. Its `.fleetignore` also counts for units in sub-directories.
     top: Option<PathBuf>,
     summaries: Summaries,
@@ -117,22 +113,16 @@ impl LocalTrees {
         let read =
             |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
         let context = Quadlet::of(file).map(|it| BuildContext::read(&it, read));
-        let key = (
-            directory.to_owned(),
-            named_paths(file),
-            context.unwrap_or_default(),
-        );
+        let key = Selection {
+            context: context.unwrap_or_default(),
+            project: shipped_project(file).map(|path| directory.join(path)),
+            ..Selection::new(directory, named_paths(file))
+        };
         if let Some(tree) = self.trees.get(&key) {
             return Ok(Arc::clone(tree));
         }
-        let excludes = Excludes::below(self.top.as_deref().unwrap_or(directory));
-        let tree = Arc::new(scan::scan(
-            directory,
-            &key.1,
-            excludes,
-            &key.2,
-            &mut self.summaries,
-        )?);
+        let top = self.top.as_deref().unwrap_or(directory);
+        let tree = Arc::new(scan::scan(&key, top, &mut self.summaries)?);
         self.trees.insert(key, Arc::clone(&tree));
         Ok(tree)
     }
@@ -142,7 +132,7 @@ impl LocalTrees {
     pub async fn keep_stored(&mut self, client: &Client, directory: &Path, file: &UnitFile) {
         let paths = named_paths(file);
         let is_valid = !paths.is_empty() && paths.iter().all(|it| check_path(it).is_ok());
-        let key = (directory.to_owned(), paths, BuildContext::default());
+        let key = Selection::new(directory, paths);
         if !is_valid || self.trees.contains_key(&key) {
             return;
         }
@@ -168,7 +158,7 @@ impl LocalTrees {
     /// # Errors
     /// A layer cannot be read.
     pub fn read_image(&mut self, directory: &Path) -> anyhow::Result<Digest> {
-        let key = (directory.to_owned(), Vec::new(), BuildContext::default());
+        let key = Selection::new(directory, Vec::new());
         if !self.trees.contains_key(&key) {
             self.trees
                 .insert(key.clone(), Arc::new(LocalTree::of_image(directory)?));

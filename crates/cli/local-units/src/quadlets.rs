@@ -11,6 +11,7 @@
 //! | `arguments` | Quadlets as arguments of commands, without a directory to apply |
 
 mod arguments;
+mod building;
 mod converted;
 mod generator;
 mod image_volumes;
@@ -46,6 +47,7 @@ const MAX_SEARCHED_BYTES: usize = 256 << 10;
 /// The Quadlets of one directory.
 #[derive(Default)]
 pub struct Quadlets {
+    root: std::path::PathBuf,
     report: QuadletReport,
     /// The units of the cluster, if the directory has Quadlets.
     present: BTreeMap<UnitName, PresentUnit>,
@@ -56,7 +58,10 @@ pub struct Quadlets {
 impl Quadlets {
     /// Replaces the Quadlets among the files of a directory with the unit files of their services.
     pub async fn translate(client: &Client, root: &Path, files: &mut Vec<SourceFile>) -> Quadlets {
-        let mut quadlets = Quadlets::default();
+        let mut quadlets = Quadlets {
+            root: root.to_owned(),
+            ..Quadlets::default()
+        };
         if !files.iter().any(is_quadlet_source) {
             return quadlets;
         }
@@ -147,6 +152,11 @@ impl Quadlets {
         let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
         let mut sender = sending::Sender::new(client, &self.present, is_dry_run);
         for file in files {
+            if let Some((unit, quadlet)) = quadlet_of(file) {
+                sender
+                    .build(&unit, &quadlet, &self.root, &file.path)
+                    .await?;
+            }
             if let Some((unit, quadlet)) = quadlet_of(file)
                 && let Some(pinned) = sender.pin(&unit, &quadlet).await?
             {

@@ -252,7 +252,13 @@ impl CheckJob {
                 address,
                 path,
                 is_tls,
-            } => timeout(limit, connector.check_http(address, path, *is_tls)).await,
+            } => {
+                timeout(
+                    limit,
+                    connector.check_http(address, path, *is_tls, self.options.max_status),
+                )
+                .await
+            }
         };
         checked.unwrap_or_else(|_| Err(format!("no answer within {limit:?}")))
     }

@@ -38,6 +38,8 @@ pub struct Tools {
 pub struct JournalQuery {
     /// Entries about these units.
     pub units: Vec<UnitName>,
+    /// Only the access log of this host name. journalctl cannot select it, so the reader must.
+    pub domain: String,
     /// Only entries after the one with this cursor. `since` and `lines` do not count then.
     pub after: Option<String>,
     /// Only entries since this time, since the Unix epoch.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use unitfile::{UnitName, UnitType};
 
+use crate::stand_in::Switch;
 use crate::{Activity, Cluster, Kind, Machine, MachineId, Requirements, UnitState};
 
 pub use endpoint::Endpoint;
@@ -32,7 +33,7 @@ pub struct UnitCopy<'a> {
 pub enum Availability {
     /// It is ready.
     Ready,
-    /// It is about to stop, and other copies of its service take its requests.
+    /// It runs, but other copies of its service take its requests. Usually it is about to stop.
     Withdrawn,
     /// It is about to stop, but no copy of its service is ready. It takes requests until it stops.
     LastResort,
@@ -91,6 +92,14 @@ impl Cluster {
                     },
                 })
             }));
+        }
+        let switch = Switch::new(self);
+        for copy in &mut copies {
+            if copy.availability == Availability::Ready
+                && switch.passes_over(copy.unit, copy.state, copy.requirements.update_order)
+            {
+                copy.availability = Availability::Withdrawn;
+            }
         }
         let ready = copies
             .iter()

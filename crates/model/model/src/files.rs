@@ -10,7 +10,7 @@ mod path;
 use unitfile::{UnitFile, UnitOption};
 
 use crate::content::Digest;
-use crate::requirements::{FILES, FILES_VERSION, IMAGE_FILES, SECTION};
+use crate::requirements::{FILES, FILES_VERSION, IMAGE_FILES, PROJECT, SECTION};
 
 pub use manifest::{Difference, Entry, Manifest, ManifestError};
 pub use path::{PathError, check_link, check_path};
@@ -28,7 +28,23 @@ pub fn named_paths(file: &UnitFile) -> Vec<String> {
         }
         paths.extend(words(line).iter().map(|word| normalize(word).to_owned()));
     }
+    paths.extend(shipped_project(file).map(|_| PROJECT_PATH.to_owned()));
     paths
+}
+
+/// Where the files of `Project=` are among those of the unit.
+pub const PROJECT_PATH: &str = "app";
+
+/// Returns `Project=`: a directory on the operator's computer, relative to the unit file.
+pub fn project(file: &UnitFile) -> Option<&str> {
+    file.values(SECTION, PROJECT)
+        .last()
+        .filter(|path| !path.is_empty())
+}
+
+/// Returns the [project], unless it becomes the image of a container.
+pub fn shipped_project(file: &UnitFile) -> Option<&str> {
+    project(file).filter(|_| file.section("Container").next().is_none())
 }
 
 /// Returns the digest of the manifest of a unit's files; none if it has no files.

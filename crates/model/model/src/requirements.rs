@@ -111,8 +111,12 @@ pub struct Requirements {
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is ready on
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
-    /// `UpdateOrder=start-first`; see [`stand_in`](crate::stand_in).
-    pub has_stand_in: bool,
+    /// `UpdateOrder=`.
+    pub update_order: crate::stand_in::UpdateOrder,
+    /// `VolumeShared=`.
+    pub shares_volume: bool,
+    /// `DomainFrom=`.
+    pub domain_from: Option<String>,
     /// `Domain=`: where the front serves the unit.
     pub domains: Vec<crate::domain::Domain>,
     /// `DomainBalance=` and `DomainProtocol=`.

@@ -69,8 +69,8 @@ pub struct Rollout {
     /// Whether the rollout stops at its canary, until its deployment is promoted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<Pause>,
-    /// Whether the targets have an earlier value of a credential than their server, and may be unable
-    /// to work. They change as fast as the gate allows, and without `StopDelaySec=`.
+    /// Whether the targets serve no clients: their doubles have taken over, or their server has a
+    /// later value of a credential. They change as fast as the gate allows, and without `StopDelaySec=`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub urgent: bool,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that

@@ -1,16 +1,57 @@
-//! `UpdateOrder=start-first`: an extra instance serves while the units of a service restart.
+//! Stand-ins: extra instances that serve while the units of a service restart.
 //!
-//! systemd cannot run one unit twice. So a rollout starts `web@stand-in.service` with the next version,
-//! changes `web.service` or `web@1.service` as usual, and destroys the stand-in. The stand-in is an
-//! ordinary unit with the names and domains of its service.
+//! systemd cannot run one unit twice. So a rollout starts stand-ins with the next version, changes
+//! `web.service` or `web@1.service` as usual, and destroys the stand-ins. A stand-in is an ordinary unit
+//! with the names and domains of its service.
+//!
+//! | `UpdateOrder=` | stand-ins | requests go to |
+//! |---|---|---|
+//! | `start-first` | `web@stand-in.service` | all ready instances |
+//! | `blue-green` | a *double* of each instance, such as `web@stand-in-1.service` | one version; see [`Switch`] |
+
+use std::collections::BTreeSet;
 
 use unitfile::{UnitFile, UnitName};
 
-use crate::Unit;
 use crate::files::DIRECTORY;
+use crate::requirements::FENCE;
 use crate::requirements::{PORT, QUADLET, Requirements, SECTION};
+use crate::{Cluster, Unit, UnitState};
 
 const INSTANCE: &str = "stand-in";
+const DOUBLE: &str = "stand-in-";
+
+/// The values of `UpdateOrder=`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum UpdateOrder {
+    /// Each unit stops, and then starts with the new version.
+    #[default]
+    StopFirst,
+    /// One stand-in serves meanwhile.
+    StartFirst,
+    /// The doubles of all instances take the requests at once.
+    BlueGreen,
+}
+
+impl UpdateOrder {
+    pub(crate) fn parse(text: &str) -> Option<UpdateOrder> {
+        let all = [Self::StopFirst, Self::StartFirst, Self::BlueGreen];
+        all.into_iter().find(|order| order.as_str() == text)
+    }
+
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::StopFirst => "stop-first",
+            Self::StartFirst => "start-first",
+            Self::BlueGreen => "blue-green",
+        }
+    }
+
+    /// Whether the unit runs beside a stand-in.
+    pub fn has_stand_in(self) -> bool {
+        self != Self::StopFirst
+    }
+}
 
 /// The options that name something of which each running copy needs its own.
 const EXCLUSIVE: [&str; 5] = [
@@ -26,15 +67,108 @@ pub fn name(unit: &UnitName) -> Option<UnitName> {
     UnitName::parse(&format!("{}@{INSTANCE}.service", unit.prefix())).ok()
 }
 
-/// Whether a unit has the name of a stand-in.
+/// The name of a unit's double; none if it would be too long.
+pub fn double(unit: &UnitName) -> Option<UnitName> {
+    let instance = unit.instance().unwrap_or("main");
+    UnitName::parse(&format!("{}@{DOUBLE}{instance}.service", unit.prefix())).ok()
+}
+
+/// Whether a unit has the name of a stand-in or a double.
 pub fn has_name(unit: &UnitName) -> bool {
-    unit.instance() == Some(INSTANCE)
+    unit.instance()
+        .is_some_and(|name| name == INSTANCE || name.starts_with(DOUBLE))
+}
+
+fn is_double(unit: &UnitName, order: UpdateOrder) -> bool {
+    order == UpdateOrder::BlueGreen && unit.instance().is_some_and(|name| name.starts_with(DOUBLE))
 }
 
 impl Unit {
     /// Whether the leader has created the unit for a rollout.
     pub fn is_stand_in(&self) -> bool {
-        has_name(&self.name) && self.requirements.as_ref().is_some_and(|it| it.has_stand_in)
+        self.is_double()
+            || (self.name.instance() == Some(INSTANCE) && self.update_order().has_stand_in())
+    }
+
+    /// Whether the unit is a stand-in of a blue-green update.
+    pub fn is_double(&self) -> bool {
+        is_double(&self.name, self.update_order())
+    }
+
+    /// The `UpdateOrder=` of its recorded version.
+    pub fn update_order(&self) -> UpdateOrder {
+        let order = self
+            .requirements
+            .as_ref()
+            .map(|options| options.update_order);
+        order.unwrap_or_default()
+    }
+}
+
+/// Decides which version of a service gets the requests during a blue-green update: the new version
+/// while all doubles are ready, and otherwise the old version.
+///
+/// This follows from the states alone. So when a double crashes, the requests return without a step of
+/// the rollout.
+pub(crate) struct Switch<'a> {
+    cluster: &'a Cluster,
+    /// The services that have a double which is not ready.
+    incomplete: BTreeSet<&'a str>,
+}
+
+impl<'a> Switch<'a> {
+    pub(crate) fn new(cluster: &'a Cluster) -> Self {
+        let unready = cluster
+            .doubles()
+            .filter(|double| !cluster.runs_ready(double));
+        let incomplete = unready.map(|double| double.name.prefix()).collect();
+        Switch {
+            cluster,
+            incomplete,
+        }
+    }
+
+    /// Whether a running unit leaves the requests to the other version.
+    pub(crate) fn passes_over(
+        &self,
+        unit: &UnitName,
+        state: &UnitState,
+        order: UpdateOrder,
+    ) -> bool {
+        let (units, is_complete) = (
+            &self.cluster.units,
+            !self.incomplete.contains(unit.prefix()),
+        );
+        if is_double(unit, order) {
+            return !is_complete || !units.contains_key(unit);
+        }
+        let is_replaced = || {
+            let double = double(unit).and_then(|name| units.get(&name));
+            double.is_some_and(|double| double.is_double() && double.hash != state.hash)
+        };
+        !self.cluster.stand_ins.is_empty()
+            && unit.suffix() == "service"
+            && is_complete
+            && is_replaced()
+    }
+}
+
+impl Cluster {
+    /// The doubles of all services.
+    pub fn doubles(&self) -> impl Iterator<Item = &Unit> {
+        let stand_ins = self
+            .stand_ins
+            .iter()
+            .filter_map(|name| self.units.get(name));
+        stand_ins.filter(|unit| unit.is_double())
+    }
+
+    /// Whether a unit is ready with its recorded version, on a registered machine.
+    pub fn runs_ready(&self, unit: &Unit) -> bool {
+        let mut states = self.unit_states.get(&unit.name).into_iter().flatten();
+        states.any(|(machine, state)| {
+            state.hash == unit.hash && state.is_ready() && self.machines.contains_key(machine)
+        })
     }
 }
 
@@ -42,7 +176,10 @@ impl Requirements {
     /// Whether a stand-in could run on another machine than the data of its unit. Such a unit is updated
     /// without one.
     pub fn stand_in_lacks_data(&self) -> bool {
-        self.has_stand_in && self.sticky && self.machine_id.is_none()
+        self.update_order.has_stand_in()
+            && self.sticky
+            && !self.shares_volume
+            && self.machine_id.is_none()
     }
 }
 
@@ -62,10 +199,22 @@ pub(crate) fn refusal(
             "it is no service or container that keeps running",
         ),
         (
-            !requirements.volume_names().is_empty(),
+            !requirements.volume_names().is_empty() && !requirements.shares_volume,
             "two copies would write to its volume",
         ),
-        (requirements.fence, "Fence=yes forbids a second copy"),
+        (
+            requirements.shares_volume && !has_common_volume(unit, file, requirements),
+            "the second copy would lack its data; give the volume a name without %N or %i, and VolumeMode=follow or replicate",
+        ),
+        (
+            (requirements.shares_volume || requirements.update_order == UpdateOrder::BlueGreen)
+                && !requirements.ports.is_empty(),
+            "two versions on one machine would need the same port; use Port=NAME:auto",
+        ),
+        (
+            file.is_enabled(SECTION, FENCE) || (requirements.fence && !requirements.shares_volume),
+            "Fence=yes forbids a second copy",
+        ),
         (
             requirements.global,
             "Global=yes allows one copy on each machine",
@@ -110,6 +259,15 @@ pub(crate) fn refusal(
         (names_files || (EXCLUSIVE.contains(&name.as_str()) && is_constant))
             .then(|| format!("two copies would share {name}={value}; put %N in place of the name"))
     })
+}
+
+/// Whether the stand-in of a unit gets the same volume, and therefore the same machine.
+fn has_common_volume(unit: &UnitName, file: &UnitFile, own: &Requirements) -> bool {
+    let stand_in = name(unit).map(|name| Requirements::from_unit_file(&name, file));
+    own.volumes
+        .as_ref()
+        .is_some_and(|volumes| volumes.mode.is_managed())
+        && stand_in.is_some_and(|other| other.volume_names() == own.volume_names())
 }
 
 fn tells_readiness(file: &UnitFile) -> bool {

@@ -144,8 +144,9 @@ fn resources(name: &UnitName, file: &UnitFile, requirements: &Requirements) -> V
         .chain(sockets.map(|option| option.value.clone()))
         .collect();
     // instances of one command, and units with a stand-in, are made to run side by side
-    let is_exclusive =
-        name.instance().is_none() && !requirements.has_stand_in && !command.is_empty();
+    let is_exclusive = name.instance().is_none()
+        && !requirements.update_order.has_stand_in()
+        && !command.is_empty();
     let command = is_exclusive.then_some(Resource::Command(command));
     addresses.chain(ports).chain(command).collect()
 }

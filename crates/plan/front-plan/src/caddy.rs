@@ -5,6 +5,7 @@
 //! with which Caddy 2.6 closes all WebSockets.
 
 mod proxies;
+mod reporting;
 
 use std::collections::BTreeMap;
 
@@ -14,6 +15,7 @@ use model::routing::Balance;
 use serde_json::{Value, json};
 
 use self::proxies::Proxies;
+pub use self::reporting::access_log_mark;
 use crate::directives::complete_proxies;
 use crate::routes::HEALTH_NAME;
 use crate::{Site, Sites};
@@ -103,6 +105,7 @@ pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) ->
     let [http, https] = sites.settings.ports();
     json!({
         "admin": {"listen": ADMIN, "config": {"persist": false}},
+        "logging": reporting::logging(),
         "apps": {
             "http": {
                 "http_port": http,
@@ -147,7 +150,8 @@ impl Server<'_> {
             "automatic_https": {"disable": true},
             "protocols": Vec::from_iter(["h1", "h2"].into_iter().chain(has_plain_grpc.then_some("h2c"))),
             "read_header_timeout": "1m",
-            "logs": settings.access_log.then(|| json!({})),
+            "logs": reporting::access_logs(self.sites, port),
+            "errors": reporting::error_pages(self.sites),
             "tls_connection_policies": self.tls,
         });
         if self.edition == Edition::Recent && !settings.trusted_proxies.is_empty() {

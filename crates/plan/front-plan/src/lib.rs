@@ -23,5 +23,7 @@ mod status;
 pub mod table;
 
 pub use orders::{Advice, Cause, Failure, Orders, Task};
-pub use records::{Account, Certificate, Key, KeyReplacement, OwnSite, PREFIX, Records, Report};
+pub use records::{
+    Account, Certificate, Key, KeyReplacement, OwnSite, PREFIX, Records, Report, SiteOptions,
+};
 pub use sites::{Front, Site, Sites};

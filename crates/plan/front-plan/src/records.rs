@@ -87,6 +87,19 @@ pub struct OwnSite {
     pub directives: String,
     /// A certificate that is served in place of an ordered certificate.
     pub certificate: Option<Certificate>,
+    /// What Caddy cannot refuse.
+    #[serde(flatten)]
+    pub options: SiteOptions,
+}
+
+/// The access log and the error page of a host name.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SiteOptions {
+    /// Whether the fronts log its requests.
+    pub access_log: bool,
+    /// The HTML for visitors whom no instance answers; empty for the default.
+    pub error_page: String,
 }
 
 /// A machine's report on whether its Caddy serves the current sites.

@@ -39,7 +39,7 @@ pub struct Instance {
     port: u16,
     /// Whether other instances are preferred to it.
     #[serde(rename = "stops_soon")]
-    is_reserve: bool,
+    pub(crate) is_reserve: bool,
     /// The version of the unit. Only the records tell it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) version: Option<Hash>,

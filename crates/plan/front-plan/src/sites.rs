@@ -5,13 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use api_types::v2::FrontSettings;
 use model::content::Digest;
 use model::domain::Domain;
+use model::endpoints::{Availability, UnitCopy};
 use model::requirements::Expression;
 use model::routing::Routing;
-use model::{Cluster, MachineId};
+use model::{Cluster, MachineId, Rollout};
 use serde::{Deserialize, Serialize};
+use unitfile::UnitName;
 
 use crate::routes::Instance;
-use crate::{Certificate, Records};
+use crate::{Certificate, Records, SiteOptions};
 
 /// The front as the records describe it.
 #[derive(Default)]
@@ -57,6 +59,8 @@ pub struct Site {
     pub directives: String,
     /// The own or the ordered certificate.
     pub certificate: Option<Certificate>,
+    #[serde(default)]
+    pub(crate) options: SiteOptions,
     pub(crate) is_secure: bool,
     pub(crate) paths: Vec<SitePath>,
 }
@@ -125,10 +129,11 @@ impl Front {
             .copied()
             .max()
             .unwrap_or_default();
+        let copies = cluster.copies();
+        let taken_over = taken_over(&copies);
         // skip machines that have not registered since a restore, because their unit states are
         // from the backup
-        let instances = cluster
-            .copies()
+        let instances = copies
             .into_iter()
             .filter(|copy| copy.machine.min_epoch >= epoch)
             .flat_map(|copy| {
@@ -136,6 +141,9 @@ impl Front {
                     Instance::of(cluster, copy.machine, &copy.requirements, copy.availability);
                 for instance in &mut instances {
                     instance.version = Some(copy.state.hash);
+                    instance.is_reserve |= taken_over.iter().any(|(domain, owner)| {
+                        *domain == instance.domain && belongs_to(cluster, copy.unit, owner)
+                    });
                     if let Some(conditions) = cluster.conditions.get(&copy.machine.id) {
                         instance.note_own_checks(conditions);
                     }
@@ -168,9 +176,14 @@ impl Front {
         let input =
             serde_json::to_vec(&(&self.settings, &self.records.account, Vec::from_iter(sites)));
         let mut input = input.unwrap_or_default();
-        // leave out an empty routing, so that machines of release 1.4.0 arrive at the same digest
+        // leave out defaults, so that machines of earlier releases arrive at the same digest
         if !self.routing.is_empty() {
             input.extend(serde_json::to_vec(&self.routing).unwrap_or_default());
+        }
+        for (host, site) in &self.records.sites {
+            if site.options != SiteOptions::default() {
+                input.extend(serde_json::to_vec(&(host, &site.options)).unwrap_or_default());
+            }
         }
         Digest::of(&input).to_string()
     }
@@ -196,6 +209,12 @@ impl Front {
                     .map(|own| own.directives.clone())
                     .unwrap_or_default(),
                 certificate: self.certificate(host).cloned(),
+                options: self
+                    .records
+                    .sites
+                    .get(host)
+                    .map(|own| own.options.clone())
+                    .unwrap_or_default(),
                 is_secure: self.is_secure(host),
                 paths: domains.iter().map(path).collect(),
             };
@@ -235,4 +254,30 @@ impl Front {
             .or_else(ordered)
             .filter(|_| self.is_secure(host))
     }
+}
+
+/// The DNS names of the domains that a ready unit takes over, each with the value of its `DomainFrom=`.
+fn taken_over(copies: &[UnitCopy<'_>]) -> BTreeSet<(String, String)> {
+    let ready = copies
+        .iter()
+        .filter(|copy| copy.availability == Availability::Ready);
+    let domains = ready.filter_map(|copy| {
+        let owner = copy.requirements.domain_from.as_ref()?;
+        Some(
+            copy.requirements
+                .domains
+                .iter()
+                .map(|domain| (domain.dns_name(), owner.clone())),
+        )
+    });
+    domains.flatten().collect()
+}
+
+/// Whether a unit is in the set with this name, or is this service.
+fn belongs_to(cluster: &Cluster, unit: &UnitName, owner: &str) -> bool {
+    let service = Rollout::service(unit);
+    let set = [unit, &service]
+        .into_iter()
+        .find_map(|name| cluster.units.get(name)?.set.as_deref());
+    set.unwrap_or(service.as_str()) == owner
 }

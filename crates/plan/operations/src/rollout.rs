@@ -31,6 +31,7 @@
 //! A rollout with an order restarts or reloads its targets in the same way (`order`). It has no way back,
 //! and no ties: at the first failure it is `Failed`.
 
+mod blue_green;
 mod crashes;
 mod order;
 mod placement;

@@ -152,11 +152,18 @@ fn systemd_state(status: &UnitStatus) -> String {
     };
     let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
     let has_problem = !state.problem.is_empty();
+    let is_outdated = !state.hash.is_empty() && state.hash != status.hash;
     match (state.starting, state.active.as_str()) {
         (true, _) if !is_started && has_problem => format!("not started yet: {}", state.problem),
         (true, "inactive") => "inactive, start job queued".to_owned(),
         (true, "active") => "active, start job running".to_owned(),
         (_, active) if has_problem => format!("{active} ({})", state.sub),
+        (_, "active") if is_outdated && state.reason().is_empty() => {
+            format!(
+                "active ({}): its previous version has not stopped yet",
+                state.sub
+            )
+        }
         (_, active) => explained(format!("{active} ({})", state.sub), state.reason()),
     }
 }

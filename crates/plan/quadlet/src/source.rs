@@ -131,7 +131,7 @@ impl Quadlet {
             // the name of its stand-in has an `@`, which podman refuses
             (QuadletKind::Container, _)
                 if !self.name.stem().contains('@')
-                    && model::Requirements::asks_for_stand_in(&self.file) =>
+                    && model::Requirements::update_order_of(&self.file).has_stand_in() =>
             {
                 named.unwrap_or("systemd-%N").replace("%N", "%p%i")
             }

@@ -1,5 +1,6 @@
 //! `fleetctl exec UNIT [COMMAND...]`: runs a command as a unit runs.
 
+mod process;
 mod tty;
 
 use std::io;
@@ -34,7 +35,7 @@ pub(crate) struct Options {
     /// Enter the container that the service runs with "docker run" or "podman run"
     #[arg(long)]
     container: bool,
-    /// Service or container
+    /// Service, container, or process of a Procfile
     unit: String,
     /// Program and arguments; by default a shell
     #[arg(trailing_var_arg = true)]
@@ -49,12 +50,18 @@ connection ends the command.
 
 Examples:
   fleetctl exec web@1                        open a shell
+  fleetctl exec web python manage.py shell   in any instance of web
   fleetctl exec db psql shop
   fleetctl exec db pg_dump shop > shop.sql
   fleetctl exec db psql shop < shop.sql";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let unit = find_argument(client, &options.unit).await.name;
+    let mut unit = find_argument(client, &options.unit).await.name;
+    // any other failure is reported with the command itself
+    let stored = client.unit(&unit).await;
+    if matches!(stored, Ok(None)) {
+        unit = process::find(client, &unit).await?.unwrap_or(unit);
+    }
     let machine = match &options.machine {
         Some(text) => machines::find_live(client, text).await?.id,
         None => String::new(),

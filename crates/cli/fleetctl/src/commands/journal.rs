@@ -4,6 +4,7 @@ mod over_ssh;
 mod printer;
 
 use std::process::ExitCode;
+use std::time::{Duration, SystemTime};
 
 use anyhow::{Context, bail};
 use api_types::v1;
@@ -28,6 +29,9 @@ use printer::Printer;
 pub(crate) struct Options {
     /// Unit names or patterns, such as 'web@*'
     units: Vec<String>,
+    /// Show the access log of a host name, by default of the last hour, in place of units
+    #[arg(long, value_name = "HOST", conflicts_with = "units")]
+    domain: Option<String>,
     /// Number of past entries to show, or "all" [default: 10; all with --since, --until or --grep]
     #[arg(short = 'n', long, value_name = "N", value_parser = values::line_count)]
     lines: Option<String>,
@@ -74,10 +78,14 @@ Examples:
   fleetctl journal hello.service
   fleetctl journal --follow 'web@*' db         follow several units
   fleetctl journal -p err -g timeout web@      errors of all instances that mention a timeout
-  fleetctl journal --since 1h -o json web@1    the last hour as JSON";
+  fleetctl journal --since 1h -o json web@1    the last hour as JSON
+  fleetctl journal -f --domain example.com     requests at all fronts";
 
 /// Number of past entries without `--lines`, `--since`, `--until` and `--grep`.
 const DEFAULT_LINES: u64 = 10;
+
+/// How far back an access log is read by default. Each machine must search all requests of that time.
+const ACCESS_LOG_TIME: Duration = Duration::from_secs(3600);
 
 pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Result<ExitCode> {
     let client = &cluster.client;
@@ -87,7 +95,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         .into_iter()
         .map(|argument| argument.name)
         .collect();
-    if names.is_empty() {
+    if names.is_empty() && options.domain.is_none() {
         bail!("One unit file must be provided.");
     }
     let stopped_unit = check_units(client, &names).await?;
@@ -108,6 +116,11 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
     let stopped_unit = stopped_unit.filter(|_| !has_filter);
     let mut printer = Printer::new(options, last_lines(options), several_units);
     let is_complete = print(&mut stream, &mut printer, stopped_unit.as_deref()).await?;
+    if let Some(host) = options.domain.as_ref().filter(|_| !printer.has_entries()) {
+        output::eprint(&format!(
+            "No requests logged for {host}; \"fleetctl cluster front set {host} --access-log yes\" turns its log on"
+        ));
+    }
     let may_be_empty = is_complete && options.grep.is_none();
     Ok(super::exit_code(may_be_empty || printer.has_entries()))
 }
@@ -146,11 +159,17 @@ async fn request(
     Ok(JournalRequest {
         units,
         machines,
-        since: options.since,
+        domain: options.domain.as_deref().unwrap_or_default().to_lowercase(),
+        since: options.since.or_else(|| {
+            let is_open_ended = options.domain.is_some() && options.until.is_none();
+            is_open_ended.then(|| os::time::unix_millis(SystemTime::now() - ACCESS_LOG_TIME))
+        }),
         until: options.until,
         // the API cannot combine lines with these, and needs at least one line
         lines: last_lines(options)
-            .filter(|_| options.until.is_none() && options.grep.is_none())
+            .filter(|_| {
+                options.until.is_none() && options.grep.is_none() && options.domain.is_none()
+            })
             .map(|lines| lines.max(1)),
         grep: options.grep.clone().unwrap_or_default(),
         priority: options.priority.clone().unwrap_or_default(),

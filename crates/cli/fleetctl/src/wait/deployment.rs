@@ -7,16 +7,17 @@ use std::time::Duration;
 use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
 use client::{Client, ClientError, Watch};
 use model::deployment::{Action, Phase};
-use model::{DesiredState, Progress};
+use model::{DesiredState, Progress, stand_in};
 use outcome::{FailureCause, Reason, Success, machine_count};
 use terminal::format::{self, MachineAddresses, names};
 use terminal::output;
 use tokio::time::{Instant, timeout};
+use unitfile::UnitName;
 
 use super::failure::{self, Failure};
 use super::follow::{Checks, Subject, follow};
 use super::stalls::{STALL_TIME, Stalls};
-use super::{Goal, services, statuses, wait_limit};
+use super::{Goal, last_lines, services, statuses, wait_limit};
 use crate::connect::read_machine_names;
 use crate::unit_argument::{is_template, service_of};
 
@@ -118,7 +119,11 @@ impl Subject for FollowedDeployment<'_> {
     async fn explain_wait(&mut self) {
         let active = self.names_with(&[Progress::InProgress, Progress::RollingBack]);
         let active = active.into_iter().filter(|name| !is_template(name));
-        self.stalls.explain(self.client, active).await;
+        let stand_ins = self.possible_stand_ins();
+        let awaited = active
+            .map(|name| -> &str { name })
+            .chain(stand_ins.iter().map(UnitName::as_str));
+        self.stalls.explain(self.client, awaited).await;
         let removing = self.names_with(&[Progress::Removing]);
         if !removing.is_empty() {
             let line = format!("Waiting for {}: not stopped yet", names(&removing));
@@ -184,7 +189,7 @@ impl<'a> FollowedDeployment<'a> {
         let begun = with(&BEGUN);
         self.report_begun(&begun.collect::<Vec<_>>());
         self.report_done(with(&[Progress::Done]).collect()).await;
-        self.report_failures(&change.failures).await;
+        self.report_failures(&change.failures, change.time).await;
         let mut restored = BTreeSet::new();
         for unit in with(&[Progress::RolledBack]) {
             let service = service_of(&unit.name);
@@ -265,7 +270,7 @@ impl<'a> FollowedDeployment<'a> {
         }
     }
 
-    async fn report_failures(&mut self, failures: &[RolloutFailure]) {
+    async fn report_failures(&mut self, failures: &[RolloutFailure], began: u64) {
         for failure in failures {
             if self.failures.contains(failure) {
                 continue;
@@ -287,6 +292,7 @@ impl<'a> FollowedDeployment<'a> {
                     &MachineAddresses::new(machines),
                 );
                 output::eprint(&line);
+                last_lines::print(self.client, failure, began).await;
                 continue;
             }
             let status = statuses(self.client, [unit.as_str()].into_iter())
@@ -300,6 +306,7 @@ impl<'a> FollowedDeployment<'a> {
             };
             let unit = unit.clone();
             failure::report(self.client, goal(planned), &[Failure { unit, cause }]);
+            last_lines::print(self.client, failure, began).await;
         }
     }
 
@@ -317,6 +324,19 @@ impl<'a> FollowedDeployment<'a> {
                 output::eprint(&format!("Not {verb}, because other units failed: {units}"));
             }
         }
+    }
+
+    /// The names of the stand-ins for which the units that have not had their turn may be waiting.
+    fn possible_stand_ins(&self) -> BTreeSet<UnitName> {
+        let waiting = self
+            .units
+            .values()
+            .filter(|(unit, progress)| is_update(unit) && *progress == Progress::Waiting);
+        let names = waiting.filter_map(|(unit, _)| UnitName::parse(&unit.name).ok());
+        names
+            .flat_map(|name| [stand_in::name(&name), stand_in::double(&name)])
+            .flatten()
+            .collect()
     }
 
     /// The latest stage that has begun.

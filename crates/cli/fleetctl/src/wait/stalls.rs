@@ -14,6 +14,8 @@ use super::now;
 pub(super) const STALL_TIME: Duration = Duration::from_secs(2);
 /// Time after which a pending unit is reported. Not at once: the leader may be about to place it.
 const PENDING_TIME: Duration = Duration::from_millis(500);
+/// Time without progress after which units are reported although they run.
+const SETTLE_REPORT_TIME: Duration = Duration::from_secs(5);
 /// Number of messages per report; the others follow in the next one.
 const MAX_MESSAGES: usize = 5;
 /// For how many units of a deployment or an operation the reasons are looked up.
@@ -49,11 +51,25 @@ impl Stalls {
     pub(super) async fn explain(&mut self, client: &Client, units: impl Iterator<Item = &str>) {
         crate::connect::read_machine_names(client).await;
         let statuses = super::statuses(client, units.take(MAX_EXPLAINED)).await;
-        let tracked = statuses.into_iter().filter_map(|(name, status)| {
-            let goal = Goal::from(status.desired_state.known()?);
-            Some((name, TrackedUnit::new(goal, &status, None, now())))
-        });
-        self.report(&mut tracked.collect());
+        let tracked = statuses
+            .into_iter()
+            .filter(|(_, status)| status.exists)
+            .filter_map(|(name, status)| {
+                let goal = Goal::from(status.desired_state.known()?);
+                Some((name, TrackedUnit::new(goal, &status, None, now())))
+            });
+        let mut tracked: BTreeMap<String, TrackedUnit> = tracked.collect();
+        self.report(&mut tracked);
+        let settling = tracked
+            .iter()
+            .filter(|(_, unit)| unit.is_settling())
+            .map(|(name, _)| name.as_str());
+        if self.last_outcome.elapsed() >= SETTLE_REPORT_TIME {
+            self.print_once(
+                &Vec::from_iter(settling),
+                "running, and watched for failures (UpdateSettleSec=)",
+            );
+        }
     }
 
     /// Prints what `units` are waiting for, unless it has been printed. Units with the same reason
@@ -73,14 +89,18 @@ impl Stalls {
             }
         }
         for (reason, names) in by_reason.into_iter().take(MAX_MESSAGES) {
-            let mut has_new = false;
-            for name in &names {
-                let pair = ((*name).to_owned(), reason.clone());
-                has_new |= self.reported.insert(pair);
-            }
-            if has_new {
-                output::eprint(&format!("Waiting for {}: {reason}", format::names(&names)));
-            }
+            self.print_once(&names, &reason);
+        }
+    }
+
+    fn print_once(&mut self, names: &[&str], reason: &str) {
+        let mut has_new = false;
+        for name in names {
+            let pair = ((*name).to_owned(), reason.to_owned());
+            has_new |= self.reported.insert(pair);
+        }
+        if has_new {
+            output::eprint(&format!("Waiting for {}: {reason}", format::names(names)));
         }
     }
 }

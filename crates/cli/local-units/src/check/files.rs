@@ -8,7 +8,7 @@ use api_types::v2::{FileProblem, MachineSummary};
 use client::Client;
 use model::Requirements;
 use model::files::{DIRECTORY, Entry};
-use model::requirements::{FILES, SECTION};
+use model::requirements::{FILES, PROJECT, SECTION};
 use terminal::format::short_id;
 use unitfile::{UnitFile, UnitName, UnitOption};
 
@@ -60,7 +60,8 @@ pub(super) async fn problems(
 }
 
 fn files_option(file: &UnitFile) -> Option<&UnitOption> {
-    file.section(SECTION).find(|option| option.name == FILES)
+    file.section(SECTION)
+        .find(|option| [FILES, PROJECT].contains(&option.name.as_str()))
 }
 
 fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {

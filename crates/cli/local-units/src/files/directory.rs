@@ -10,7 +10,7 @@ use std::sync::Arc;
 use client::Client;
 use model::content::Digest;
 use model::files::{DIRECTORY, named_paths};
-use model::requirements::{FILES, FILES_VERSION, SECTION, check_named_paths};
+use model::requirements::{FILES, FILES_VERSION, PROJECT, SECTION, check_named_paths};
 use unit_directory::{FileKind, SourceFile, UnitDirectory};
 use unitfile::{UnitFile, UnitName};
 
@@ -45,7 +45,9 @@ impl DirectoryFiles {
         let mut found = DirectoryFiles::default();
         let is_concerned = |source: &SourceFile| {
             let text = unitfile::decode_lossy(&source.content);
-            text.contains(FILES) || text.contains(DIRECTORY)
+            [FILES, PROJECT, DIRECTORY]
+                .iter()
+                .any(|word| text.contains(word))
         };
         if !sources.iter().any(is_concerned) {
             return found;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use model::content::Digest;
-use model::files::{Entry, Manifest, PathError, check_link, check_path};
+use model::files::{Entry, Manifest, PROJECT_PATH, PathError, check_link, check_path};
 use model::limits;
 use quadlet::BuildContext;
 use unit_directory::CREDENTIALS;
@@ -33,20 +33,55 @@ struct Listing {
     private: Vec<String>,
 }
 
-/// Reads valid `paths` below a directory. Whatever is refused is refused before any file is read.
+/// What a unit wants to ship.
+#[derive(Debug, Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Selection {
+    /// The directory of the unit file.
+    pub(super) directory: PathBuf,
+    /// Valid paths below it.
+    pub(super) paths: Vec<String>,
+    pub(super) context: BuildContext,
+    /// `Project=`.
+    pub(super) project: Option<PathBuf>,
+}
+
+impl Selection {
+    pub(super) fn new(directory: &Path, paths: Vec<String>) -> Selection {
+        Selection {
+            directory: directory.to_owned(),
+            paths,
+            ..Selection::default()
+        }
+    }
+}
+
+/// Reads the selected files. Whatever is refused is refused before any file is read.
 ///
-/// A link among `paths` stands for its target. Links within the directories that they name stay links.
-/// `excludes` and `context` apply within those directories.
+/// A link among the paths stands for its target. Links within the directories that they name stay links.
+/// `top` is the directory that is applied, whose `.fleetignore` counts too.
 pub(super) fn scan(
-    directory: &Path,
-    paths: &[String],
-    mut excludes: Excludes,
-    context: &BuildContext,
+    selection: &Selection,
+    top: &Path,
     summaries: &mut Summaries,
 ) -> anyhow::Result<LocalTree> {
+    let Selection {
+        directory,
+        paths,
+        context,
+        project,
+    } = selection;
+    let mut excludes = Excludes::below(top);
     let root = fs::canonicalize(directory.join(".")).with_context(cannot_read("its directory"))?;
-    let named: BTreeSet<&str> = paths.iter().map(String::as_str).collect();
+    let mut named: BTreeSet<&str> = paths.iter().map(String::as_str).collect();
     let mut listing = Listing::default();
+    // an export has a copy of the project in its place
+    if let Some(project) = project
+        .as_ref()
+        .filter(|_| !root.join(PROJECT_PATH).exists())
+    {
+        named.remove(PROJECT_PATH);
+        listing.add_project(project, top)?;
+    }
     for path in &named {
         let source = locate(&root, path)?;
         // a directory above it may exclude the path
@@ -97,6 +132,25 @@ fn locate(root: &Path, path: &str) -> anyhow::Result<PathBuf> {
 }
 
 impl Listing {
+    /// Adds a project without its usual secrets, whatever its `.fleetignore` says. `units` is the
+    /// directory with the credentials.
+    fn add_project(&mut self, project: &Path, units: &Path) -> anyhow::Result<()> {
+        let project =
+            fs::canonicalize(project).with_context(cannot_read("the directory of Project="))?;
+        let units = fs::canonicalize(units.join("."))?;
+        let credentials = units.join(CREDENTIALS);
+        if project.starts_with(&credentials) {
+            bail!("Project= would publish credentials: every user can read files");
+        }
+        let mut excludes = Excludes::below(&project);
+        self.add_all(PROJECT_PATH, project.clone(), |path, is_directory| {
+            let source = project.join(Path::new(path).strip_prefix(PROJECT_PATH)?);
+            let is_private = [&units, &credentials].contains(&&source)
+                || [".git", ".env"].iter().any(|name| source.ends_with(name));
+            Ok(is_private || excludes.excludes(&source, is_directory)?)
+        })
+    }
+
     /// Adds a file, or a directory with all that it contains and that is not excluded.
     fn add_all(
         &mut self,

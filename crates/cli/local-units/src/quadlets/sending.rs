@@ -1,7 +1,7 @@
 //! Sends images from this computer's podman or Docker (`ImageFrom=`).
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use unitfile::{UnitFile, UnitName};
 
 use super::Units;
+use super::building::Build;
 use super::local_image::LocalImage;
 use crate::check::{can_run, possible_machines};
 use crate::files::{LocalTree, read_manifest, upload};
@@ -37,6 +38,8 @@ pub(super) struct Sender<'a> {
     is_dry_run: bool,
     /// The images that the cluster has, by ID.
     known: BTreeMap<Digest, SentImage>,
+    /// The project from which each image has been built.
+    built: BTreeMap<String, PathBuf>,
 }
 
 impl<'a> Sender<'a> {
@@ -48,8 +51,46 @@ impl<'a> Sender<'a> {
             client,
             present,
             is_dry_run,
+            built: BTreeMap::new(),
             known: sent.map(|it| (it.id, it)).collect(),
         }
+    }
+
+    /// Builds the image of a Quadlet with `Project=`. Its file is `path` in the directory `root`.
+    pub(super) async fn build(
+        &mut self,
+        unit: &UnitName,
+        quadlet: &Quadlet,
+        root: &Path,
+        path: &Path,
+    ) -> Result<()> {
+        let Some(((engine, image), project)) = quadlet
+            .image_source()
+            .zip(model::files::project(&quadlet.file))
+        else {
+            return Ok(());
+        };
+        let project = root.join(path).with_file_name(project);
+        if self
+            .built
+            .insert(image.to_owned(), project.clone())
+            .as_ref()
+            == Some(&project)
+        {
+            return Ok(());
+        }
+        let machines = self.client.machine_summaries().await?;
+        let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
+        let other =
+            possible.find(|machine| !can_run(&machine.architecture, std::env::consts::ARCH));
+        let build = Build {
+            engine,
+            image,
+            project: &project,
+            processor: other.map(|machine| processor(&machine.architecture)),
+        };
+        let built = build.run(&root.join(unit_directory::CREDENTIALS)).await;
+        built.with_context(|| format!("{unit}: cannot build {image}"))
     }
 
     /// Returns the file of a Quadlet with its image; none without `ImageFrom=`.
@@ -107,10 +148,7 @@ impl<'a> Sender<'a> {
         let Some(machine) = possible.find(|it| !can_run(&it.architecture, target)) else {
             return Ok(());
         };
-        let needed = PROCESSORS
-            .iter()
-            .find(|(_, architecture)| *architecture == machine.architecture)
-            .map_or(&*machine.architecture, |(alias, _)| alias);
+        let needed = processor(&machine.architecture);
         bail!(
             "{unit}: {name} is built for {platform}, which machine {} cannot run; build it with \
              --platform=linux/{needed}, or choose the machines with MachineMetadata=",
@@ -168,4 +206,10 @@ impl<'a> Sender<'a> {
         }
         Ok(tree.digest)
     }
+}
+
+/// What images call the processor of a machine.
+fn processor(architecture: &str) -> &str {
+    let found = PROCESSORS.iter().find(|(_, own)| *own == architecture);
+    found.map_or(architecture, |(alias, _)| alias)
 }

@@ -56,6 +56,7 @@ impl Connector {
         address: &ProbeAddress,
         path: &str,
         is_tls: bool,
+        max_status: u16,
     ) -> Verdict {
         let request = Request::get(path)
             .header(HOST, &address.authority)
@@ -66,12 +67,12 @@ impl Connector {
             .map_err(|error| format!("invalid request: {error}"))?;
         let stream = self.connect(address).await?;
         if !is_tls {
-            return exchange(stream, request, &mut self.redirect).await;
+            return exchange(stream, request, max_status, &mut self.redirect).await;
         }
         Box::pin(async {
             let secured = self.secure(stream, &address.host).await;
             let secured = secured.map_err(|error| format!("TLS handshake failed: {error}"))?;
-            exchange(secured, request, &mut self.redirect).await
+            exchange(secured, request, max_status, &mut self.redirect).await
         })
         .await
     }
@@ -137,6 +138,7 @@ async fn resolve(address: &ProbeAddress) -> io::Result<Vec<SocketAddr>> {
 async fn exchange(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<Empty<Bytes>>,
+    max_status: u16,
     redirect: &mut Option<String>,
 ) -> Verdict {
     let invalid = |error: hyper::Error| format!("no valid HTTP response: {}", with_causes(&error));
@@ -148,7 +150,7 @@ async fn exchange(
     let verdict = async {
         let response = sender.send_request(request).await.map_err(invalid)?;
         *redirect = describe_redirect(&response);
-        judge(response).await
+        judge(response, max_status).await
     };
     let connection = async {
         // ignore errors of the connection: the request reports them
@@ -170,9 +172,9 @@ fn describe_redirect(response: &Response<Incoming>) -> Option<String> {
 }
 
 /// The output of a failure is the status, and the beginning of a body that is no web page.
-async fn judge(response: Response<Incoming>) -> Verdict {
+async fn judge(response: Response<Incoming>, max_status: u16) -> Verdict {
     let (head, mut body) = response.into_parts();
-    let has_passed = head.status.is_success() || head.status.is_redirection();
+    let has_passed = (200..=max_status).contains(&head.status.as_u16());
     let content_type = head.headers.get(CONTENT_TYPE);
     let is_page = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
     let (mut length, mut excerpt) = (0, Vec::new());

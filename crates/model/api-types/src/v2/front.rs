@@ -94,6 +94,12 @@ pub struct SiteChange {
     pub directives: Option<String>,
     /// A certificate with its chain and its private key, PEM.
     pub certificate: Option<String>,
+    /// Whether the fronts log its requests.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access_log: Option<bool>,
+    /// The HTML for visitors whom no instance answers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub error_page: Option<String>,
 }
 
 impl FrontStatus {

@@ -12,6 +12,9 @@ use serde::{Deserialize, Serialize};
 pub struct JournalRequest {
     /// The names of units, or patterns. A template stands for its instances.
     pub units: Vec<String>,
+    /// A host name whose access log is read in place of units. Excludes `lines`.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub domain: String,
     /// The IDs of the machines to ask; all of them if it is empty.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub machines: Vec<String>,

@@ -65,9 +65,9 @@ pub enum RequirementsError {
     /// An option of services in a job, or in a unit of another type.
     #[error("{0} can only be used in a service that keeps running")]
     NotService(&'static str),
-    /// `UpdateOrder=start-first` in a unit that cannot run twice.
-    #[error("UpdateOrder=start-first cannot be used: {0}")]
-    NoStandIn(String),
+    /// An `UpdateOrder=` with a stand-in, in a unit that cannot run twice.
+    #[error("UpdateOrder={0} cannot be used: {1}")]
+    NoStandIn(&'static str, String),
     /// An option without something that it needs.
     #[error("{0}= needs {1}")]
     Needs(&'static str, &'static str),

@@ -22,6 +22,8 @@ const EXPECTED_COMMAND: &str =
 pub struct HealthCheck {
     /// `HealthCheck=`: what is tried.
     pub probe: Probe,
+    /// `HealthCheckMaxStatus=`: an HTTP check passes with a status from 200 to this.
+    pub max_status: u16,
     /// `HealthCheckIntervalSec=`: the time from one check to the next.
     pub interval: Duration,
     /// `HealthCheckTimeoutSec=`: a check that takes longer has failed.
@@ -37,7 +39,7 @@ pub struct HealthCheck {
 /// One attempt to reach a service.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probe {
-    /// A `GET` request must have a status from 200 to 399.
+    /// A `GET` request must have a status up to [`HealthCheck::max_status`].
     Http {
         /// The server.
         address: ProbeAddress,
@@ -59,7 +61,7 @@ pub struct ProbeAddress {
     pub host: String,
     /// The TCP port.
     pub port: u16,
-    /// Host and port as the option has them.
+    /// The header `Host`: host and port as the option has them, or `HealthCheckHost=`.
     pub authority: String,
     /// The name of the `Port=NAME:auto` whose variable stands for the port. The port is 0 until
     /// [`HealthCheck::with_ports`] sets it.
@@ -92,8 +94,15 @@ impl HealthCheck {
     /// Reads the options, and ignores invalid values. An empty `HealthCheck=` removes the check.
     pub(super) fn from_section(section: &Section<'_>) -> Option<HealthCheck> {
         let line = probe_line(section).filter(|_| keeps_running(section))?;
+        let mut probe = parse_probe(section, &line).ok()?;
+        if let (Probe::Http { address, .. }, Some(host)) =
+            (&mut probe, section.written(typed::HEALTH_CHECK_HOST))
+        {
+            address.authority = host;
+        }
         Some(HealthCheck {
-            probe: parse_probe(section, &line).ok()?,
+            probe,
+            max_status: section.get(typed::HEALTH_CHECK_MAX_STATUS)?,
             interval: section.get(typed::HEALTH_CHECK_INTERVAL)?,
             timeout: section.get(typed::HEALTH_CHECK_TIMEOUT)?,
             failures: section.get(typed::HEALTH_CHECK_FAILURES)?,

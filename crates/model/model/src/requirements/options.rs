@@ -95,6 +95,10 @@ options! {
         /// the digest of the unit's files
         FILES_VERSION "FilesVersion": Text, V1_2, [Reloads, Generated];
     }
+    "../guides/procfile.md#the-project" {
+        /// a directory that `apply` ships as `app`, or builds into the image of a container
+        PROJECT "Project": Directory, V1_6, [Reloads, AllMachines, Literal, Resets];
+    }
     "#ports" {
         /// a port on which the unit listens
         PORT "Port": Port, V1_1, [];
@@ -108,6 +112,8 @@ options! {
         DOMAIN_BALANCE "DomainBalance": Balance = "local", V1_5, [AllMachines];
         /// `grpc`: the front speaks HTTP/2 to the unit
         DOMAIN_PROTOCOL "DomainProtocol": SpeaksGrpc = "http", V1_5, [AllMachines];
+        /// the set, or the service without a set, whose host names the unit takes over
+        DOMAIN_FROM "DomainFrom": Owner, V1_6, [AllMachines, Literal, Resets];
     }
     "#when-the-machine-is-lost" {
         /// how long the unit waits for its lost machine
@@ -122,6 +128,8 @@ options! {
         VOLUME_PATH "VolumePath": DataDirectory, V1_3, [Resets, CheckedEarly];
         /// the space that each machine reserves; required by `replicate`, at least 256M
         VOLUME_SIZE "VolumeSize": VolumeSize, V1_3, [Resets, CheckedEarly];
+        /// instances and versions of the unit may use the volume at the same time, on one machine
+        VOLUME_SHARED "VolumeShared": Boolean = "no", V1_6, [AllMachines, Literal];
         /// the most writes, in seconds, that a replica may lack for the unit to start on it by itself
         VOLUME_MAX_LOSS "VolumeMaxLossSec": Seconds = "30s", V1_3, [Resets, CheckedEarly];
         /// for how long machines keep the data that a failover or a restore has set aside
@@ -144,8 +152,8 @@ options! {
         STOP_DELAY "StopDelaySec": Seconds, V1_2, [];
     }
     "#when-the-unit-is-updated" {
-        /// `start-first`: the new version serves before the old one stops; includes `MoveOrder=`
-        UPDATE_ORDER "UpdateOrder": StartsFirst = "stop-first", V1_4, [AllMachines, Literal];
+        /// `start-first`: the new version serves before the old one stops; `blue-green`: all instances switch at once; both include `MoveOrder=`
+        UPDATE_ORDER "UpdateOrder": UpdateOrder = "stop-first", V1_4, [AllMachines, Literal];
         /// how many units are updated at a time
         UPDATE_PARALLELISM "UpdateParallelism": Count = "1", V1_0, [];
         /// how long a ready unit must run before the next follows; at most 10min
@@ -170,6 +178,10 @@ options! {
     "../guides/health-checks.md" {
         /// a URL or a command that shows whether the unit is ready
         HEALTH_CHECK "HealthCheck": Probe, V1_2, [AllMachines, Resets];
+        /// the host name that an HTTP check sends, in place of that in its URL
+        HEALTH_CHECK_HOST "HealthCheckHost": HostName, V1_6, [AllMachines, Resets];
+        /// the highest status with which an HTTP check passes
+        HEALTH_CHECK_MAX_STATUS "HealthCheckMaxStatus": HttpStatus = "399", V1_6, [AllMachines, Resets];
         /// time between checks, from 100ms to 1d
         HEALTH_CHECK_INTERVAL "HealthCheckIntervalSec": Period = "5s", V1_2, [Resets];
         /// a check that takes longer fails, and its processes are killed

@@ -24,6 +24,7 @@ use crate::files::files_version;
 use crate::kind::is_job;
 use crate::quadlet::{PodmanVersion, QuadletName};
 use crate::resources::{parse_cpu, parse_memory};
+use crate::stand_in::UpdateOrder;
 use crate::{Namespace, Resources};
 
 /// How many regular expressions a unit may have. Each takes up to half a megabyte of memory.
@@ -52,7 +53,7 @@ impl Requirements {
     }
 
     /// Reads only `UpdateOrder=`.
-    pub fn asks_for_stand_in(file: &UnitFile) -> bool {
+    pub fn update_order_of(file: &UnitFile) -> UpdateOrder {
         Section { file, unit: None }
             .get(typed::UPDATE_ORDER)
             .unwrap_or_default()
@@ -61,7 +62,10 @@ impl Requirements {
     pub(super) fn from_section(section: &Section<'_>) -> Self {
         let (selector, oversized_constraint) = machine_selector(section);
         let is_quadlet = QuadletName::of(section.file).is_some();
-        let has_stand_in = Self::asks_for_stand_in(section.file);
+        let update_order = Self::update_order_of(section.file);
+        let volumes = super::volumes::from_section(section);
+        // a volume is on one machine at a time
+        let moves_without_gap = update_order.has_stand_in() && volumes.is_none();
         let domains = Vec::from_iter(section.all(typed::DOMAIN));
         let earliest_podman = is_quadlet.then_some(PodmanVersion::EARLIEST);
         Requirements {
@@ -87,8 +91,10 @@ impl Requirements {
             min_ready: section.get(typed::MIN_READY),
             health_check: HealthCheck::from_section(section).map(Box::new),
             reschedule_after: section.get(typed::RESCHEDULE_AFTER),
-            start_first: has_stand_in || section.get(typed::MOVE_ORDER).unwrap_or_default(),
-            has_stand_in,
+            start_first: moves_without_gap || section.get(typed::MOVE_ORDER).unwrap_or_default(),
+            update_order,
+            shares_volume: section.get(typed::VOLUME_SHARED).unwrap_or_default(),
+            domain_from: section.written(typed::DOMAIN_FROM),
             routing: crate::routing::Routing {
                 balance: section.get(typed::DOMAIN_BALANCE).unwrap_or_default(),
                 is_grpc: section.get(typed::DOMAIN_PROTOCOL).unwrap_or_default(),
@@ -100,7 +106,7 @@ impl Requirements {
                 .concat(),
             job_wait: section.written(typed::WAIT_FOR_JOB),
             files: files_version(section.file),
-            volumes: super::volumes::from_section(section),
+            volumes,
             is_quadlet,
             podman: section
                 .all(typed::PODMAN_VERSION)

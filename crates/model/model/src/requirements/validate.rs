@@ -45,10 +45,13 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     };
     let requirements = Requirements::from_section(&section);
     check_peers(&requirements)?;
-    if requirements.has_stand_in
+    if requirements.update_order.has_stand_in()
         && let Some(reason) = stand_in::refusal(unit, file, &requirements)
     {
-        return Err(RequirementsError::NoStandIn(reason));
+        return Err(RequirementsError::NoStandIn(
+            requirements.update_order.as_str(),
+            reason,
+        ));
     }
     check_combinations(&section, &requirements)?;
     if let Some(name) = requirements.unknown_option {
@@ -90,6 +93,11 @@ fn check_needs(
         ));
     }
     let image = section.file.values("Container", "Image").last();
+    let is_built = image.is_some() && crate::files::project(section.file).is_some();
+    if is_built && section.written(typed::IMAGE_FROM).is_none() {
+        let engine = "ImageFrom=podman or ImageFrom=docker, which builds the image";
+        return Err(RequirementsError::Needs(super::PROJECT, engine));
+    }
     let is_sendable =
         image.is_some_and(|it| !it.contains(['%', '$']) && QuadletName::parse(it).is_none());
     if section.written(typed::IMAGE_FROM).is_some() && !is_sendable {
@@ -304,6 +312,9 @@ pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
     }));
     let auto_port = file.values(SECTION, PORT).find_map(port::parse_auto);
     required.extend(auto_port.map(|_| (format!("{PORT}=auto"), Release::V1_3)));
+    if Requirements::update_order_of(file) == stand_in::UpdateOrder::BlueGreen {
+        required.push(("UpdateOrder=blue-green".to_owned(), Release::V1_6));
+    }
     let public_port = typed::PUBLIC_PORT.option.name;
     if file
         .values(SECTION, public_port)

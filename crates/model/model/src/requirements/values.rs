@@ -82,6 +82,8 @@ types! {
 
     StartsFirst -> bool: "stop-first or start-first", ["start-first"],
         |text| either(text, "stop-first", "start-first");
+    UpdateOrder -> crate::stand_in::UpdateOrder: "stop-first, start-first or blue-green", ["start-first"],
+        crate::stand_in::UpdateOrder::parse;
     UpdateMode -> bool: "restart or reload", ["reload"], |text| either(text, "restart", "reload");
     Balance -> crate::routing::Balance: "local, spread or sticky", ["spread", "sticky"], crate::routing::Balance::parse;
     SpeaksGrpc -> bool: "http or grpc", ["grpc"], |text| either(text, "http", "grpc");
@@ -93,6 +95,12 @@ types! {
     Digest -> content::Digest: "a SHA-256", [], |text| text.parse().ok();
     Domains -> Vec<domain::Domain>: domain::EXPECTED, ["shop.example.com", "example.com/api"],
         |text| text.split_whitespace().map(domain::Domain::parse).collect();
+    HostName -> String: "a host name", ["example.com"],
+        |text| domain::Domain::parse(text).filter(|domain| domain.host() == text).map(|_| text.to_owned());
+    HttpStatus -> u16: "a status from 200 to 599", ["499"], |text| text.parse().ok().filter(|status| (200..600).contains(status));
+    Owner -> String: "the name of a set or a service", ["site"],
+        |text| (!text.is_empty() && !text.contains(char::is_whitespace)).then(|| text.to_owned());
+    Directory -> (): "a relative path such as ../..", [], |text| (!text.starts_with('/')).then_some(());
     KeyValue -> (): "key=value", ["disk=ssd"], |text| split_key_value(text).map(drop);
     Weighted -> (): "[WEIGHT] VALUE with a weight from 1 to 100", ["zone", "80 zone"],
         |text| matches!(split_weight(text), (1..=100, text) if !text.is_empty()).then_some(());

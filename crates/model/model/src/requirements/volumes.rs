@@ -186,7 +186,10 @@ pub(super) fn validate(
     let error = if count == 0 {
         let option = [VOLUME_BACKUP, VOLUME_MODE][usize::from(has(VOLUME_MODE))];
         VolumeError::NoVolume(option)
-    } else if unit.is_template() && !written.iter().all(|name| names_instance(name)) {
+    } else if unit.is_template()
+        && !requirements.shares_volume
+        && !written.iter().all(|name| names_instance(name))
+    {
         VolumeError::CommonToInstances
     } else if is_replicated && !has(VOLUME_SIZE) {
         VolumeError::Needs("VolumeMode", "VolumeSize= with \"replicate\", such as 20G")

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use model::DesiredState;
 use model::handover::HandoverState;
+use model::stand_in::UpdateOrder;
 use unitfile::UnitName;
 
 use super::draft::Draft;
@@ -40,18 +41,20 @@ pub(super) fn stop_wait(
         return Some(wait);
     }
     let wait = servers.withdraw(draft, name);
-    wait.filter(|_| !is_locked_out(draft, name, unit))
+    wait.filter(|_| !is_urgent(draft, name, unit))
 }
 
-/// Whether the unit needs a new credential to reach its server. Its clients gain nothing by a delay.
-fn is_locked_out(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
+/// Whether the clients of a unit gain nothing by a delay: its double has had their requests for a while,
+/// or it needs a new credential to reach its server.
+fn is_urgent(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     let versions = unit.spec().zip(unit.next_version.as_ref());
-    versions
-        .is_some_and(|(old, new)| !old.after.is_empty() && old.credentials != new.spec.credentials)
-        && matches!(
-            draft.ask(name, Question::Urgency),
-            Some((Answer::Urgent(true), _))
-        )
+    versions.is_some_and(|(old, new)| {
+        new.spec.requirements.update_order == UpdateOrder::BlueGreen
+            || (!old.after.is_empty() && old.credentials != new.spec.credentials)
+    }) && matches!(
+        draft.ask(name, Question::Urgency),
+        Some((Answer::Urgent(true), _))
+    )
 }
 
 /// Returns why the unit's work on this machine is not over.

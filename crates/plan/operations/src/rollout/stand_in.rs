@@ -22,6 +22,9 @@ impl Step<'_> {
     /// Returns whether targets may change: no ready target has to stop, or the stand-in is healthy.
     /// If the stand-in fails, so does the rollout.
     pub(super) fn has_cover(&mut self, observer: &mut Observer<'_>, needed: &mut StandIns) -> bool {
+        if let Some(has_doubles) = self.has_doubles(observer, needed) {
+            return has_doubles;
+        }
         let Some(name) = stand_in::name(self.service) else {
             return true;
         };
@@ -30,16 +33,11 @@ impl Step<'_> {
             return true;
         }
         let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
-        let is_changing = self
-            .rollout
-            .targets
-            .values()
-            .any(|target| matches!(target.state, Progress::InProgress | Progress::RollingBack));
         let next = self.next_stop();
         // keep the present stand-in, whatever its version, because it may be the only instance that
         // serves
         if let Some(present) = present
-            && (is_changing || (next.is_none() && self.is_due()))
+            && (self.is_changing() || (next.is_none() && self.is_due()))
         {
             needed.insert(name, present.hash);
             return true;
@@ -71,23 +69,30 @@ impl Step<'_> {
             // go on without a stand-in, because a rollback must come to an end
             _ if is_restoring => true,
             Verdict::Failed(failure) | Verdict::Pending(failure) => {
-                self.begin();
-                self.fail(RolloutFailure {
-                    reason: format!("{}: {}", failure.unit, failure.reason),
-                    unit,
-                    ..failure
-                });
+                self.fail_for_stand_in(unit, failure);
                 false
             }
         }
     }
 
+    /// Fails the rollout at the target `unit`, whose stand-in has failed.
+    pub(super) fn fail_for_stand_in(&mut self, unit: UnitName, failure: RolloutFailure) {
+        self.begin();
+        self.fail(RolloutFailure {
+            reason: format!("{}: {}", failure.unit, failure.reason),
+            unit,
+            ..failure
+        });
+    }
+
     /// Whether the stand-in is gone, so that the command after the rollout does not find it.
+    /// Destroyed doubles may still be finishing their requests.
     pub(super) fn is_without_stand_in(&self, observer: &Observer<'_>) -> bool {
-        stand_in::name(self.service).is_none_or(|name| match self.cluster.units.get(&name) {
-            Some(unit) => !unit.is_stand_in(),
-            None => observer.is_removed(&name),
-        })
+        self.doubles().next().is_none()
+            && stand_in::name(self.service).is_none_or(|name| match self.cluster.units.get(&name) {
+                Some(unit) => !unit.is_stand_in(),
+                None => observer.is_removed(&name),
+            })
     }
 
     /// The version with which a target is yet to start.
@@ -100,7 +105,13 @@ impl Step<'_> {
         }
     }
 
-    fn is_due(&self) -> bool {
+    /// Whether a target has got a version or an order, and is not healthy yet.
+    pub(super) fn is_changing(&self) -> bool {
+        self.slots_in_progress().next().is_some()
+    }
+
+    /// Whether a target is yet to get a version.
+    pub(super) fn is_due(&self) -> bool {
         self.rollout
             .targets
             .values()
@@ -122,7 +133,7 @@ impl Step<'_> {
             let version = self.next_version(target)?;
             let file = &cluster.files.get(&version)?.file;
             let lacks_data = || Requirements::from_unit_file(&id.unit, file).stand_in_lacks_data();
-            (Requirements::asks_for_stand_in(file) && stops(id) && !lacks_data())
+            (Requirements::update_order_of(file).has_stand_in() && stops(id) && !lacks_data())
                 .then(|| (id.unit.clone(), version))
         })
     }

@@ -135,7 +135,7 @@ impl Step<'_> {
     fn judge_targets(&mut self, observer: &mut Observer<'_>, crashes: &mut Crashes) {
         let mut failure = self.missing_file();
         let cluster = self.cluster;
-        let settle_time = self.rollout.settle_time;
+        let settle_time = self.settle_time();
         for (id, target) in &mut self.rollout.targets {
             if !target.state.is_on_trial() {
                 continue;

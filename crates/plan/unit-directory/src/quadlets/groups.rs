@@ -168,7 +168,9 @@ fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
             }
             _ => None,
         });
-    let storage = storage.filter(|_| has_local_storage);
+    // the scheduler keeps the units of a shared volume together, including their stand-ins
+    let is_shared = requirements(member).shares_volume;
+    let storage = storage.filter(|_| has_local_storage && !is_shared);
     let image = quadlet
         .value("Image")
         .map(|it| Shared::BuiltImage(it.to_owned()));

@@ -4,14 +4,17 @@
 use std::time::Duration;
 
 use agent::UnitHistory;
+use front_plan::caddy::access_log_mark;
 use hyper::body::Bytes;
+use model::own_service::FRONT;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use systemd::JournalQuery;
 
 /// The fields that tell where an entry comes from. journald sets those that begin with `_`; of the
 /// others, journalctl trusts those that systemd or root has set.
-const FIELDS: [&str; 11] = [
+const FIELDS: [&str; 12] = [
+    "MESSAGE",
     "PRIORITY",
     "SYSLOG_IDENTIFIER",
     "PODMAN_EVENT",
@@ -28,6 +31,8 @@ const FIELDS: [&str; 11] = [
 /// Selects the entries of the cluster's units.
 pub(super) struct AccessFilter {
     history: UnitHistory,
+    /// Selects the front's lines that have this text, in place of the entries of units.
+    access_log_mark: Option<String>,
     /// Fields that the client has not asked for.
     added_fields: Vec<&'static str>,
 }
@@ -38,6 +43,8 @@ pub(super) struct AccessFilter {
 struct Origin {
     #[serde(rename = "__REALTIME_TIMESTAMP")]
     time: String,
+    #[serde(rename = "MESSAGE")]
+    message: Value,
     #[serde(rename = "_PID")]
     pid: Value,
     #[serde(rename = "_UID")]
@@ -75,6 +82,7 @@ impl AccessFilter {
         }
         AccessFilter {
             history,
+            access_log_mark: (!query.domain.is_empty()).then(|| access_log_mark(&query.domain)),
             added_fields,
         }
     }
@@ -84,8 +92,11 @@ impl AccessFilter {
     pub(super) fn apply(&self, line: Bytes) -> Option<Bytes> {
         let origin: Origin = serde_json::from_slice(&line).ok()?;
         let time = Duration::from_micros(origin.time.parse().ok()?);
-        if origin.is_podman_routine() || !origin.units().any(|unit| self.history.covers(unit, time))
-        {
+        let is_selected = match &self.access_log_mark {
+            Some(mark) => origin.unit == FRONT.name && origin.message.as_str()?.contains(mark),
+            None => origin.units().any(|unit| self.history.covers(unit, time)),
+        };
+        if origin.is_podman_routine() || !is_selected {
             return None;
         }
         if self.added_fields.is_empty() {

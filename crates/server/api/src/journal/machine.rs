@@ -224,6 +224,7 @@ fn to_request(machine: &MachineId, query: &JournalQuery) -> JournalRequest {
         since: query.since.map(millis),
         until: query.until.map(millis),
         lines: query.lines,
+        domain: query.domain.clone(),
         grep: query.grep.clone(),
         priority: query.priority.clone(),
         follow: query.follow,

@@ -1,16 +1,58 @@
-//! A host name belongs to one set, or to one service that is in no set.
+//! A host name belongs to one set, or to one service that is in no set. While it passes to another
+//! with `DomainFrom=`, both have it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use model::domain::Owner;
 use model::requirements::{DOMAIN, SECTION};
-use model::{Cluster, Requirements, Rollout, stand_in};
+use model::{Cluster, Namespace, Requirements, Rollout};
 use unitfile::{Hash, UnitName};
 
 use super::RequestError;
 
 /// The owners of all host names.
-pub(super) struct Owners(BTreeMap<String, Owner>);
+pub(super) struct Owners(BTreeMap<String, Vec<Claim>>);
+
+/// What one owner has asked for.
+#[derive(Clone)]
+struct Claim {
+    owner: Owner,
+    namespace: Option<Namespace>,
+    /// `DomainFrom=`.
+    predecessor: Option<String>,
+}
+
+impl Claim {
+    fn new(owner: Owner, options: &Requirements) -> Claim {
+        Claim {
+            owner,
+            namespace: options.namespace.clone(),
+            predecessor: options.domain_from.clone(),
+        }
+    }
+
+    fn may_share_with(&self, other: &Claim) -> bool {
+        self.owner == other.owner || self.succeeds(other) || other.succeeds(self)
+    }
+
+    /// Staging may run the same files as production, so no host name leaves its namespace.
+    fn succeeds(&self, other: &Claim) -> bool {
+        let name = match &other.owner {
+            Owner::Set(name) => name.as_str(),
+            Owner::Service(name) => name.as_str(),
+        };
+        self.namespace == other.namespace && self.predecessor.as_deref() == Some(name)
+    }
+
+    fn add_to(&self, claims: &mut Vec<Claim>) {
+        match claims.iter_mut().find(|claim| claim.owner == self.owner) {
+            Some(claim) => {
+                claim.predecessor = claim.predecessor.take().or(self.predecessor.clone())
+            }
+            None => claims.push(self.clone()),
+        }
+    }
+}
 
 impl Owners {
     /// Includes the versions that deployments and rollouts are yet to store, or may return to. Leaves out the
@@ -30,11 +72,14 @@ impl Owners {
                     .filter(|record| record.file.values(SECTION, DOMAIN).next().is_some())
                     .map(|record| Requirements::from_unit_file(unit, &record.file).into()),
             };
-            for domain in requirements.iter().flat_map(|options| &options.domains) {
-                if !changed.contains(&Rollout::service(unit)) && !stand_in::has_name(unit) {
-                    owners
-                        .entry(domain.host().to_owned())
-                        .or_insert_with(|| owner(cluster, unit, set));
+            let is_stand_in = cluster.stand_ins.contains(unit);
+            let Some(requirements) = requirements.filter(|_| !is_stand_in) else {
+                return;
+            };
+            for domain in &requirements.domains {
+                if !changed.contains(&Rollout::service(unit)) {
+                    let claims = owners.entry(domain.host().to_owned()).or_default();
+                    Claim::new(owner(cluster, unit, set), &requirements).add_to(claims);
                 }
             }
         };
@@ -70,16 +115,16 @@ impl Owners {
         requirements: &Requirements,
         owner: &Owner,
     ) -> Result<(), RequestError> {
+        let claim = Claim::new(owner.clone(), requirements);
         for host in requirements.domains.iter().map(|it| it.host()) {
-            let present = self
-                .0
-                .entry(host.to_owned())
-                .or_insert_with(|| owner.clone());
-            if present != owner {
+            let claims = self.0.entry(host.to_owned()).or_default();
+            if let Some(rival) = claims.iter().find(|other| !claim.may_share_with(other)) {
                 return Err(RequestError::conflict(format!(
-                    "the domain {host} belongs to {present}: remove it there first, or choose another"
+                    "the domain {host} belongs to {}: remove it there first, or choose another",
+                    rival.owner
                 )));
             }
+            claim.add_to(claims);
         }
         Ok(())
     }

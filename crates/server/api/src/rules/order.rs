@@ -62,7 +62,10 @@ impl OrderRequest<'_> {
         for (unit, targets) in self.units.iter().zip(targets) {
             let service = Rollout::service(&unit.name);
             let needs_stand_in = verb == Verb::Restart
-                && unit.requirements.as_ref().is_some_and(|it| it.has_stand_in)
+                && unit
+                    .requirements
+                    .as_ref()
+                    .is_some_and(|it| it.update_order.has_stand_in())
                 && self.cluster.targets.contains_key(&unit.name)
                 && self
                     .active_rollout(&service)

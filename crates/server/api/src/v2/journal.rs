@@ -11,8 +11,10 @@ use axum::http::HeaderMap;
 use futures_util::FutureExt;
 use members::{Caller, ClientLimits};
 use model::limits::JOURNAL_UNITS;
-use model::protocol::JOURNAL_FILTERS;
+use model::own_service::FRONT;
+use model::protocol::{JOURNAL_FILTERS, SITE_OPTIONS};
 use model::requirements::TemplateReference;
+use model::stand_in::{self, UpdateOrder};
 use model::{Cluster, MachineId, glob};
 use systemd::JournalQuery;
 use unitfile::UnitName;
@@ -39,6 +41,15 @@ pub(crate) async fn post(
 ) -> Result<Lines<Opaque>, ApiError> {
     let request = body.read().await?;
     reach.check_all(&request.units)?;
+    if !request.domain.is_empty() {
+        // the front is in no namespace
+        reach.check(FRONT.name)?;
+        if request.lines.is_some() {
+            return Err(ApiError::bad_request(
+                "domain cannot be combined with lines",
+            ));
+        }
+    }
     if request.until.is_some() && (request.lines.is_some() || request.follow) {
         let message = "until cannot be combined with lines or follow";
         return Err(ApiError::bad_request(message));
@@ -142,6 +153,7 @@ fn query(units: Vec<UnitName>, request: &JournalRequest, machine: &MachineId) ->
         since: request.since.map(Duration::from_millis),
         until: request.until.map(Duration::from_millis),
         lines: request.lines,
+        domain: request.domain.clone(),
         grep: request.grep.clone(),
         priority: request.priority.clone(),
         fields: request.fields.clone(),
@@ -182,6 +194,14 @@ impl Selection {
         if request.has_filter() {
             releases::require(cluster, JOURNAL_FILTERS, "a filter")?;
         }
+        if !request.domain.is_empty() {
+            releases::require(cluster, SITE_OPTIONS, "an access log")?;
+            let front = UnitName::parse(FRONT.name).map_err(ApiError::bad_request)?;
+            return Ok(Selection {
+                units: [(front, Place::Anywhere)].into(),
+                machines: select_machines(cluster, members, &request.machines)?,
+            });
+        }
         let mut units = BTreeSet::new();
         for pattern in &request.units {
             let matching = matching_units(cluster, pattern);
@@ -196,8 +216,9 @@ impl Selection {
         JOURNAL_UNITS
             .check(units.len())
             .map_err(ApiError::bad_request)?;
+        units.extend(stand_ins(cluster, &units));
         let with_place = |unit: UnitName| {
-            let place = if is_unit(cluster, &unit) {
+            let place = if is_unit(cluster, &unit) || stand_in::has_name(&unit) {
                 Place::Anywhere
             } else {
                 Place::Machines(machines_with_template(cluster, &unit))
@@ -232,7 +253,9 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
             });
             // an instance with a record is a unit like any other
             let started = started.filter(|instance| !is_unit(cluster, instance));
-            unit.map(|unit| unit.name.clone())
+            // a stand-in that has failed is destroyed at once
+            (unit.is_some() || stand_in::has_name(&name))
+                .then(|| name.clone())
                 .into_iter()
                 .chain(started)
                 .collect()
@@ -243,6 +266,15 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
             .cloned()
             .collect(),
     }
+}
+
+/// The doubles that have served in place of these units during their updates.
+fn stand_ins(cluster: &Cluster, units: &BTreeSet<UnitName>) -> Vec<UnitName> {
+    let units = units.iter().filter_map(|name| cluster.units.get(name));
+    let doubled = units.filter(|unit| unit.update_order() == UpdateOrder::BlueGreen);
+    doubled
+        .filter_map(|unit| stand_in::double(&unit.name))
+        .collect()
 }
 
 fn is_unit(cluster: &Cluster, name: &UnitName) -> bool {

@@ -33,16 +33,22 @@ enum Command {
         #[arg(short = 'y', long)]
         yes: bool,
     },
-    /// Give a host name your own Caddy directives or your own certificate
+    /// Give a host name its own Caddy directives, certificate, access log or error page
     Set {
         /// Host name
         host: String,
         /// Directives of a Caddyfile, applied before a request reaches the units; /dev/null removes them
-        #[arg(long, value_name = "FILE", required_unless_present = "certificate")]
+        #[arg(long, value_name = "FILE", required_unless_present_any = ["certificate", "access_log", "error_page"])]
         directives: Option<PathBuf>,
         /// Files with the certificate, its chain and its private key (PEM); /dev/null removes them
         #[arg(long, value_name = "FILE", num_args = 1..)]
         certificate: Vec<PathBuf>,
+        /// Log its requests for "fleetctl journal --domain"
+        #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+        access_log: Option<bool>,
+        /// HTML for visitors whom no instance answers; /dev/null removes it
+        #[arg(long, value_name = "FILE")]
+        error_page: Option<PathBuf>,
     },
     /// Print the directives of a host name
     Cat {
@@ -132,11 +138,22 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             host,
             directives,
             certificate,
+            access_log,
+            error_page,
         } => {
+            // a server of an earlier release would ignore these
+            if access_log.is_some() || error_page.is_some() {
+                client.capabilities().await?.require(
+                    model::protocol::SITE_OPTIONS,
+                    "--access-log or --error-page",
+                )?;
+            }
             let host = &host_name(host)?;
             let change = SiteChange {
                 directives: read(directives.as_slice())?,
                 certificate: read(certificate)?,
+                access_log: *access_log,
+                error_page: read(error_page.as_slice())?,
             };
             client
                 .change_site(host, &change)

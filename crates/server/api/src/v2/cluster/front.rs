@@ -5,9 +5,10 @@ use std::sync::Arc;
 use api_types::v2::{FrontSettings, FrontStatus, SiteChange};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use front_plan::{Front, Key, KeyReplacement, Orders, OwnSite, PREFIX, Records};
+use front_plan::{Front, Key, KeyReplacement, Orders, OwnSite, PREFIX, Records, SiteOptions};
 use model::domain::Domain;
 use model::limits::SITE;
+use model::protocol::SITE_OPTIONS;
 use model::protocol::{FRONT_PORTS, VAULT};
 use model::requirements::Expression;
 
@@ -114,9 +115,23 @@ pub(crate) async fn put_site(
     let SiteChange {
         directives,
         certificate,
+        access_log,
+        error_page,
     } = body.read().await?;
-    SITE.check(directives.iter().chain(&certificate).map(String::len).sum())
-        .map_err(ApiError::too_large)?;
+    if access_log.is_some() || error_page.is_some() {
+        api.capabilities()
+            .await?
+            .require(SITE_OPTIONS, "an access log or an error page")?;
+    }
+    SITE.check(
+        directives
+            .iter()
+            .chain(&certificate)
+            .chain(&error_page)
+            .map(String::len)
+            .sum(),
+    )
+    .map_err(ApiError::too_large)?;
     // without Caddy here, the machines of the front find the mistake
     if let Some(text) = &directives
         && let Ok(Err(refusal)) = front::adapt(text).await
@@ -131,16 +146,22 @@ pub(crate) async fn put_site(
     let change = |stored: &mut Option<OwnSite>| {
         let mut site = stored.take().unwrap_or_default();
         site.directives = directives.clone().unwrap_or(site.directives);
+        site.options.access_log = access_log.unwrap_or(site.options.access_log);
+        site.options.error_page = error_page.clone().unwrap_or(site.options.error_page);
         site.certificate = if certificate.is_some() {
             new.clone()
         } else {
             site.certificate
         };
-        *stored =
-            Some(site.clone()).filter(|it| !it.directives.is_empty() || it.certificate.is_some());
+        *stored = Some(site.clone()).filter(|site| {
+            !site.directives.is_empty()
+                || site.certificate.is_some()
+                || site.options != SiteOptions::default()
+        });
         SiteChange {
             directives: Some(site.directives),
-            certificate: None,
+            access_log: site.options.access_log.then_some(true),
+            ..SiteChange::default()
         }
     };
     Ok(Json::of(

@@ -1,0 +1,120 @@
+//! Builds the images of containers with `Project=`, on this computer.
+
+use std::io;
+use std::path::Path;
+
+use anyhow::{Context, Result, ensure};
+use ignore::gitignore::GitignoreBuilder;
+use os::command;
+use os::program::{Guard, Run};
+use terminal::output;
+
+use crate::local_file::{self, MAX_SOURCE_BYTES};
+
+/// The names of a recipe, in the order in which podman looks for them.
+const RECIPES: [&str; 2] = ["Containerfile", "Dockerfile"];
+
+/// One run of `podman build` or `docker build`.
+pub(super) struct Build<'a> {
+    pub(super) engine: &'a str,
+    pub(super) image: &'a str,
+    pub(super) project: &'a Path,
+    /// The processor of the machines, such as `arm64`, if this computer has another.
+    pub(super) processor: Option<&'a str>,
+}
+
+impl Build<'_> {
+    /// Builds the image, unless it could get the files in `credentials`. The engine's cache makes this
+    /// quick if nothing has changed, and gives the same image.
+    pub(super) async fn run(&self, credentials: &Path) -> Result<()> {
+        let recipe = RECIPES
+            .into_iter()
+            .find(|name| self.project.join(name).is_file());
+        let recipe = recipe.with_context(|| {
+            format!(
+                "{} has no Dockerfile; correct or remove Project=",
+                self.project.display()
+            )
+        })?;
+        for secret in [credentials, &self.project.join(".env")] {
+            self.ensure_ignored(recipe, secret)?;
+        }
+        output::eprint(&format!("Building {}", self.image));
+        let mut build = command!(
+            self.engine,
+            "build",
+            format!("--tag={}", self.image),
+            "--file",
+            recipe
+        );
+        build.args(
+            self.processor
+                .map(|name| format!("--platform=linux/{name}")),
+        );
+        // podman's own format ignores SHELL, and Docker's attestations make each image a new one
+        build
+            .env("BUILDAH_FORMAT", "docker")
+            .env("BUILDX_NO_DEFAULT_ATTESTATIONS", "1");
+        build
+            .arg(".")
+            .current_dir(self.project)
+            .stdout(io::stderr());
+        let mut child = build.start_interactive()?;
+        let _guard = Guard::of(&child)?;
+        let status = child.wait().await?;
+        ensure!(
+            status.success(),
+            "{} build has failed ({status})",
+            self.engine
+        );
+        Ok(())
+    }
+
+    /// Every user of the cluster can read an image, and `COPY . .` takes all that is not ignored.
+    fn ensure_ignored(&self, recipe: &str, secret: &Path) -> Result<()> {
+        let (project, found) = (
+            self.project.canonicalize()?,
+            secret.canonicalize().unwrap_or_default(),
+        );
+        let Ok(inner) = found.strip_prefix(&project) else {
+            return Ok(());
+        };
+        let kinds: &[&str] = if self.engine == "podman" {
+            &[".containerignore", ".dockerignore"]
+        } else {
+            &[".dockerignore"]
+        };
+        let mut names = [recipe, ""]
+            .into_iter()
+            .flat_map(|stem| kinds.iter().map(move |kind| format!("{stem}{kind}")));
+        let name = names
+            .find(|name| project.join(name).exists())
+            .unwrap_or_else(|| ".dockerignore".to_owned());
+        let text =
+            local_file::read_found(&project.join(&name), MAX_SOURCE_BYTES).unwrap_or_default();
+        // unlike git, the engines anchor each pattern at the top, and the last one that matches any parent decides
+        let mut is_ignored = false;
+        for line in unitfile::decode_lossy(&text).lines().map(str::trim) {
+            let pattern = line
+                .trim_start_matches('!')
+                .trim_start_matches("./")
+                .trim_matches('/');
+            let mut rule = GitignoreBuilder::new(".");
+            if rule.add_line(None, &format!("/{pattern}")).is_ok()
+                && !pattern.is_empty()
+                && rule
+                    .build()?
+                    .matched_path_or_any_parents(inner, false)
+                    .is_ignore()
+            {
+                is_ignored = !line.starts_with('!');
+            }
+        }
+        let inner = inner.display();
+        ensure!(
+            is_ignored,
+            "the image could get the secrets in {inner}; add the line {inner} to {name}"
+        );
+        Ok(())
+    }
+}

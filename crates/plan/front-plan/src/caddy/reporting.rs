@@ -1,0 +1,62 @@
+//! What Caddy tells visitors and operators about requests: error pages and logs.
+
+use std::collections::BTreeMap;
+
+use serde_json::{Value, json};
+
+use crate::Sites;
+
+const DEFAULT_PAGE: &str = include_str!("unavailable.html");
+
+/// The text by which the lines of a host name's access log differ from all other lines of Caddy. A
+/// visitor cannot forge it, because Caddy escapes the quotes in a request.
+pub fn access_log_mark(host: &str) -> String {
+    format!(r#""logger":"http.log.access.{host}""#)
+}
+
+/// A server's `logs`. Each site with a log of its own gets a logger with its name.
+pub(super) fn access_logs(sites: &Sites, port: u16) -> Value {
+    let logged = sites
+        .hosts
+        .iter()
+        .filter(|(_, site)| site.options.access_log);
+    // Caddy 2.6 compares the whole header, including a port
+    let names =
+        logged.flat_map(|(host, _)| [(host.clone(), host), (format!("{host}:{port}"), host)]);
+    let names = BTreeMap::from_iter(names);
+    if names.is_empty() {
+        return json!(sites.settings.access_log.then(|| json!({})));
+    }
+    json!({"logger_names": names, "skip_unmapped_hosts": !sites.settings.access_log})
+}
+
+/// Caddy's `logging`. It logs an error that has got a page only at the level `debug`.
+pub(super) fn logging() -> Value {
+    let errors = ["http.log.error"];
+    json!({"logs": {"default": {"exclude": errors}, "errors": {"include": errors, "level": "DEBUG"}}})
+}
+
+/// A server's `errors`: the pages for requests that no instance has answered. The responses of
+/// programs are no errors of Caddy, and stay as they are.
+pub(super) fn error_pages(sites: &Sites) -> Value {
+    let route = |host: Option<&String>, page: &str| {
+        let mut condition =
+            json!({"vars_regexp": {"{http.error.status_code}": {"pattern": "^50[234]$"}}});
+        if let Some(host) = host {
+            condition["host"] = json!([host]);
+        }
+        json!({"match": [condition], "handle": [{
+            "handler": "static_response",
+            "status_code": "{http.error.status_code}",
+            "headers": {"Content-Type": ["text/html; charset=utf-8"], "Cache-Control": ["no-store"]},
+            // braces would be placeholders
+            "body": page.replace('{', r"\{").replace('}', r"\}"),
+        }]})
+    };
+    let own = sites
+        .hosts
+        .iter()
+        .filter(|(_, site)| !site.options.error_page.is_empty());
+    let own = own.map(|(host, site)| route(Some(host), &site.options.error_page));
+    json!({"routes": Vec::from_iter(own.chain([route(None, DEFAULT_PAGE)]))})
+}

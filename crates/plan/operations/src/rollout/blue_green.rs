@@ -1,0 +1,155 @@
+//! `UpdateOrder=blue-green`: all instances of a service switch to the new version at once.
+//!
+//! | step | doubles | instances | requests go to |
+//! |---|---|---|---|
+//! | 1 | start with the new version | old | the instances |
+//! | 2 | are all ready, and settle | old | the doubles |
+//! | 3 | have settled | restart together | the doubles, and each instance that is back |
+//! | 4 | are destroyed | new | the instances |
+//!
+//! A failure before step 3 only destroys the doubles. The rollout's record marks step 3 as `urgent`.
+
+use std::time::Duration;
+
+use model::rollout::{RolloutPhase, TargetId};
+use model::stand_in::{UpdateOrder, double};
+use model::{DesiredState, Progress, Readiness, Requirements, Unit};
+use unitfile::{Hash, UnitName};
+
+use super::stand_in::StandIns;
+use super::step::Step;
+use super::turn::{is_stopped_by, readiness};
+use crate::observe::condition::{has_machine, is_launched, state_of};
+use crate::observe::{Observer, Verdict};
+
+/// Without `StopDelaySec=`, the old version has at least this long to finish its requests.
+const DRAIN_TIME: Duration = Duration::from_secs(2);
+
+/// A target with the double that it needs.
+struct Pair {
+    target: UnitName,
+    double: UnitName,
+    version: Hash,
+}
+
+impl<'a> Step<'a> {
+    /// Like [`has_cover`](Self::has_cover); none if the rollout neither has doubles nor needs any.
+    pub(super) fn has_doubles(
+        &mut self,
+        observer: &mut Observer<'_>,
+        needed: &mut StandIns,
+    ) -> Option<bool> {
+        let present = Vec::from_iter(self.doubles());
+        let kept = present.iter().map(|unit| (unit.name.clone(), unit.hash));
+        let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
+        if !present.is_empty() && (self.rollout.urgent || is_restoring || self.is_changing()) {
+            needed.extend(kept.filter(|_| self.is_changing() || self.is_due()));
+            return Some(true);
+        }
+        // this rollout has replaced one in step 3, whose doubles may be all that serves
+        if self.awaits_earlier_restart(observer) && !present.is_empty() {
+            needed.extend(kept);
+            return Some(false);
+        }
+        let pairs = self.pairs();
+        let serves = |id| readiness(self.cluster, id) == Readiness::Ready;
+        if pairs.is_empty() || (present.is_empty() && !self.rollout.targets.keys().any(serves)) {
+            return None;
+        }
+        // start all doubles together, or the first one would take all requests
+        let is_free = |pair: &Pair| match self.cluster.units.get(&pair.double) {
+            Some(unit) => unit.hash == pair.version && unit.desired == DesiredState::Launched,
+            None => observer.is_removed(&pair.double),
+        };
+        if !pairs.iter().all(is_free) {
+            return Some(false);
+        }
+        needed.extend(pairs.iter().map(|pair| (pair.double.clone(), pair.version)));
+        self.rollout.urgent = self.have_settled(observer, pairs);
+        Some(self.rollout.urgent)
+    }
+
+    /// The doubles of this service.
+    pub(super) fn doubles(&self) -> impl Iterator<Item = &'a Unit> + use<'a> {
+        let prefix = self.service.prefix();
+        let is_service = self.service.suffix() == "service";
+        self.cluster
+            .doubles()
+            .filter(move |unit| is_service && unit.name.prefix() == prefix)
+    }
+
+    /// How long a changed target is watched. A version that has settled in the doubles need not do so again.
+    pub(super) fn settle_time(&self) -> Duration {
+        if self.rollout.urgent && self.doubles().next().is_some() {
+            return Duration::ZERO;
+        }
+        self.rollout.settle_time
+    }
+
+    /// Whether a target is still starting with the version of a rollout that this one has replaced.
+    fn awaits_earlier_restart(&self, observer: &mut Observer<'_>) -> bool {
+        let doubles = Vec::from_iter(self.doubles().map(|unit| unit.hash));
+        self.rollout.targets.iter().any(|(id, target)| {
+            doubles.contains(&target.current)
+                && state_of(self.cluster, id).is_some()
+                && observer.judge_target(id, target, None, Duration::ZERO) == Verdict::Unsettled
+        })
+    }
+
+    /// The running targets whose next version asks for a double. A canary, a restart and a rollback
+    /// have no moment at which all instances switch, and get an ordinary stand-in.
+    fn pairs(&self) -> Vec<Pair> {
+        let (cluster, rollout) = (self.cluster, &self.rollout);
+        if rollout.order.is_some() || rollout.pause.is_some() || rollout.failure.is_some() {
+            return Vec::new();
+        }
+        let restarts = |id: &TargetId| {
+            is_launched(cluster, id)
+                && has_machine(cluster, id)
+                && is_stopped_by(cluster, rollout, id) != Some(false)
+        };
+        let waiting = rollout
+            .targets
+            .iter()
+            .filter(|(_, target)| target.state == Progress::Waiting);
+        let pairs = waiting.filter_map(|(id, target)| {
+            let file = &cluster.files.get(&target.to)?.file;
+            let asks = Requirements::update_order_of(file) == UpdateOrder::BlueGreen
+                && !Requirements::from_unit_file(&id.unit, file).stand_in_lacks_data();
+            let double = (asks && restarts(id)).then(|| double(&id.unit))??;
+            let is_ours = cluster.units.get(&double).is_none_or(Unit::is_double);
+            is_ours.then(|| Pair {
+                target: id.unit.clone(),
+                double,
+                version: target.to,
+            })
+        });
+        pairs.collect()
+    }
+
+    /// Whether all doubles have served for long enough. If one fails, so does the rollout.
+    fn have_settled(&mut self, observer: &mut Observer<'_>, pairs: Vec<Pair>) -> bool {
+        let mut have_settled = true;
+        for Pair { target, double, .. } in pairs {
+            let delay = self
+                .cluster
+                .units
+                .get(&target)
+                .and_then(|old| old.requirements.as_ref()?.stop_delay);
+            let time = self
+                .rollout
+                .settle_time
+                .max(delay.map_or(DRAIN_TIME, Duration::from_secs));
+            let double = self.cluster.units.get(&double);
+            match double.map_or(Verdict::Unsettled, |unit| observer.judge(unit, time)) {
+                Verdict::Healthy => {}
+                Verdict::Unsettled => have_settled = false,
+                Verdict::Failed(failure) | Verdict::Pending(failure) => {
+                    self.fail_for_stand_in(target, failure);
+                    return false;
+                }
+            }
+        }
+        have_settled
+    }
+}

@@ -1,222 +1,68 @@
-//! `fleetctl convert FILE DIRECTORY`: writes Quadlets for a Compose file.
+//! `fleetctl convert SOURCE [DIRECTORY]`: writes units for an application that was made for another tool.
 
-use std::fs::{self, DirBuilder, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+mod compose_file;
+mod project;
+mod written;
+
+use std::path::PathBuf;
 use std::process::ExitCode;
 
-use anyhow::{Context as _, anyhow, ensure};
+use anyhow::ensure;
 use clap::Args;
-use compose::{Entry, Output, PRINT_COMMAND, Problem, Project};
-use local_units::local_file::{self, MAX_SOURCE_BYTES};
-use terminal::output;
+use clap::error::ErrorKind;
 
-/// Files that are left out of a copied directory. The variables have become credentials.
-const NOT_COPIED: [&str; 2] = [".git", ".env"];
-
-/// Files that only keep an empty directory in version control.
-const PLACEHOLDERS: [&str; 3] = [".gitignore", ".gitkeep", ".keep"];
-
-/// A writable directory with more entries counts as data.
-const MAX_TEXT_ENTRIES: usize = 100;
-
-/// Convert a Compose or Swarm stack file to a directory of Podman Quadlets
+/// Write units for a project with a Procfile or a Dockerfile, or for a Compose file
 #[derive(Debug, Args)]
 #[command(after_help = HELP)]
 pub(crate) struct Options {
-    /// Compose file
+    /// Directory of a project, or a Compose or Swarm stack file
     file: PathBuf,
-    /// New or empty directory; the names of the units begin with its name
-    directory: PathBuf,
-    /// Turn the labels of Traefik and Caddy into Domain=
+    /// Directory for the units, whose names begin with its name [default for a project: deploy/NAME in it]
+    directory: Option<PathBuf>,
+    /// Turn the labels of Traefik and Caddy in a Compose file into Domain=
     #[arg(long)]
     front: bool,
+    #[command(flatten)]
+    project: project::Options,
 }
 
 const HELP: &str = "\
-Variables come from the environment and from .env beside the file. Secrets, env_file and variables
-that look like passwords become files in DIRECTORY/credentials. The cluster is not contacted.
+Of a project, it reads Procfile, Dockerfile, app.json and .env. A second run keeps the files that you
+have edited or deleted, and all credentials.
 
-A key that cannot be converted is named with its line. The rest is written, and the exit code is 1.
-Notes point out where the result behaves differently from Docker.
+A Compose file becomes Quadlets in a new directory. Its variables come from the environment and from
+.env beside it. Secrets, env_file and variables that look like passwords become files in
+DIRECTORY/credentials.
 
-Example:
-  fleetctl convert compose.yaml paperless
-  fleetctl apply paperless";
+What cannot be converted is named with its line. The rest is written, and the exit code is 1. Notes
+point out where the result behaves differently. The cluster is not contacted.
 
-pub(crate) fn run(
-    Options {
-        file,
-        directory,
-        front,
-    }: &Options,
-) -> anyhow::Result<ExitCode> {
-    let (source, target) = (file.display(), directory.display());
-    let text = read_text(file).with_context(|| format!("Error reading {source}"))?;
-    let is_empty =
-        fs::read_dir(directory).map_or(!directory.exists(), |mut it| it.next().is_none());
+Examples:
+  fleetctl convert shop --domain shop.example.com --postgres --uploads media
+  fleetctl apply shop/deploy/shop
+  fleetctl convert compose.yaml paperless";
+
+pub(crate) fn run(options: &Options) -> anyhow::Result<ExitCode> {
+    let (source, directory) = (&options.file, options.directory.as_deref());
+    if source.is_dir() {
+        return project::run(source, directory, &options.project);
+    }
+    if ["Procfile", "Dockerfile", "Containerfile"]
+        .iter()
+        .any(|name| source.ends_with(name))
+    {
+        return project::run(&source.with_file_name(""), directory, &options.project);
+    }
+    let source_name = source.display();
     ensure!(
-        is_empty,
-        "{target} is not an empty directory; name a new one"
+        options.project == project::Options::default(),
+        "{source_name} is no directory; --domain, --uploads, --postgres and --redis are for the directory of a project"
     );
-    let absolute = std::path::absolute(directory)?;
-    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    let has_name = name.contains(|it: char| it.is_ascii_alphanumeric());
-    ensure!(
-        has_name,
-        "{target} gives the units no name; name a directory such as shop"
-    );
-    let project = Directory {
-        path: file.with_file_name("."),
-        uses_front: *front,
+    let Some(directory) = directory else {
+        let message = format!(
+            "{source_name} is no directory of a project; a Compose file needs <DIRECTORY>\n"
+        );
+        clap::Error::raw(ErrorKind::MissingRequiredArgument, message).exit();
     };
-    let conversion =
-        compose::convert(&text, &name, &project).map_err(|it| anyhow!("{source}:{it}"))?;
-
-    fs::create_dir_all(directory).with_context(|| format!("Error creating {target}"))?;
-    for (path, content) in &conversion.files {
-        let written = project.write(directory, path, content);
-        let path = directory.join(path);
-        written.with_context(|| format!("Error writing {}", path.display()))?;
-        output::print(&format!("Wrote {}", path.display()));
-    }
-    for Problem { line, message } in &conversion.notes {
-        output::eprint(&format!("{source}:{line}: note: {message}"));
-    }
-    let mut problems = Vec::from_iter(
-        conversion
-            .problems
-            .iter()
-            .map(|it| format!("{source}:{it}")),
-    );
-    let overrides = ["override.yaml", "override.yml"].map(|it| file.with_extension(it));
-    problems.extend(overrides.iter().filter(|it| it.exists()).map(|path| {
-        format!(
-            "{} is not merged; convert the output of \"{PRINT_COMMAND}\"",
-            path.display()
-        )
-    }));
-    problems.iter().for_each(|it| output::eprint(it));
-    Ok(super::exit_code(problems.is_empty()))
-}
-
-fn read_text(path: &Path) -> io::Result<String> {
-    String::from_utf8(local_file::read(path, MAX_SOURCE_BYTES)?).map_err(io::Error::other)
-}
-
-/// The directory of the Compose file.
-struct Directory {
-    path: PathBuf,
-    uses_front: bool,
-}
-
-impl Project for Directory {
-    fn directory(&self) -> String {
-        let path = self
-            .path
-            .canonicalize()
-            .unwrap_or_else(|_| self.path.clone());
-        path.to_string_lossy().into_owned()
-    }
-
-    fn read(&self, path: &str) -> Result<String, String> {
-        read_text(&self.path.join(path)).map_err(|error| error.to_string())
-    }
-
-    fn entry(&self, path: &str) -> Entry {
-        let path = self.path.join(path);
-        let is_placeholder = |entry: io::Result<fs::DirEntry>| {
-            entry.is_ok_and(|entry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name))
-        };
-        // a directory that cannot be read is most likely that of a database
-        let has_files = || fs::read_dir(&path).map_or(true, |mut it| !it.all(is_placeholder));
-        match fs::metadata(&path) {
-            Ok(found) if found.is_file() => Entry::File,
-            Ok(found) if found.is_dir() && has_files() => Entry::Directory,
-            _ => Entry::Nothing,
-        }
-    }
-
-    fn is_public_text(&self, path: &str) -> bool {
-        is_public_text(&self.path.join(path), &mut { MAX_TEXT_ENTRIES })
-    }
-
-    fn uses_front(&self) -> bool {
-        self.uses_front
-    }
-
-    fn variable(&self, name: &str) -> Option<String> {
-        std::env::var(name).ok()
-    }
-}
-
-impl Directory {
-    fn write(&self, directory: &Path, path: &str, content: &Output) -> io::Result<()> {
-        let is_secret = path.starts_with("credentials/");
-        let (target, mode) = (directory.join(path), if is_secret { 0o700 } else { 0o777 });
-        let mut parents = DirBuilder::new();
-        parents
-            .recursive(true)
-            .mode(mode)
-            .create(target.with_file_name(""))?;
-        let bytes = match content {
-            Output::Text(text) => text.clone().into_bytes(),
-            Output::Directory if target.symlink_metadata().is_ok() => return Ok(()),
-            Output::Directory => {
-                return fs::create_dir(&target)
-                    .and_then(|()| fs::write(target.join(".gitkeep"), ""));
-            }
-            Output::Copy(source) if is_secret => fs::read(self.path.join(source))?,
-            // a mount of its directory has brought it already
-            Output::Copy(_) if target.exists() => return Ok(()),
-            Output::Copy(source) => {
-                return copy(
-                    &self.path.join(source).canonicalize()?,
-                    &target,
-                    &directory.canonicalize()?,
-                );
-            }
-        };
-        let mut file = OpenOptions::new();
-        file.write(true).create_new(true).mode(mode & 0o666);
-        file.open(target)?.write_all(&bytes)
-    }
-}
-
-/// `budget` is the number of entries that may still be looked at.
-fn is_public_text(path: &Path, budget: &mut usize) -> bool {
-    let Some((rest, found)) = budget.checked_sub(1).zip(path.symlink_metadata().ok()) else {
-        return false;
-    };
-    *budget = rest;
-    let is_public = found.permissions().mode() & 0o004 != 0;
-    if found.is_dir() {
-        let is_text = |entry: io::Result<fs::DirEntry>| {
-            entry.is_ok_and(|entry| is_public_text(&entry.path(), budget))
-        };
-        is_public && fs::read_dir(path).is_ok_and(|mut entries| entries.all(is_text))
-    } else {
-        let is_harmless = |text: String| !text.contains('\0') && !text.contains("PRIVATE KEY-----");
-        is_public && found.is_file() && read_text(path).is_ok_and(is_harmless)
-    }
-}
-
-/// Copies a file or a directory. `output` may be inside of it, and is left out.
-fn copy(source: &Path, target: &Path, output: &Path) -> io::Result<()> {
-    let kind = source.symlink_metadata()?.file_type();
-    if kind.is_symlink() {
-        symlink(fs::read_link(source)?, target)?;
-    } else if kind.is_file() {
-        fs::copy(source, target)?;
-    } else if kind.is_dir() && source != output {
-        fs::create_dir(target)?;
-        for entry in fs::read_dir(source)? {
-            let name = entry?.file_name();
-            if !NOT_COPIED.iter().any(|it| name == *it) {
-                copy(&source.join(&name), &target.join(&name), output)?;
-            }
-        }
-    }
-    Ok(())
+    compose_file::run(source, directory, options.front)
 }

@@ -1,0 +1,199 @@
+//! Writes the units for a project with a Procfile or a Dockerfile.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use clap::Args;
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
+use model::domain::Domain;
+use model::requirements::{DOMAIN, standard_spelling};
+use procfile::{Conversion, Postgres, Project};
+use terminal::output;
+use uuid::Uuid;
+
+use super::written::Written;
+
+/// What an application needs beside its processes.
+#[derive(Debug, Default, PartialEq, Args)]
+#[group(skip)]
+pub(super) struct Options {
+    /// Serve the process web at this host name; can be repeated
+    #[arg(long, value_name = "HOST", value_parser = domain)]
+    domain: Vec<Domain>,
+    /// Keep the files that the application writes to this directory
+    #[arg(long, value_name = "DIR")]
+    uploads: Option<String>,
+    /// Add PostgreSQL, at $DATABASE_URL
+    #[arg(long)]
+    postgres: bool,
+    /// Add Redis, at $REDIS_URL
+    #[arg(long)]
+    redis: bool,
+}
+
+fn domain(text: &str) -> Result<Domain, &'static str> {
+    Domain::parse(&standard_spelling(DOMAIN, text))
+        .ok_or("expected a host name such as shop.example.com")
+}
+
+pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) -> Result<ExitCode> {
+    let project = resolve(source)?;
+    let default = || {
+        source
+            .strip_prefix(".")
+            .unwrap_or(source)
+            .join("deploy")
+            .join(name_of(&project))
+    };
+    let directory = directory.map_or_else(default, Path::to_owned);
+    let units = resolve(&directory)?;
+    let name = name_of(&units);
+    ensure!(
+        !name.is_empty(),
+        "{} gives the units no name; name a directory such as deploy/shop",
+        directory.display()
+    );
+    let mut written = Written::open(&directory)?;
+    let has = |program| os::program::find(program).is_ok();
+    let settings = procfile::Options {
+        name,
+        project_path: relative(&units, &project).display().to_string(),
+        units_path: units
+            .strip_prefix(&project)
+            .ok()
+            .map(|path| path.display().to_string()),
+        engine: if has("docker") && !has("podman") {
+            "docker"
+        } else {
+            "podman"
+        }
+        .to_owned(),
+        domains: options.domain.clone(),
+        uploads: options.uploads.clone(),
+        postgres: options.postgres.then_some(Postgres::Volume),
+        has_redis: options.redis,
+    };
+    let conversion =
+        procfile::convert(&Directory(project), settings).map_err(|problem| anyhow!("{problem}"))?;
+    written.record_options(options.arguments())?;
+    // the lists of ignored files come first, so that no secret is ever without them
+    for (path, text) in &conversion.additions {
+        let path = source.join(path);
+        append(&path, text).with_context(|| format!("Error writing {}", path.display()))?;
+    }
+    written.update(&conversion.files)?;
+    report(&conversion, &directory);
+    Ok(crate::commands::exit_code(conversion.problems.is_empty()))
+}
+
+impl Options {
+    /// The options on which data and visitors depend.
+    fn arguments(&self) -> Vec<&'static str> {
+        let all = [
+            ("--domain", !self.domain.is_empty()),
+            ("--uploads", self.uploads.is_some()),
+            ("--postgres", self.postgres),
+            ("--redis", self.redis),
+        ];
+        all.into_iter()
+            .filter_map(|(name, is_given)| is_given.then_some(name))
+            .collect()
+    }
+}
+
+fn report(conversion: &Conversion, directory: &Path) {
+    for note in &conversion.notes {
+        output::eprint(&format!("{}: note: {}", note.place, note.message));
+    }
+    for problem in &conversion.problems {
+        output::eprint(&problem.to_string());
+    }
+    if !conversion.packages.is_empty() {
+        let packages = Vec::from_iter(conversion.packages.iter().copied()).join(" ");
+        output::print(&format!("Each server needs: apt install {packages}"));
+    }
+    output::print(&format!(
+        "Deploy it with: fleetctl apply {}",
+        directory.display()
+    ));
+}
+
+fn append(path: &Path, text: &str) -> std::io::Result<()> {
+    let verb = if path.exists() { "Extended" } else { "Wrote" };
+    fs::create_dir_all(path.with_file_name(""))?;
+    File::options()
+        .create(true)
+        .append(true)
+        .open(path)?
+        .write_all(text.as_bytes())?;
+    if !text.is_empty() {
+        output::print(&format!(
+            "{verb} {}",
+            path.strip_prefix(".").unwrap_or(path).display()
+        ));
+    }
+    Ok(())
+}
+
+fn name_of(path: &Path) -> String {
+    procfile::safe_name(&path.file_name().unwrap_or_default().to_string_lossy())
+}
+
+/// Returns the absolute path without links. The end of it need not exist.
+fn resolve(path: &Path) -> Result<PathBuf> {
+    let path = Path::new(".").join(path);
+    let existing = path
+        .ancestors()
+        .find(|parent| parent.exists())
+        .unwrap_or(&path);
+    let resolved = existing
+        .canonicalize()
+        .with_context(|| format!("Error reading {}", existing.display()))?;
+    Ok(resolved.join(path.strip_prefix(existing)?))
+}
+
+/// The way from one absolute directory to another.
+fn relative(from: &Path, to: &Path) -> PathBuf {
+    let common = from
+        .iter()
+        .zip(to)
+        .take_while(|(own, other)| own == other)
+        .count();
+    from.iter()
+        .skip(common)
+        .map(|_| "..".as_ref())
+        .chain(to.iter().skip(common))
+        .collect()
+}
+
+struct Directory(PathBuf);
+
+impl Project for Directory {
+    fn read(&self, path: &str) -> Result<Option<String>, String> {
+        // `.env` may be a virtual environment of Python
+        let path = Some(self.0.join(path)).filter(|path| path.is_file());
+        let bytes = path
+            .map(|path| local_file::read(&path, MAX_SOURCE_BYTES))
+            .transpose();
+        let text = bytes
+            .map_err(|error| error.to_string())?
+            .map(|bytes| unitfile::decode_lossy(&bytes).to_string());
+        match text {
+            Some(text) if text.contains([char::REPLACEMENT_CHARACTER, '\0']) => {
+                Err("the text is not UTF-8; save it in that encoding".to_owned())
+            }
+            text => Ok(text),
+        }
+    }
+
+    fn has(&self, path: &str) -> bool {
+        self.0.join(path).exists()
+    }
+
+    fn new_secret(&self) -> String {
+        format!("{}{}", Uuid::new_v4().simple(), Uuid::new_v4().simple())
+    }
+}

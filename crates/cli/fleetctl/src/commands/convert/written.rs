@@ -1,0 +1,115 @@
+//! Remembers what a conversion has written, so that the next one can tell the user's edits from its own.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use model::content::Digest;
+use serde::{Deserialize, Serialize};
+use terminal::output;
+use unit_directory::CREDENTIALS;
+
+const RECORD: &str = ".converted";
+
+/// The content of the file `.converted`, which goes into git with the units.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Written {
+    #[serde(skip)]
+    directory: PathBuf,
+    options: Vec<String>,
+    /// The digest of each file as it was written. A credential has none, which could reveal it.
+    files: BTreeMap<String, Option<Digest>>,
+}
+
+impl Written {
+    /// Opens a directory that is new, empty, or from an earlier conversion.
+    pub(super) fn open(directory: &Path) -> Result<Written> {
+        let path = directory.join(RECORD);
+        let unreadable = || format!("Error reading {}", path.display());
+        let record = match os::file::if_exists(fs::read(&path)).with_context(unreadable)? {
+            Some(text) => serde_json::from_slice(&text).with_context(unreadable)?,
+            None if os::file::entries(directory).next().is_none() => Written::default(),
+            None => bail!(
+                "{} has files that this command has not written; name a new directory",
+                directory.display()
+            ),
+        };
+        Ok(Written {
+            directory: directory.to_owned(),
+            ..record
+        })
+    }
+
+    /// Refuses to drop an earlier option: the application would lose its database or its uploads.
+    pub(super) fn record_options(&mut self, options: Vec<&str>) -> Result<()> {
+        self.options
+            .retain(|earlier| !options.contains(&earlier.as_str()));
+        ensure!(
+            self.options.is_empty(),
+            "The units were written with {}; repeat that, or remove it from {}",
+            self.options.join(" and "),
+            self.directory.join(RECORD).display()
+        );
+        self.options = options.into_iter().map(str::to_owned).collect();
+        Ok(())
+    }
+
+    /// Writes the files that are new or unedited, and names the others.
+    pub(super) fn update(&mut self, files: &BTreeMap<String, String>) -> Result<()> {
+        for (name, text) in files {
+            let path = self.directory.join(name);
+            self.write(name, text)
+                .with_context(|| format!("Error writing {}", path.display()))?;
+        }
+        let former = self.files.keys().filter(|name| !files.contains_key(*name));
+        for path in former
+            .map(|name| self.directory.join(name))
+            .filter(|path| path.exists())
+        {
+            output::eprint(&format!(
+                "{} is no longer part of the project; delete it, and apply with --prune",
+                path.display()
+            ));
+        }
+        self.save()
+    }
+
+    fn write(&mut self, name: &str, text: &str) -> Result<()> {
+        let (path, new) = (self.directory.join(name), Digest::of(text.as_bytes()));
+        let is_secret = Path::new(name).starts_with(CREDENTIALS);
+        let present = os::file::if_exists(fs::read(&path))?.map(|bytes| Digest::of(&bytes));
+        let kept = match (self.files.get(name).copied(), present) {
+            (_, Some(present)) if present == new => return Ok(()),
+            (Some(Some(written)), _) if written == new => return Ok(()),
+            (None, None) => None,
+            (Some(Some(written)), Some(present)) if written == present => None,
+            // a fresh clone has no credentials, and new passwords would replace those in the cluster
+            (Some(_), None) => Some("it was deleted, or is not in this clone"),
+            (_, Some(_)) if is_secret => Some("edit it to change a value"),
+            (_, Some(_)) => Some("you have edited it; convert to a new directory to compare"),
+        };
+        if let Some(reason) = kept {
+            output::eprint(&format!("Left {} alone: {reason}", path.display()));
+            return Ok(());
+        }
+        let (directory_mode, mode) = match name {
+            _ if is_secret => (0o700, 0o600),
+            _ if text.starts_with("#!") => (0o777, 0o777),
+            _ => (0o777, 0o666),
+        };
+        os::file::create_directory(&path.with_file_name(""), directory_mode)?;
+        os::file::replace_durably(&path, text, mode)?;
+        output::print(&format!("Wrote {}", path.display()));
+        self.files
+            .insert(name.to_owned(), (!is_secret).then_some(new));
+        self.save()
+    }
+
+    fn save(&self) -> Result<()> {
+        Ok(os::file::replace(
+            &self.directory.join(RECORD),
+            serde_json::to_string_pretty(self)? + "\n",
+        )?)
+    }
+}

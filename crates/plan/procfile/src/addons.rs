@@ -1,0 +1,92 @@
+//! PostgreSQL and Redis, from the servers' own packages.
+
+use model::content::Digest;
+
+use crate::{Converter, Place, Postgres};
+
+/// A server that belongs to the application.
+pub(crate) struct Addon {
+    /// Ends the names of its unit and its credential.
+    pub(crate) suffix: &'static str,
+    /// The variable with its URL.
+    pub(crate) variable: &'static str,
+    packages: &'static [&'static str],
+    /// Its port is one of the [`PORTS`] from this one on.
+    first_port: u32,
+    /// Paths and texts, with `@NAME@`, `@PORT@` and `@PASSWORD@`.
+    files: &'static [(&'static str, &'static str)],
+}
+
+/// The name of an application chooses among this many ports, so that several can share a machine.
+const PORTS: u32 = 1000;
+
+const POSTGRES: Addon = Addon {
+    suffix: "db",
+    variable: "DATABASE_URL",
+    packages: &["postgresql"],
+    first_port: 15000,
+    files: &[
+        ("@NAME@.service", include_str!("addons/postgres.service")),
+        ("bin/postgres", include_str!("addons/postgres.sh")),
+        (
+            "credentials/@NAME@.env",
+            include_str!("addons/postgres.env"),
+        ),
+    ],
+};
+
+const REDIS: Addon = Addon {
+    suffix: "redis",
+    variable: "REDIS_URL",
+    packages: &["redis-server"],
+    first_port: 16000,
+    files: &[
+        ("@NAME@.service", include_str!("addons/redis.service")),
+        ("credentials/@NAME@.env", include_str!("addons/redis.env")),
+    ],
+};
+
+impl Converter<'_> {
+    pub(crate) fn addons(&self) -> impl Iterator<Item = &'static Addon> + use<> {
+        let postgres = self.options.postgres.map(|kind| match kind {
+            Postgres::Volume => &POSTGRES,
+        });
+        postgres
+            .into_iter()
+            .chain(self.options.has_redis.then_some(&REDIS))
+    }
+
+    pub(crate) fn write_addons(&mut self) {
+        for addon in self.addons() {
+            let name = format!("{}-{}", self.options.name, addon.suffix);
+            let digest = Digest::of(self.options.name.as_bytes()).to_string();
+            let port = addon.first_port
+                + u32::from_str_radix(&digest[..6], 16).unwrap_or_default() % PORTS;
+            let password = self.project.new_secret();
+            let fill = |text: &str| {
+                text.replace("@NAME@", &name)
+                    .replace("@PORT@", &port.to_string())
+                    .replace("@PASSWORD@", &password)
+            };
+            for (path, text) in addon.files {
+                self.write(fill(path), fill(text));
+            }
+            self.result.packages.extend(addon.packages);
+            if let Some((place, _)) = self.variables.remove(addon.variable) {
+                self.note(
+                    place,
+                    format!("{} now leads to {name}, which starts empty", addon.variable),
+                );
+            }
+            if self.processes.remove(addon.suffix).is_some() {
+                self.note(
+                    Place::of_file("Procfile"),
+                    format!(
+                        "{name}.service takes the place of the process {}",
+                        addon.suffix
+                    ),
+                );
+            }
+        }
+    }
+}

@@ -1,0 +1,136 @@
+//! Reads `.env`, and writes the variables of the application to a credential.
+
+use std::collections::BTreeMap;
+
+use crate::runtime::Runtime;
+use crate::{Converter, Place, Problem, read};
+
+const FILE: &str = ".env";
+
+/// The values by name, each with its origin. Messages never quote a value.
+pub(crate) type Variables = BTreeMap<String, (Place, String)>;
+
+pub(crate) fn is_name(text: &str) -> bool {
+    text.starts_with(|char: char| !char.is_ascii_digit())
+        && text
+            .chars()
+            .all(|char| char.is_ascii_alphanumeric() || char == '_')
+}
+
+impl Converter<'_> {
+    pub(crate) fn read_dotenv(&mut self) -> Result<(), Problem> {
+        let text = read(self.project, FILE)?.unwrap_or_default() + "\n";
+        let (mut rest, mut number) = (text.as_str(), 1);
+        while let Some((line, mut next)) = rest.split_once('\n') {
+            let place = Place::new(FILE, number);
+            if !line.trim().is_empty() && !line.trim().starts_with('#') {
+                match self.assignment(rest) {
+                    Some((name, value, after)) => {
+                        self.variables.insert(name.to_owned(), (place, value));
+                        next = after;
+                    }
+                    None => self.report(
+                        place,
+                        "expected NAME=VALUE, with any quotes around the whole value",
+                    ),
+                }
+            }
+            number += rest[..rest.len() - next.len()].matches('\n').count();
+            rest = next;
+        }
+        Ok(())
+    }
+
+    /// Returns the name, the value, and the lines after them. A value in quotes may have several lines.
+    fn assignment<'t>(&self, text: &'t str) -> Option<(&'t str, String, &'t str)> {
+        let (name, _) = text.lines().next()?.split_once('=')?;
+        let raw = &text[name.len() + 1..];
+        let name =
+            Some(name.trim().trim_start_matches("export ").trim()).filter(|name| is_name(name))?;
+        let (value, after) = match raw.trim_start_matches([' ', '\t']).split_at_checked(1) {
+            Some(("'", inner)) => inner
+                .split_once('\'')
+                .map(|(value, after)| (value.to_owned(), after))?,
+            Some(("\"", inner)) => {
+                unescape(inner).map(|(value, after)| (self.expand(&value), after))?
+            }
+            _ => {
+                let value = raw.lines().next()?.split(" #").next()?;
+                (self.expand(value.trim()), &raw[value.len()..])
+            }
+        };
+        let (comment, next) = after.split_once('\n')?;
+        (comment.trim().is_empty() || comment.trim().starts_with('#'))
+            .then_some((name, value, next))
+    }
+
+    /// Replaces `${NAME}` with an earlier variable. Any other `$` stays, because passwords have it.
+    fn expand(&self, text: &str) -> String {
+        let mut parts = text.split("${");
+        let mut expanded = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let known = part
+                .split_once('}')
+                .and_then(|(name, rest)| Some((&self.variables.get(name)?.1, rest)));
+            match known.filter(|_| expanded.len() < MAX_EXPANDED_BYTES) {
+                Some((value, rest)) => expanded.extend([value.as_str(), rest]),
+                None => expanded.extend(["${", part]),
+            }
+        }
+        expanded
+    }
+
+    pub(crate) fn write_environment(&mut self) {
+        let path = format!("credentials/{}.env", self.options.name);
+        let mut text =
+            "# The variables of the application. \"fleetctl apply\" rolls a change out.\n"
+                .to_owned();
+        self.variables.remove("PORT");
+        for (name, (place, value)) in std::mem::take(&mut self.variables) {
+            let is_local = value.contains("localhost") || value.contains("127.0.0.1");
+            let is_on = ["1", "true", "on", "yes"].contains(&value.to_lowercase().as_str());
+            if is_local || value == "development" || (name.ends_with("DEBUG") && is_on) {
+                self.note(
+                    place,
+                    format!("{name} looks like a value for development; check it in {path}"),
+                );
+            }
+            match self.runtime {
+                Runtime::Image(_) if value.contains('\n') => {
+                    let remedy = format!(
+                        "save it as credentials/{name}, and add Secret={name},type=env to the containers"
+                    );
+                    self.report(place, format!("{name} has several lines, which podman cannot read from a file; {remedy}"));
+                }
+                // podman takes the rest of the line as it is
+                Runtime::Image(_) => text += &format!("{name}={value}\n"),
+                Runtime::Files => {
+                    text += &format!(
+                        "{name}=\"{}\"\n",
+                        value.replace('\\', r"\\").replace('"', "\\\"")
+                    )
+                }
+            }
+        }
+        self.write(path, text);
+    }
+}
+
+/// Linux passes no larger variable to a program.
+const MAX_EXPANDED_BYTES: usize = 128 << 10;
+
+/// Reads up to the closing double quote, and returns the value and the text after the quote.
+fn unescape(text: &str) -> Option<(String, &str)> {
+    let (mut value, mut chars) = (String::new(), text.chars());
+    loop {
+        match chars.next()? {
+            '"' => return Some((value, chars.as_str())),
+            '\\' => match chars.next()? {
+                'n' => value.push('\n'),
+                escaped @ ('"' | '\\' | '$') => value.push(escaped),
+                other => value.extend(['\\', other]),
+            },
+            char => value.push(char),
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! Keeps secrets and uploads out of git, the image and the shipped files.
+
+use crate::runtime::Runtime;
+use crate::{Converter, Problem, read};
+
+/// The files that list what stays out of an image. Which one counts depends on the engine.
+const OF_IMAGE: [&str; 4] = [
+    ".dockerignore",
+    ".containerignore",
+    "Dockerfile.dockerignore",
+    "Containerfile.containerignore",
+];
+const OF_FILES: &str = ".fleetignore";
+
+/// Where builds commonly put what an application needs to run.
+const BUILD_OUTPUTS: [&str; 6] = [
+    "build",
+    "dist",
+    ".next",
+    ".output",
+    "public/assets",
+    "staticfiles",
+];
+
+impl Converter<'_> {
+    pub(crate) fn keep_secrets_out(&mut self) -> Result<(), Problem> {
+        self.write(".gitignore".to_owned(), "/credentials/\n".to_owned());
+        let uploads = self
+            .options
+            .uploads
+            .clone()
+            .filter(|path| !path.starts_with('/'));
+        let mut lines = Vec::from([".git", ".env", ".env.*"].map(str::to_owned));
+        lines.extend(
+            self.options
+                .units_path
+                .iter()
+                .map(|path| format!("/{path}")),
+        );
+        lines.extend(uploads.iter().map(|path| format!("/{path}/*")));
+        if self.project.has(".env") && self.project.has(".git") {
+            self.add_lines(".gitignore", &[".env".to_owned()])?;
+        }
+        if matches!(self.runtime, Runtime::Image(_)) {
+            let files = Vec::from_iter(
+                OF_IMAGE
+                    .into_iter()
+                    .filter(|file| *file == OF_IMAGE[0] || self.project.has(file)),
+            );
+            return files
+                .into_iter()
+                .try_for_each(|file| self.add_lines(file, &lines));
+        }
+        if !self.project.has(OF_FILES) {
+            let first = self.like_a_push()?;
+            self.result.additions.insert(OF_FILES.to_owned(), first);
+        }
+        if let Some(path) = uploads {
+            // the volume is mounted on this directory, so it must travel, even from a fresh clone
+            self.result
+                .additions
+                .insert(format!("{path}/.gitkeep"), String::new());
+            lines.extend(
+                path.match_indices('/')
+                    .map(|(end, _)| format!("!/{}/", &path[..end])),
+            );
+            lines.push(format!("!/{path}/"));
+        }
+        self.add_lines(OF_FILES, &lines)
+    }
+
+    /// The beginning of a new `.fleetignore`: what Heroku would get from git, and what it would build.
+    fn like_a_push(&self) -> Result<String, Problem> {
+        let mut text = "# \"fleetctl apply\" ships all other files, and every user of the cluster can read them.\n".to_owned();
+        for file in [".gitignore", ".slugignore"] {
+            text.extend(
+                read(self.project, file)?
+                    .map(|rules| format!("# From {file}:\n{}\n\n", rules.trim_end())),
+            );
+        }
+        text += "# The servers build nothing, so these travel:\n";
+        let built = self
+            .languages()
+            .map(|(_, language)| language.built)
+            .chain(BUILD_OUTPUTS);
+        text.extend(built.map(|path| format!("!/{path}/\n!/{path}/**\n")));
+        Ok(text + "\n__pycache__/\n/.venv/\n/venv/\n")
+    }
+
+    /// Appends the lines that a file of the project lacks.
+    fn add_lines(&mut self, file: &'static str, lines: &[String]) -> Result<(), Problem> {
+        let present = read(self.project, file)?.unwrap_or_default();
+        let missing = lines
+            .iter()
+            .filter(|line| !present.lines().any(|known| known.trim() == *line));
+        let missing = String::from_iter(missing.flat_map(|line| [line, "\n"]));
+        if !missing.is_empty() {
+            let separator = if present.is_empty() || present.ends_with('\n') {
+                ""
+            } else {
+                "\n"
+            };
+            self.result
+                .additions
+                .entry(file.to_owned())
+                .or_default()
+                .extend([separator, &missing]);
+        }
+        Ok(())
+    }
+}

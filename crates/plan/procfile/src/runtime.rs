@@ -1,0 +1,355 @@
+//! How the commands of an application run: in its image, or among its shipped files.
+
+use std::collections::BTreeMap;
+
+use model::files::check_path;
+use unitfile::quote_argument;
+
+use crate::{Converter, Place, Problem, Project, read};
+
+/// Where a service finds the project.
+const APP: &str = "/opt/fleet/%N/app";
+
+/// `$PORT` in an image without `EXPOSE`, as with Dokku.
+const DEFAULT_PORT: u16 = 5000;
+
+/// What a language needs if there is no image.
+pub(crate) struct Language {
+    /// The files that show it.
+    marks: &'static [&'static str],
+    packages: &'static [&'static str],
+    /// The directory with the dependencies or the program, and the command that fills it.
+    pub(crate) built: &'static str,
+    build: &'static str,
+    /// The directory with its programs.
+    programs: &'static str,
+    variables: &'static str,
+}
+
+const LANGUAGES: [Language; 5] = [
+    Language {
+        marks: &[
+            "requirements.txt",
+            "pyproject.toml",
+            "Pipfile",
+            "setup.py",
+            "manage.py",
+        ],
+        packages: &["python3", "python-is-python3"],
+        built: "vendor",
+        build: "/usr/bin/python3 -m pip install --target vendor -r requirements.txt",
+        programs: "vendor/bin",
+        variables: "PYTHONPATH=/opt/fleet/%N/app:/opt/fleet/%N/app/vendor PYTHONUNBUFFERED=1 FORWARDED_ALLOW_IPS=*",
+    },
+    Language {
+        marks: &["package.json"],
+        packages: &["nodejs", "npm"],
+        built: "node_modules",
+        build: "npm ci && npm run build --if-present",
+        programs: "node_modules/.bin",
+        variables: "NODE_ENV=production",
+    },
+    Language {
+        marks: &["Gemfile"],
+        packages: &["ruby", "ruby-bundler"],
+        built: "vendor",
+        build: "BUNDLE_PATH=vendor/bundle bundle install",
+        programs: "bin",
+        variables: "BUNDLE_PATH=vendor/bundle RACK_ENV=production RAILS_ENV=production RAILS_LOG_TO_STDOUT=1",
+    },
+    Language {
+        marks: &["composer.json"],
+        packages: &["php-cli"],
+        built: "vendor",
+        build: "composer install --no-dev",
+        programs: "vendor/bin",
+        variables: "",
+    },
+    Language {
+        marks: &["go.mod"],
+        packages: &[],
+        built: "bin",
+        build: "CGO_ENABLED=0 GOOS=linux go build -o bin/ ./...",
+        programs: "bin",
+        variables: "",
+    },
+];
+
+pub(crate) enum Runtime {
+    Image(Image),
+    Files,
+}
+
+/// What the last stage of a Dockerfile says.
+#[derive(Clone, Default)]
+pub(crate) struct Image {
+    port: Option<u16>,
+    directory: String,
+    /// The lines `VOLUME`.
+    volumes: Vec<(Place, String)>,
+}
+
+impl Runtime {
+    pub(crate) fn of(project: &dyn Project) -> Result<Runtime, Problem> {
+        for file in ["Containerfile", "Dockerfile"] {
+            if let Some(text) = read(project, file)? {
+                return Ok(Runtime::Image(Image::of(file, &text)));
+            }
+        }
+        Ok(Runtime::Files)
+    }
+
+    /// The port that the project expects in `$PORT`.
+    pub(crate) fn port(&self) -> u16 {
+        match self {
+            Runtime::Image(image) => image.port.unwrap_or(DEFAULT_PORT),
+            Runtime::Files => DEFAULT_PORT,
+        }
+    }
+}
+
+impl Image {
+    fn of(file: &'static str, text: &str) -> Image {
+        let (mut stages, mut stage, mut image) = (BTreeMap::new(), None, Image::default());
+        for (number, line) in (1..).zip(text.lines()) {
+            let mut words = line
+                .split_whitespace()
+                .filter(|word| !word.starts_with("--"));
+            let (keyword, first) = (
+                words.next().unwrap_or_default(),
+                words.next().unwrap_or_default().trim_matches('"'),
+            );
+            match keyword.to_uppercase().as_str() {
+                "FROM" => {
+                    stages.insert(std::mem::replace(&mut stage, words.nth(1)), image);
+                    image = stages.get(&Some(first)).cloned().unwrap_or_default();
+                }
+                "EXPOSE" => image.port = image.port.or(first.trim_end_matches("/tcp").parse().ok()),
+                "WORKDIR" if first.starts_with('/') => image.directory = first.to_owned(),
+                "WORKDIR" => image.directory += &format!("/{first}"),
+                "VOLUME" => image
+                    .volumes
+                    .push((Place::new(file, number), line.to_owned())),
+                _ => {}
+            }
+        }
+        image
+    }
+}
+
+impl Converter<'_> {
+    pub(crate) fn languages(&self) -> impl Iterator<Item = (&'static str, &'static Language)> {
+        LANGUAGES.iter().filter_map(|language| {
+            Some((
+                *language.marks.iter().find(|mark| self.project.has(mark))?,
+                language,
+            ))
+        })
+    }
+
+    /// Checks the directory of the uploads, and gives it its plain spelling.
+    pub(crate) fn check_uploads(&mut self) -> Result<(), Problem> {
+        let Some(typed) = &self.options.uploads else {
+            return Ok(());
+        };
+        let (path, place) = (
+            typed
+                .trim_start_matches("./")
+                .trim_end_matches('/')
+                .to_owned(),
+            Place::of_file("--uploads"),
+        );
+        let is_plain = path
+            .chars()
+            .all(|char| char.is_alphanumeric() || "/._-".contains(char));
+        let expected = match (&self.runtime, path.strip_prefix('/')) {
+            (_, inner) if !is_plain || check_path(inner.unwrap_or(&path)).is_err() => {
+                Some("a directory without special characters, such as media")
+            }
+            (Runtime::Files, Some(_)) => Some("a directory relative to the project, such as media"),
+            (Runtime::Image(image), None)
+                if image.directory.is_empty() || image.directory.contains('$') =>
+            {
+                Some(
+                    "the whole path in the container, such as /app/media, because the Dockerfile has no plain WORKDIR",
+                )
+            }
+            _ => None,
+        };
+        if let Some(expected) = expected {
+            return Err(place.says(format!("expected {expected}")));
+        }
+        if !path.starts_with('/') && self.project.has(&path) {
+            let copy = format!(
+                "tar -c {path} | fleetctl exec {}-web tar -x",
+                self.options.name
+            );
+            self.note(
+                place,
+                format!("{path} starts empty in the cluster; to copy its files, run \"{copy}\""),
+            );
+        }
+        self.options.uploads = Some(path);
+        Ok(())
+    }
+
+    /// Says what the servers need, and what a buildpack would have done.
+    pub(crate) fn name_needs(&mut self) {
+        if let Runtime::Image(image) = &self.runtime {
+            self.result.packages.extend(["podman", "catatonit"]);
+            let is_kept = |line: &str| {
+                self.options
+                    .uploads
+                    .as_ref()
+                    .is_some_and(|path| line.contains(path))
+            };
+            let lost = image.volumes.iter().filter(|(_, line)| !is_kept(line));
+            let message =
+                "each restart empties this VOLUME; to keep its data, name it in --uploads";
+            return self
+                .result
+                .notes
+                .extend(lost.map(|(place, _)| place.says(message)));
+        }
+        for (
+            mark,
+            Language {
+                packages,
+                built,
+                build,
+                ..
+            },
+        ) in Vec::from_iter(self.languages())
+        {
+            self.result.packages.extend(*packages);
+            if !self.project.has(built) {
+                self.note(Place::of_file(mark), format!("the servers need these dependencies; install them there, or ship them: {build}"));
+            }
+        }
+    }
+
+    /// The lines that run a command. They begin with a section, and end within `[Service]`.
+    pub(crate) fn execution(&self, command: Option<&str>, listens: bool) -> Vec<String> {
+        match &self.runtime {
+            Runtime::Image(image) => self.in_container(image, command, listens),
+            Runtime::Files => self.on_machine(command.unwrap_or_default(), listens),
+        }
+    }
+
+    fn on_machine(&self, command: &str, listens: bool) -> Vec<String> {
+        let name = &self.options.name;
+        let port = if listens {
+            "/usr/bin/env PORT=${PORT_HTTP} "
+        } else {
+            ""
+        };
+        let path = String::from_iter(
+            self.languages()
+                .map(|(_, language)| format!("{APP}/{}:", language.programs)),
+        );
+        let mut lines = vec![
+            "[Service]".to_owned(),
+            format!("ExecStart={port}/bin/bash -c {}", quote_argument(command)),
+            format!("WorkingDirectory={APP}"),
+            format!("Environment=HOME=/tmp PATH={path}/usr/local/bin:/usr/bin:/bin"),
+        ];
+        let variables = self
+            .languages()
+            .map(|(_, language)| language.variables)
+            .filter(|text| !text.is_empty());
+        lines.extend(variables.map(|text| format!("Environment={text}")));
+        lines.extend(
+            self.credentials()
+                .map(|name| format!("LoadCredential={name}\nEnvironmentFile=%d/{name}")),
+        );
+        lines.push("SyslogIdentifier=%N".to_owned());
+        lines.push(match &self.options.uploads {
+            None => "DynamicUser=yes".to_owned(),
+            // a dynamic user could not write through a further mount of its directory
+            Some(path) => format!(
+                "User=www-data\nProtectSystem=strict\nPrivateTmp=yes\nNoNewPrivileges=yes\n\
+                 StateDirectory={name}-uploads\nStateDirectoryMode=0700\nBindPaths=/var/lib/{name}-uploads:{APP}/{path}"
+            ),
+        });
+        lines
+    }
+
+    fn in_container(&self, image: &Image, command: Option<&str>, listens: bool) -> Vec<String> {
+        let (name, port) = (&self.options.name, self.runtime.port());
+        let mut lines = vec![format!("[Container]\nImage=localhost/{name}:latest")];
+        lines.extend(command.map(|command| format!("Exec={}", container_arguments(command, port))));
+        if listens {
+            lines.push(format!(
+                "Environment=PORT={port}\nPublishPort=${{PORT_HTTP}}:{port}"
+            ));
+        }
+        lines.extend(
+            self.credentials()
+                .map(|name| format!("EnvironmentFile=%d/{name}")),
+        );
+        if let Some(path) = &self.options.uploads {
+            let parent = if path.starts_with('/') {
+                String::new()
+            } else {
+                format!("{}/", image.directory.trim_end_matches('/'))
+            };
+            lines.push(format!("Volume={name}-uploads:{parent}{path}:U,z"));
+        }
+        lines.push(
+            "# As process 1, many programs would ignore SIGTERM.\nRunInit=true\n\n[Service]"
+                .to_owned(),
+        );
+        lines
+    }
+
+    /// `HealthCheck=` for a command.
+    pub(crate) fn check_command(&self, words: &[String]) -> String {
+        let wrapper = match self.runtime {
+            Runtime::Image(_) => "podman exec systemd-%p_%i",
+            Runtime::Files => "/usr/bin/env",
+        };
+        format!(
+            "{wrapper} {}",
+            Vec::from_iter(words.iter().map(|word| quote_argument(word))).join(" ")
+        )
+    }
+
+    fn credentials(&self) -> impl Iterator<Item = String> {
+        let name = &self.options.name;
+        let addons = self
+            .addons()
+            .map(move |addon| format!("{name}-{}.env", addon.suffix));
+        [format!("{name}.env")].into_iter().chain(addons)
+    }
+}
+
+/// Writes a command for `Exec=`. Plain words stay words, because they may be the arguments of an
+/// `ENTRYPOINT`, and the image may have no shell.
+fn container_arguments(command: &str, port: u16) -> String {
+    let words = command.split_whitespace().map(|word| {
+        let stem = word.strip_suffix("$PORT").or(word.strip_suffix("${PORT}"));
+        stem.map_or(word.to_owned(), |stem| format!("{stem}{port}"))
+    });
+    let plain = Vec::from_iter(words).join(" ");
+    let sets_variable = command
+        .split_whitespace()
+        .next()
+        .is_some_and(|word| word.contains('='));
+    if !sets_variable
+        && plain
+            .chars()
+            .all(|char| char.is_alphanumeric() || " ,-./:=@_+".contains(char))
+    {
+        return plain;
+    }
+    // a shell that stays would not pass SIGTERM on
+    let exec = match (
+        command.contains([';', '&', '|', '(']) || command.starts_with("exec "),
+        sets_variable,
+    ) {
+        (true, _) => "",
+        (false, true) => "exec env ",
+        (false, false) => "exec ",
+    };
+    format!("/bin/sh -c {}", quote_argument(&format!("{exec}{command}")))
+}

@@ -1,24 +1,22 @@
-# pg.service adds the name and the addresses of the member, and credentials/pg.env the passwords.
+# bin/start adds the addresses and paths of the member, and credentials/pg.env the passwords.
 scope: pg
 
 # The cluster's store: through this machine's fleetd, or through any other while that is down.
+# With your own etcd, bin/start takes etcd_servers from fleet.conf. If that etcd needs a login or
+# certificates, replace this section.
 etcd3:
   hosts: localhost:7443,member.fleet.internal:7443
   use_proxies: true
   protocol: https
-  username: pg.store-login
+  cacert: /run/fleet/ca.pem
 
 restapi:
-  listen: "*:8008"
   authentication:
     username: patroni
 
 postgresql:
-  listen: "*:5432"
-  bin_dir: /usr/lib/postgresql/15/bin
-  data_dir: /var/lib/pg/data
-  pgpass: /run/pg/pgpass
   use_unix_socket: true
+  use_unix_socket_repl: true
   # A pg_rewind that a switchover has interrupted leaves a directory that can never start. The
   # primary has every acknowledged commit, so the member copies the database again.
   remove_data_directory_on_rewind_failure: true
@@ -30,7 +28,11 @@ postgresql:
     replication:
       username: replicator
   parameters:
-    unix_socket_directories: /run/pg
+    # Standbys keep the log until the primary has archived it; see bin/pgbackrest-push.
+    archive_mode: always
+    # The loss of all machines costs at most this much.
+    archive_timeout: 60s
+    ssl: "on"
     # Commits wait for a standby that has failed until the primary disconnects it.
     wal_sender_timeout: 5s
     wal_receiver_timeout: 10s

@@ -6,6 +6,7 @@
 mod check_service;
 mod command;
 mod listener;
+mod names;
 mod network;
 mod sock_diag;
 mod unverified;
@@ -16,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use agent_plan::{Machine, UnitEvent, Version, starting_pause};
+use futures_util::future::{join, join_all};
 use model::requirements::{HealthCheck, Probe};
 use model::spec::UnitNames;
 use model::{Health, HealthStatus};
@@ -29,6 +31,7 @@ use crate::clock::Clock;
 use crate::failure::with_causes;
 use crate::task_result::TaskResult;
 use command::CommandRunner;
+use names::NameCheck;
 use network::Connector;
 
 /// How many characters of a check's output are kept.
@@ -151,13 +154,16 @@ impl CheckTask {
         if let Some(previous) = self.previous.take() {
             let _ = previous.await;
         }
-        let mut commands = CommandRunner::new(&self.job.agent, &self.job.version);
+        let mut commands = CommandRunner::new(&self.job.agent, &self.job.version, None);
+        let mut names = NameCheck::all_of(&self.job);
+        let repeat_names = join_all(names.iter_mut().map(NameCheck::repeat));
         tokio::select! {
             biased;
             _ = &mut self.kept => {}
-            () = Box::pin(self.job.repeat(&mut commands)) => {}
+            _ = Box::pin(join(self.job.repeat(&mut commands), repeat_names)) => {}
         }
         commands.close().await;
+        join_all(names.into_iter().map(NameCheck::close)).await;
     }
 }
 
@@ -181,7 +187,9 @@ impl CheckJob {
                 _ => due,
             };
             sleep_until(time).await;
-            let mut result = self.check(&mut connector, commands).await;
+            let mut result = self
+                .check(&self.options.probe, &mut connector, commands)
+                .await;
             if is_early && connector.is_refused {
                 continue;
             }
@@ -243,9 +251,14 @@ impl CheckJob {
         self.options.interval / 64 * (1 + u32::from(hasher.finish().to_le_bytes()[0] % 64))
     }
 
-    async fn check(&self, connector: &mut Connector, commands: &mut CommandRunner<'_>) -> Verdict {
+    async fn check(
+        &self,
+        probe: &Probe,
+        connector: &mut Connector,
+        commands: &mut CommandRunner<'_>,
+    ) -> Verdict {
         let limit = self.options.timeout;
-        let checked = match &self.options.probe {
+        let checked = match probe {
             Probe::Command(line) => return Box::pin(commands.run(line, limit)).await,
             Probe::Tcp(address) => timeout(limit, connector.check_tcp(address)).await,
             Probe::Http {

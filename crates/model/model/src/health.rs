@@ -3,7 +3,7 @@
 //! Readers rarely need this module: [`Activity`](crate::Activity) includes the health. The options are
 //! in [`HealthCheck`](crate::requirements::HealthCheck), and the rules in the crate `agent-plan`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;
 
@@ -29,6 +29,9 @@ pub struct Health {
     /// The redirect with which the check has passed, such as `HTTP 301 Moved Permanently to /a/`.
     #[serde(skip_serializing_if = "is_default")]
     pub redirect: String,
+    /// The names whose `NameCheck=` passes.
+    #[serde(skip_serializing_if = "is_default")]
+    pub names: BTreeSet<String>,
     /// How often in a row fleetd has restarted the unit because it was unhealthy.
     #[serde(skip_serializing_if = "is_default")]
     pub restarts: u32,

@@ -13,6 +13,7 @@
 //! The crate `dns` serves the [`Zone`].
 
 mod explain;
+mod further;
 mod labels;
 mod resolution;
 pub mod table;
@@ -22,6 +23,7 @@ mod zone;
 use std::net::Ipv4Addr;
 
 pub use explain::{explain, explain_in};
+pub(crate) use labels::is_further_name;
 pub use labels::label_of;
 pub use resolution::{NamedUnit, Resolution};
 pub use view::{are_requested, cluster_name, name_in};

@@ -11,7 +11,7 @@
 //! | 4 | 1.3.0 | operations, and deadlines of drains; canaries; volumes; namespaces and `Port=auto`; `MinReady=` |
 //! | 5 | 1.4.0 | numbered operations; backups and restores as steps of deployments; `VolumeVerify=`; the network; the vault |
 //! | 6 | 1.5.0 | a return to data that was set aside; `VolumeKeepReplacedSec=`; conditions; the closed network; the table of the front |
-//! | 7 | 1.6.0 | replicas that have left before their holder; the writes that a failover may have lost; checks of sites; moves of units that share a volume without `VolumeMode=`; the table of the names; blue-green updates; options of sites |
+//! | 7 | 1.6.0 | replicas that have left before their holder; the writes that a failover may have lost; checks of sites; moves of units that share a volume without `VolumeMode=`; the table of the names; blue-green updates; options of sites; `NameCheck=` |
 //!
 //! Raise the latest protocol with each addition to the records that an earlier release must not ignore.
 

@@ -96,6 +96,15 @@ pub enum UnitEvent {
     },
     /// The check of this run passes with this redirect; it is empty if the redirects have ended.
     Redirected(u64, String),
+    /// A `NameCheck=` has its first result, or another one than before.
+    NameChecked {
+        /// The run that was checked.
+        run: u64,
+        /// The name that the check gives.
+        name: String,
+        /// The result.
+        has_passed: bool,
+    },
     /// Checks have passed after a success, and were not reported one by one.
     Passed {
         /// The run that was checked.

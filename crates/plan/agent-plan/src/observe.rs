@@ -156,6 +156,11 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.health.checked(check, run, result, now);
             }
         }
+        UnitEvent::NameChecked {
+            run,
+            name,
+            has_passed,
+        } => unit.health.name_checked(run, name, has_passed),
         UnitEvent::Redirected(run, redirect) => unit.health.redirected(run, redirect),
         UnitEvent::RestartQueued => {
             unit.seen.is_outdated = true;

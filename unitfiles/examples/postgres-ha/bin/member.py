@@ -1,4 +1,4 @@
-"""Access to the REST API of Patroni, for the programs in this directory."""
+"""Access to Patroni, the cluster's names and systemd, for the programs in this directory."""
 
 import base64
 import json
@@ -7,12 +7,15 @@ import socket
 from http.client import HTTPConnection, HTTPException
 
 NAME = socket.gethostname().split(".")[0]
+MEMBERS, PRIMARY = os.environ["MEMBERS"], os.environ["PRIMARY"]
+# What the cluster puts before the names of a namespace.
+PREFIX = os.environ["FLEET_NAMESPACE"] + "--" if os.environ.get("FLEET_NAMESPACE") else ""
 LOGIN = base64.b64encode(f"patroni:{os.environ['PATRONI_RESTAPI_PASSWORD']}".encode()).decode()
 
 
 def ask(path, body=None, host="localhost"):
     """Returns the status and the text of the answer of a machine's Patroni."""
-    patroni = HTTPConnection(host, 8008, timeout=30 if body else 10)
+    patroni = HTTPConnection(host, int(os.environ["API_PORT"]), timeout=30 if body else 10)
     try:
         if body:
             patroni.request("POST", path, json.dumps(body), {"Authorization": f"Basic {LOGIN}"})
@@ -32,3 +35,16 @@ def get(path, host="localhost"):
         return json.loads(ask(path, host=host)[1])
     except ValueError:
         return {}
+
+
+def addresses(name):
+    """Returns the addresses of a name in fleet.internal."""
+    try:
+        return {found[4][0] for found in socket.getaddrinfo(f"{name}.fleet.internal", None)}
+    except OSError:
+        return set()
+
+
+def notify_ready():
+    with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
+        systemd.sendto(b"READY=1", os.environ["NOTIFY_SOCKET"].replace("@", "\0", 1))

@@ -19,6 +19,7 @@ use super::{Verdict, check_service};
 use crate::agent::Agent;
 use crate::failure::with_causes;
 use crate::unit_context::read_drop_ins;
+use crate::unit_files::exec;
 
 /// The line that asks for a check. The service repeats it after the output, with the exit status.
 const REQUEST: &str = "fleetd-end-of-check";
@@ -31,6 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct CommandRunner<'a> {
     agent: &'a Agent,
     version: &'a Version,
+    /// The position of its `NameCheck=`; none for the health check.
+    name_check: Option<usize>,
     /// The service, if it may be up.
     service: Option<UnitName>,
     socket: Option<PathBuf>,
@@ -38,10 +41,11 @@ pub(super) struct CommandRunner<'a> {
 }
 
 impl<'a> CommandRunner<'a> {
-    pub(super) fn new(agent: &'a Agent, version: &'a Version) -> Self {
+    pub(super) fn new(agent: &'a Agent, version: &'a Version, name_check: Option<usize>) -> Self {
         CommandRunner {
             agent,
             version,
+            name_check,
             service: None,
             socket: None,
             connection: None,
@@ -102,7 +106,11 @@ impl<'a> CommandRunner<'a> {
     async fn start(&mut self, command: &str) -> Result<UnixStream, String> {
         let (systemd, files) = (self.agent.systemd(), &self.agent.files);
         let unit = &self.version.spec.names.systemd;
-        let service = files.check_service_name(unit);
+        let service = match self.name_check {
+            None => files.check_service_name(unit),
+            // under this name, the guard and the next agent end it like any command in the unit
+            Some(index) => UnitName::parse(&format!("{}name{index}-{unit}", exec::PREFIX)).ok(),
+        };
         let service =
             service.ok_or_else(|| format!("the name fleet-health-{unit} is too long or in use"))?;
         // stop the service first: an earlier agent may have left it, and systemd reads the file of
@@ -118,7 +126,7 @@ impl<'a> CommandRunner<'a> {
         let drop_ins = read_drop_ins(&execution.drop_ins)?;
         let unit_files = Vec::from_iter([&*self.version.file].into_iter().chain(&drop_ins));
         let socket = files
-            .prepare_check_socket(unit)
+            .prepare_check_socket(&service)
             .map_err(|error| with_causes(&error))?;
         let cannot_listen = |error| format!("cannot listen at {}: {error}", socket.display());
         let listener = UnixListener::bind(&socket).map_err(cannot_listen)?;

@@ -102,6 +102,10 @@ fn named_units(
         !unit.is_template() && names.any(|it| it.as_deref() == Ok(name))
     };
     let mut copies = cluster.copies();
+    let checked = Vec::from_iter(copies.iter().filter_map(|copy| describe_check(copy, name)));
+    if !checked.is_empty() && !lists_unready {
+        return checked;
+    }
     copies.retain(|copy| has_name(copy.unit));
     let mut units = Vec::from_iter(copies.iter().map(|it| describe(it, lists_unready)));
     let with_copy: BTreeSet<&UnitName> = copies.iter().map(|copy| copy.unit).collect();
@@ -119,6 +123,17 @@ fn named_units(
     }
     units.sort_by(|a, b| a.unit.cmp(&b.unit));
     units
+}
+
+/// Describes a copy that can get `name` by a check.
+fn describe_check(copy: &UnitCopy<'_>, name: &str) -> Option<NamedUnit> {
+    let (_, listed) = copy.further_names().find(|(further, _)| further == name)?;
+    let verb = if listed { "passes" } else { "does not pass" };
+    Some(NamedUnit {
+        listed,
+        reason: format!("{verb} its NameCheck="),
+        ..describe(copy, false)
+    })
 }
 
 fn describe(copy: &UnitCopy<'_>, lists_unready: bool) -> NamedUnit {

@@ -123,6 +123,11 @@ pub fn label_of(unit: &UnitName) -> Option<String> {
     service_label(unit).ok()
 }
 
+/// Whether `NameCheck=` may give this name. With two hyphens, it would be that of a namespace's unit.
+pub(crate) fn is_further_name(text: &str) -> bool {
+    label(text).as_deref() == Some(text) && text != MEMBER && !text.contains("--")
+}
+
 fn service_label(unit: &UnitName) -> Result<String, Nameless> {
     if !matches!(unit.unit_type(), UnitType::Service | UnitType::Socket) {
         return Err(Nameless::Type);

@@ -5,8 +5,8 @@ use std::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
 
-use super::MEMBER;
 use super::labels::{UnitNaming, label, machine_names};
+use super::{MEMBER, further};
 use crate::endpoints::UnitCopy;
 use crate::{Cluster, Machine};
 
@@ -60,13 +60,24 @@ impl Zone {
                 zone.node(&name).addresses.extend(&addresses);
             }
         }
-        for copy in &cluster.copies() {
+        let copies = cluster.copies();
+        let further = further::declared(&copies);
+        for copy in &copies {
+            for (name, has_passed) in copy.further_names() {
+                zone.node(&name);
+                if has_passed {
+                    zone.add(copy, &name, None);
+                }
+            }
             let Ok(service) = naming.service(copy.unit) else {
                 continue;
             };
             let instance = naming.instance(copy.unit).and_then(Result::ok);
-            if copy.availability.is_listed() {
-                zone.add(copy, &service, instance.as_deref());
+            let own_name = Some(&service)
+                .filter(|name| !further.contains(*name))
+                .or(instance.as_ref());
+            if let Some(name) = own_name.filter(|_| copy.availability.is_listed()) {
+                zone.add(copy, name, instance.as_deref());
             }
             if copy.state.occupies_machine()
                 && let Some(service) = naming.any(&service)

@@ -1,18 +1,21 @@
 //! How a machine finds out whether a service answers: `HealthCheck=` and its options.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use http::Uri;
 use unitfile::UnitType;
 
 use super::RequirementsError;
-use super::options::{HEALTH_CHECK, SECTION, typed};
+use super::options::{HEALTH_CHECK, NAME_CHECK, SECTION, typed};
 use super::port::{AutoPorts, port_variable};
 use super::section::Section;
 use super::spelling::{self, standard_spelling};
 use crate::kind::is_job;
 
 const EXPECTED: &str = "http://HOST[:PORT][/PATH], https://..., tcp://HOST:PORT or a command";
+const EXPECTED_NAME: &str =
+    "a name of lower-case letters, digits and single hyphens, and then a URL or a command";
 const EXPECTED_PORT: &str = "a URL without variables, apart from $PORT_NAME with Port=name:auto";
 const EXPECTED_COMMAND: &str =
     "one command, without a prefix such as + or -; use /bin/sh -c '...' for several";
@@ -34,6 +37,8 @@ pub struct HealthCheck {
     pub start_period: Duration,
     /// `HealthCheckAction=`: what becomes of an unhealthy unit.
     pub action: HealthAction,
+    /// `NameCheck=`: the further names, without a namespace, and what an instance must pass to have each.
+    pub names: BTreeMap<String, Probe>,
 }
 
 /// One attempt to reach a service.
@@ -82,11 +87,13 @@ impl HealthCheck {
     #[must_use]
     pub fn with_ports(&self, chosen: &AutoPorts) -> HealthCheck {
         let mut check = self.clone();
-        if let Probe::Http { address, .. } | Probe::Tcp(address) = &mut check.probe
-            && let Some(port) = address.auto_port.as_ref().and_then(|it| chosen.get(it))
-        {
-            address.port = *port;
-            address.authority += &format!(":{port}");
+        for probe in check.names.values_mut().chain([&mut check.probe]) {
+            if let Probe::Http { address, .. } | Probe::Tcp(address) = probe
+                && let Some(port) = address.auto_port.as_ref().and_then(|it| chosen.get(it))
+            {
+                address.port = *port;
+                address.authority += &format!(":{port}");
+            }
         }
         check
     }
@@ -102,6 +109,10 @@ impl HealthCheck {
         }
         Some(HealthCheck {
             probe,
+            names: name_lines(section)
+                .into_iter()
+                .flat_map(|line| parse_name_check(section, line))
+                .collect(),
             max_status: section.get(typed::HEALTH_CHECK_MAX_STATUS)?,
             interval: section.get(typed::HEALTH_CHECK_INTERVAL)?,
             timeout: section.get(typed::HEALTH_CHECK_TIMEOUT)?,
@@ -128,7 +139,36 @@ pub(super) fn validate(section: &Section<'_>) -> Result<(), RequirementsError> {
             expected,
         })?;
     }
+    for line in name_lines(section) {
+        if probe_line(section).is_none() {
+            return Err(RequirementsError::Needs(NAME_CHECK, "a HealthCheck="));
+        }
+        parse_name_check(section, line).map_err(|expected| RequirementsError::Value {
+            option: NAME_CHECK,
+            value: section.expand(line),
+            expected,
+        })?;
+    }
     Ok(())
+}
+
+/// The values of `NameCheck=` after the last empty one.
+fn name_lines<'a>(section: &Section<'a>) -> Vec<&'a str> {
+    let lines = Vec::from_iter(section.file.values(SECTION, NAME_CHECK).map(str::trim));
+    lines
+        .rsplit(|line| line.is_empty())
+        .next()
+        .unwrap_or_default()
+        .to_vec()
+}
+
+fn parse_name_check(section: &Section<'_>, line: &str) -> Result<(String, Probe), &'static str> {
+    let (name, probe) = line.split_once(char::is_whitespace).ok_or(EXPECTED_NAME)?;
+    if !crate::names::is_further_name(name) {
+        return Err(EXPECTED_NAME);
+    }
+    let probe = parse_probe(section, &standard_spelling(HEALTH_CHECK, probe))?;
+    Ok((name.to_owned(), probe))
 }
 
 fn probe_line(section: &Section<'_>) -> Option<String> {

@@ -209,6 +209,10 @@ options! {
         /// gives the unit the cluster's names; by default if it mentions them
         RESOLVE_NAMES "ResolveNames": Boolean, V1_2, [Restarts, CheckedEarly];
     }
+    "../guides/connect-services.md#a-name-for-the-primary" {
+        /// a further name, and the URL or command that an instance must pass to have it; a list
+        NAME_CHECK "NameCheck": NamedProbe, V1_6, [AllMachines, Resets];
+    }
     "../guides/containers.md#implied-options" {
         /// the earliest version of podman that the machine must have
         PODMAN_VERSION "PodmanVersion": PodmanVersion, V1_2, [Literal];

@@ -122,6 +122,7 @@ types! {
     PublicPorts -> (): "numbers of ports, or names from Port=; networks may follow, as in 5432@203.0.113.0/24,10.8.0.1", ["80 443", "8000-8010", "5432@10.8.0.0/24"], |_| Some(());
     Paths -> (): "relative paths", ["web.toml static/"], |_| Some(());
     Probe -> (): "a URL or a command", ["http://localhost:8080/health", "test -d /run"], |_| Some(());
+    NamedProbe -> (): "a name, and a URL or a command", [], |_| Some(());
     Command -> (): "a shell command", ["pg_dumpall"], |_| Some(());
     Text -> (): "any text", [], |_| Some(());
 }

@@ -190,6 +190,7 @@ impl HealthState {
         let is_active = seen.current_state() == Some(ActiveState::Active);
         let is_over = |run: &mut Run| !is_active || run.active_since != seen.since;
         if self.run.take_if(is_over).is_some() {
+            self.health.names.clear();
             self.set_status(HealthStatus::Starting, check, now);
         }
         if !seen.is_up() {
@@ -281,6 +282,18 @@ impl HealthState {
     pub(crate) fn redirected(&mut self, number: u64, redirect: String) {
         if number == self.runs {
             self.health.redirect = redirect;
+        }
+    }
+
+    /// Takes the result of a `NameCheck=` of the run with this number.
+    pub(crate) fn name_checked(&mut self, number: u64, name: String, has_passed: bool) {
+        if number == self.runs && self.run.is_some() {
+            let names = &mut self.health.names;
+            self.is_unnoted |= if has_passed {
+                names.insert(name)
+            } else {
+                names.remove(&name)
+            };
         }
     }
 

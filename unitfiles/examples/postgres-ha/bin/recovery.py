@@ -1,0 +1,74 @@
+"""Restores a backup into a scratch directory, and replays the archived log there."""
+
+import os
+import re
+import subprocess
+import time
+
+from backrest import PGBACKREST
+from postgres import Failure, programs, query, run
+
+# After a failure, PostgreSQL's archiver pauses for a minute.
+ARCHIVE_PATIENCE = 120
+# The copy must reach nothing of production: no archive, no standby, and no publisher.
+ISOLATION = """
+listen_addresses = ''
+ssl = off
+archive_mode = off
+primary_conninfo = ''
+synchronous_standby_names = ''
+max_logical_replication_workers = 0
+cron.launch_active_jobs = off
+hot_standby = off
+fsync = off
+shared_buffers = 128MB
+wal_keep_size = 0
+logging_collector = off
+lc_messages = 'C'
+"""
+
+
+def archive_until_now(primary):
+    """Returns a time up to which the archive can now be replayed. A later commit must mark its end."""
+    [[now]] = query(primary, "SELECT clock_timestamp()")
+    query(primary, "SELECT txid_current()")
+    [[segment]] = query(primary, "SELECT pg_walfile_name(pg_switch_wal() - 1)")
+    waiting = "SELECT 1 FROM pg_ls_archive_statusdir() WHERE name = %s"
+    deadline = time.monotonic() + ARCHIVE_PATIENCE
+    while query(primary, waiting, f"{segment}.ready"):
+        if time.monotonic() > deadline:
+            raise Failure("the primary does not archive its log")
+        time.sleep(0.2)
+    return now
+
+
+def start_copy(directory, backup, until):
+    """Returns a server with the commits up to a time, or with all. Its socket is in the directory."""
+    data, log = directory / "data", directory / "log"
+    options = [f"--stanza={backup['stanza']}", f"--set={backup['label']}", f"--pg1-path={data}"]
+    if until:
+        options += ["--type=time", f"--target={until.isoformat(' ')}", "--target-action=promote"]
+    run(*PGBACKREST, *options, f"--tablespace-map-all={directory}/tablespaces", "restore")
+    (directory / "hba.conf").write_text("local all all peer\n")
+    with open(data / "postgresql.auto.conf", "a") as settings:
+        settings.write(ISOLATION + f"hba_file = '{directory}/hba.conf'\nident_file = '/dev/null'\n")
+        # PostgreSQL takes any failure below 126 for the end of the archive. Only 1 means that.
+        fetch = " ".join([*PGBACKREST, options[0], options[2], "archive-get %f %p"])
+        settings.write(f"restore_command = '{fetch} || exit $(($? == 1 ? 1 : 126))'\n")
+    line = [programs(data) / "postgres", "-D", data, "-k", directory, "-p", os.environ["PGPORT"]]
+    environment = {name: value for name, value in os.environ.items() if name != "NOTIFY_SOCKET"}
+    server = subprocess.Popen(line, stdout=log.open("w"), stderr=subprocess.STDOUT, env=environment)
+    while server.poll() is None:
+        if state_of(data) == "ready":
+            return server
+        time.sleep(0.2)
+    causes = re.findall(r"(?:ERROR|FATAL|PANIC|last completed).*", log.read_text(errors="replace"))
+    raise Failure(f"cannot replay the log after backup {backup['label']}: {'; '.join(causes[-3:])}")
+
+
+def state_of(data):
+    """Returns the last line of postmaster.pid, by which pg_ctl waits too."""
+    try:
+        return "".join((data / "postmaster.pid").read_text().split()[-1:])
+    except FileNotFoundError:
+        return ""

@@ -1,0 +1,67 @@
+"""Completes patroni.yml with what differs between machines."""
+
+import os
+import re
+import socket
+import subprocess
+import time
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import yaml
+
+import backrest
+from member import MEMBERS, NAME, PREFIX, addresses
+from postgres import programs
+
+FLEET_CONF = Path("/etc/fleet/fleet.conf")
+
+
+def own_etcd():
+    """Returns the URLs in etcd_servers. Only root can read them."""
+    text = FLEET_CONF.read_text(errors="replace") if FLEET_CONF.exists() else ""
+    lines = re.findall(r"^\s*etcd_servers\s*=(.*)", text, re.MULTILINE)
+    return [urlsplit(url) for url in re.findall(r"https?://[^\s,\"']+\w", "".join(lines[-1:]))]
+
+
+def listen_addresses(port):
+    """Leaves localhost to the server that comes with Debian's package, if that has the same port."""
+    clusters = subprocess.run(["pg_lsclusters", "--no-header"], capture_output=True, text=True).stdout
+    is_enabled = subprocess.run(["systemctl", "--quiet", "is-enabled", "postgresql"]).returncode == 0
+    with socket.socket() as probe:
+        is_taken = probe.connect_ex(("127.0.0.1", int(port))) == 0
+    if not is_taken and not (is_enabled and port in clusters.split()):
+        return "*"
+    while not (own := addresses(f"{NAME}.member")):
+        time.sleep(0.5)
+    # Behind NAT, the address in the cluster is not among those of the interfaces.
+    return ",".join(sorted(own | set(subprocess.check_output(["hostname", "-I"], text=True).split())))
+
+
+def complete(path, etcd):
+    """Returns the configuration of this member."""
+    settings, host = yaml.safe_load(Path(path).read_text()), f"{NAME}.member.fleet.internal"
+    port, api_port = os.environ["PGPORT"], os.environ["API_PORT"]
+    store, login = settings["etcd3"], f"{MEMBERS}.store-login"
+    is_edited = "member.fleet.internal" not in str(store.get("hosts"))
+    if etcd and not is_edited:
+        settings["etcd3"] = {"hosts": [url.netloc for url in etcd], "protocol": etcd[0].scheme}
+        settings["namespace"] = f"/patroni/{PREFIX}{MEMBERS}/"
+    elif not is_edited:
+        password = Path(os.environ["CREDENTIALS_DIRECTORY"], login).read_text().strip()
+        store |= {"username": PREFIX + login, "password": password}
+    settings["restapi"] |= {"listen": f"*:{api_port}", "connect_address": f"{host}:{api_port}"}
+    settings["postgresql"] |= {
+        "listen": f"{listen_addresses(port)}:{port}",
+        "connect_address": f"{host}:{port}",
+        "bin_dir": str(programs(backrest.DATA)),
+        "data_dir": backrest.DATA,
+        "pgpass": f"{backrest.RUNTIME}/pgpass",
+    }
+    settings["postgresql"]["parameters"] |= {
+        "unix_socket_directories": str(backrest.RUNTIME),
+        "archive_command": f"{Path(path).parent}/bin/pgbackrest-push %p",
+        "ssl_cert_file": str(backrest.KEY),
+        "ssl_key_file": str(backrest.KEY),
+    }
+    return yaml.safe_dump(settings)

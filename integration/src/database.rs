@@ -85,11 +85,6 @@ impl<'a> Database<'a> {
     /// # Errors
     /// The deployment fails.
     pub fn deploy_with_patroni(cluster: &'a Cluster) -> Result<Self> {
-        for machine in cluster.lab.machines() {
-            let label =
-                "echo metadata=postgres=yes >>/etc/fleet/fleet.conf && systemctl reload fleet";
-            machine.read(["sh", "-c", label])?;
-        }
         Database::apply_patroni(cluster, "")?;
         Database::open(cluster, "postgres", "5432")
     }

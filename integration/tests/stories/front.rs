@@ -1,6 +1,7 @@
 //! The front with Debian's Caddy, and updates that start before they stop. Pebble is the authority.
 
 mod harm;
+mod releases;
 mod routing;
 
 use std::process::Command;

@@ -181,14 +181,14 @@ fn https() -> Result<()> {
 }
 
 fn postgres() -> Result<()> {
-    const LABEL: &str =
-        "echo metadata=postgres=yes >>/etc/fleet/fleet.conf; systemctl reload fleet";
     let cluster = boot("guide-postgres")?;
     copy_unit_files(&cluster, "examples/postgres-ha")?;
-    for machine in cluster.lab.machines() {
-        machine.read(["sh", "-ec", LABEL])?;
-    }
-    let sections = ["Deploy it", "Move the primary"];
+    let sections = [
+        "Deploy it",
+        "Move the primary",
+        "Backups",
+        "Return to an earlier time",
+    ];
     follow(&cluster, "postgres", &sections)?;
     wait_for_output(&cluster, "resolve pg", "3 of 3 ready")?;
     let hang = ["systemctl", "kill", "--signal=STOP", "pg"];
@@ -216,12 +216,18 @@ fn machine_loss() -> Result<()> {
 fn tutorial() -> Result<()> {
     let cluster = boot("tutorial")?;
     copy_unit_files(&cluster, "examples/django")?;
+    cluster.machine("m1")?.read([
+        "cp",
+        "-r",
+        "/root/units/examples/django/app",
+        "/root/units/accounts",
+    ])?;
     prepare_https(&cluster)?;
     let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
     ["Deploy the application", "Cut the power"]
         .into_iter()
         .try_for_each(follow)?;
-    cluster.wait_for_replicas("db")?;
+    cluster.wait_for_replicas("accounts-db")?;
 
     cluster.machine("m2")?.kill()?;
     follow("See it recover")?;

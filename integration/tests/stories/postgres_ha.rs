@@ -2,6 +2,7 @@
 //!
 //! With `--nocapture`, the stories print for how long no client could write.
 
+mod archive;
 mod recovery;
 
 use std::collections::BTreeSet;
@@ -115,6 +116,7 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
             wait_for_order(cluster)?;
             primary.boot()
         })?;
+        let moment = archive::Moment::mark(database)?;
         keeps_orders(database, "power cut of a standby", |primary| {
             let [_, standby] = standbys(cluster, primary)?;
             standby.kill()?;
@@ -146,7 +148,8 @@ fn postgres_loses_no_commit_with_a_machine() -> Result<()> {
             let machines = cluster.lab.machines();
             machines.iter().try_for_each(Machine::kill)?;
             machines.iter().try_for_each(Machine::boot)
-        })
+        })?;
+        archive::return_to(database, &moment)
     })
 }
 
@@ -161,6 +164,14 @@ fn postgres_switches_over_before_maintenance() -> Result<()> {
             cluster
                 .fleetctl(&format!("uncordon {}", primary.name()))
                 .map(drop)
+        })?;
+        keeps_orders(database, "patronictl switchover", |primary| {
+            let [chosen, _] = standbys(cluster, primary)?.map(Machine::name);
+            cluster.fleetctl(&format!(
+                "exec --machine {chosen} pg patronictl switchover --force --candidate {chosen}"
+            ))?;
+            ensure!(wait_until_moved(cluster, DB, primary.name())? == chosen);
+            Ok(())
         })?;
         keeps_orders(database, "restart of fleetd", |primary| {
             let timeline = "SELECT timeline_id FROM pg_control_checkpoint()";

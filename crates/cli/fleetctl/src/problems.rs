@@ -40,7 +40,14 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
     };
     loop {
         let mut problems = find(client, &[], Some(set), Some(Recheck::All)).await;
-        problems.retain(|problem| problem.severity <= Severity::Risk || is_awaited(problem));
+        let quorums = units_with_quorum(client, &problems).await;
+        let costs_quorum = |problem: &Problem| {
+            problem.kind == ProblemKind::Failover
+                && problem.units.iter().any(|unit| quorums.contains(unit))
+        };
+        problems.retain(|problem| {
+            problem.severity <= Severity::Risk || is_awaited(problem) || costs_quorum(problem)
+        });
         // an earlier failover says nothing about this deployment
         problems.retain(|problem| problem.kind != ProblemKind::Data);
         if problems
@@ -55,6 +62,22 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
         // each question is work for the machines
         sleep_until(deadline.min(Instant::now() + POLL_INTERVAL.max(started.elapsed() / 3))).await;
     }
+}
+
+/// The units that a failure would affect, and that need several ready instances. Their users expect
+/// them to survive a machine.
+async fn units_with_quorum(client: &Client, problems: &[Problem]) -> Vec<String> {
+    let forecasts = problems
+        .iter()
+        .filter(|problem| problem.kind == ProblemKind::Failover);
+    let units = forecasts
+        .flat_map(|problem| &problem.units)
+        .map(String::as_str);
+    let statuses = crate::wait::statuses(client, units).await.into_values();
+    statuses
+        .filter(|status| status.min_ready > Some(1))
+        .map(|status| status.name)
+        .collect()
 }
 
 /// Warns of the listed units that do not answer, by the latest checks.

@@ -36,6 +36,15 @@ pub(crate) const LAB: Packages = &[
 /// What the example `shop` runs.
 pub(crate) const SHOP: Packages = &["haproxy", "postgresql", "python3-psycopg2"];
 
+/// What the example `postgres-ha` runs.
+pub(crate) const PATRONI: Packages = &[
+    "patroni",
+    "pgbackrest",
+    "postgresql",
+    "python3-cryptography",
+    "python3-etcd",
+];
+
 /// The browser in which the web page is tested.
 pub(crate) const BROWSER: Packages = &["chromium", "chromium-driver"];
 
@@ -67,10 +76,8 @@ pub(crate) const SHORT_STORIES: Packages = &[
     "gunicorn",
     "jq",
     "musl-tools",
-    "patroni",
     "prometheus",
     "python3-django",
-    "python3-etcd",
     "python3-whitenoise",
     "redis-server",
     "sudo",

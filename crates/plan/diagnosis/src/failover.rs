@@ -132,7 +132,9 @@ fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Sev
         FailoverOutcome::NoReplica(_) => None,
         FailoverOutcome::Ends => {
             let text = match min_ready(cluster, failover.units.first()?) {
-                Some(minimum @ 2..) => format!("could fall below MinReady={minimum}"),
+                Some(minimum @ 2..) => {
+                    format!("could fall below MinReady={minimum}, which it needs to work")
+                }
                 _ if failures > 1 => "could lose its last copy".to_owned(),
                 _ => "would stay down".to_owned(),
             };

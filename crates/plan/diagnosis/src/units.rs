@@ -59,8 +59,20 @@ pub(crate) fn down_units(cluster: &Cluster) -> impl Iterator<Item = Problem> {
         .unit_states
         .iter()
         .filter(move |(_, states)| states.values().any(is_down));
-    units.map(|(unit, _)| {
-        let message = format!("{unit} is down, and is not checked; see \"fleetctl why {unit}\".");
+    units.map(move |(unit, states)| {
+        let checks = states
+            .values()
+            .filter(|state| is_down(state))
+            .filter_map(|state| state.health.as_ref());
+        let message = match checks
+            .map(|health| &health.output)
+            .find(|output| !output.is_empty())
+        {
+            Some(output) => {
+                format!("{unit} fails its health check: {output}; see \"fleetctl why {unit}\".")
+            }
+            None => format!("{unit} is down, and is not checked; see \"fleetctl why {unit}\"."),
+        };
         ProblemKind::Cluster
             .with(Severity::Unknown, message)
             .affecting([unit])

@@ -35,6 +35,22 @@ const POSTGRES: Addon = Addon {
     ],
 };
 
+/// The module `patroni` writes its units.
+const PATRONI: Addon = Addon {
+    packages: &[
+        "postgresql",
+        "patroni",
+        "pgbackrest",
+        "python3-cryptography",
+        "python3-etcd",
+    ],
+    files: &[(
+        "credentials/@NAME@.env",
+        include_str!("addons/postgres.env"),
+    )],
+    ..POSTGRES
+};
+
 const REDIS: Addon = Addon {
     suffix: "redis",
     variable: "REDIS_URL",
@@ -50,6 +66,7 @@ impl Converter<'_> {
     pub(crate) fn addons(&self) -> impl Iterator<Item = &'static Addon> + use<> {
         let postgres = self.options.postgres.map(|kind| match kind {
             Postgres::Volume => &POSTGRES,
+            Postgres::Patroni => &PATRONI,
         });
         postgres
             .into_iter()
@@ -70,6 +87,9 @@ impl Converter<'_> {
             };
             for (path, text) in addon.files {
                 self.write(fill(path), fill(text));
+            }
+            if addon.suffix == PATRONI.suffix && self.options.postgres == Some(Postgres::Patroni) {
+                self.write_patroni(port);
             }
             self.result.packages.extend(addon.packages);
             if let Some((place, _)) = self.variables.remove(addon.variable) {

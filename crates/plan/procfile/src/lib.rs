@@ -9,7 +9,7 @@
 //! | `environment` | `.env`, and the credential that it becomes |
 //! | `runtime` | how a command runs: in the image, or among the shipped files |
 //! | `units` | the units of the processes |
-//! | `addons` | PostgreSQL and Redis |
+//! | `addons`, `patroni` | PostgreSQL and Redis |
 //! | `ignore` | what must stay out of the image and the shipped files |
 //!
 //! The crate has no clock, no randomness and no I/O: a [`Project`] reads the files.
@@ -19,8 +19,11 @@ mod app_json;
 mod cron;
 mod environment;
 mod ignore;
+mod patroni;
 mod processes;
 mod runtime;
+#[cfg(test)]
+mod tests;
 mod units;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -71,6 +74,8 @@ pub struct Options {
 pub enum Postgres {
     /// One server on a replicated volume.
     Volume,
+    /// Synchronous standbys under Patroni, with an archive of the log.
+    Patroni,
 }
 
 /// Something in the project that needs a person.

@@ -320,7 +320,7 @@ fn v2() -> Vec<Route> {
         GET "/cluster/site-instances" Admin => cluster::front::instances as list_site_instances;
         /// enables, changes or disables the front
         PUT "/cluster/front" Admin => cluster::front::put as set_front;
-        /// changes the own directives or the own certificate of a host name; its directives
+        /// changes the directives, the certificate, the access log or the error page of a host name; its directives
         PUT "/cluster/front/{name}" Admin => cluster::front::put_site as change_site;
         /// orders the certificate of a host name as soon as the limits allow
         POST "/cluster/front/{name}/renew" Admin => cluster::front::renew as renew_certificate;

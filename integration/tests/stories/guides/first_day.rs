@@ -90,6 +90,7 @@ impl FirstDay {
 
     /// The README does this on the demo's cluster.
     fn fail_a_unit_over(&self) -> Result<()> {
+        self.run("cp -r /usr/share/doc/flotilla/examples .")?;
         self.follow("../README.md", &["Start a unit"])?;
         let place = || {
             let machine = self.run("fleetctl list-units --no-legend --fields=machine hello")?;
@@ -125,7 +126,9 @@ impl FirstDay {
         self.wait_for_site_at("m4")?;
 
         // someone who gives the cluster up drains nothing, and the database is still mounted
-        self.run("fleetctl move db m2; fleetctl unload 'web@*'")?;
+        self.run(
+            "fleetctl move accounts-db m2; fleetctl unload 'accounts-web@*' 'accounts-cron-*'",
+        )?;
         for name in ["m2", "m4", "m5"] {
             let server = self.0.machine(name)?;
             sh(server, "apt purge --autoremove flotilla")?;
@@ -149,7 +152,7 @@ impl FirstDay {
     /// Waits until the store and the database could lose a machine.
     fn wait_until_redundant(&self) -> Result<()> {
         wait_for_text(&["Any 1 of"], || self.run("fleetctl cluster status"))?;
-        let count = "fleetctl volume list db | grep -o '([012]s)' | wc -l";
+        let count = "fleetctl volume list accounts-db | grep -o '([012]s)' | wc -l";
         wait_for_text(&["2"], || self.laptop().read(["sh", "-c", count])).map(drop)
     }
 

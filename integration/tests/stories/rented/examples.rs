@@ -69,7 +69,7 @@ const PATRONI: Group = Group {
     examples: "postgres-ha site balancer",
     public: &[80],
     for_neighbors: &[],
-    private: &[5432, 8008, 8081, 8082, 8083],
+    private: &[5432, 8008, 8081, 8082, 8083, 8432, 8433],
     test: "curl -sSfm5 10.99.0.80; fleetctl exec db /usr/lib/postgresql/15/bin/pg_isready -h db.fleet.internal",
 };
 

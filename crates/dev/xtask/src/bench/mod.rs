@@ -74,7 +74,7 @@ enum Benchmark {
     Volumes(volumes::Options),
     /// Time of the first backup of a volume and of the next one, beside restic
     Backup(backup::Options),
-    /// Time line from a changed line in the README's site until all three instances serve it
+    /// Time from a changed line in the README's site until every visitor gets it
     Edit(edit::Options),
     /// Throughput of PostgreSQL on a replicated volume and with Patroni, and its pause and loss at a power cut
     Replicate(replicate::Options),
@@ -154,7 +154,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             edit::run(&boot_cluster(options)?, own_options)
         }
         Benchmark::Replicate(own_options) => {
-            deps::ensure(&[deps::SHOP, deps::SHORT_STORIES])?;
+            deps::ensure(&[deps::SHOP, deps::PATRONI])?;
             replicate::run(|| boot_cluster(options), own_options)
         }
         Benchmark::Growth(own_options) => {

@@ -168,6 +168,57 @@ fn a_socket_leaves_its_name_while_its_service_is_unhealthy() {
 }
 
 #[test]
+fn a_blue_green_update_switches_while_all_doubles_are_ready() {
+    let mut cluster = three_machines();
+    let new = "UpdateOrder=blue-green\nHealthCheck=true";
+    for instance in ["1", "2"] {
+        run(&mut cluster, &format!("web@{instance}.service"), "m1", "");
+        run(
+            &mut cluster,
+            &format!("web@stand-in-{instance}.service"),
+            "m2",
+            new,
+        );
+    }
+    for (status, addresses) in [
+        (HealthStatus::Starting, "10.0.0.1"),
+        (HealthStatus::Ready, "10.0.0.2"),
+        (HealthStatus::Unhealthy, "10.0.0.1"),
+    ] {
+        state(&mut cluster, "web@stand-in-2.service").health = Some(Health {
+            status,
+            ..Health::default()
+        });
+        assert_eq!(records(&cluster, "web"), addresses);
+    }
+}
+
+#[test]
+fn a_further_name_follows_its_check_and_stays_in_its_namespace() {
+    let mut cluster = three_machines();
+    let options = "HealthCheck=true\nNameCheck=db true";
+    run(&mut cluster, "db.service", "m1", "");
+    run(&mut cluster, "pg@1.service", "m1", options);
+    run(&mut cluster, "pg@2.service", "m2", options);
+    run(
+        &mut cluster,
+        "staging--pg.service",
+        "m3",
+        &format!("{options}\nNamespace=staging"),
+    );
+    assert_eq!(records(&cluster, "db"), "");
+    for primary in ["pg@2.service", "staging--pg.service"] {
+        state(&mut cluster, primary).health = Some(Health {
+            names: ["db".to_owned()].into(),
+            ..Health::default()
+        });
+    }
+    assert_eq!(records(&cluster, "db"), "10.0.0.2");
+    assert_eq!(records(&cluster, "any.db"), "10.0.0.1");
+    assert_eq!(records(&cluster, "staging--db"), "fd00::3");
+}
+
+#[test]
 fn a_namespace_has_the_short_names_to_itself() {
     let mut cluster = three_machines();
     run(&mut cluster, "db.service", "m1", "");

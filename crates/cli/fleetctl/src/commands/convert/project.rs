@@ -29,6 +29,9 @@ pub(super) struct Options {
     /// Add PostgreSQL, at $DATABASE_URL
     #[arg(long)]
     postgres: bool,
+    /// Add a PostgreSQL that loses no commit, and can return to any second
+    #[arg(long, conflicts_with = "postgres")]
+    postgres_ha: bool,
     /// Add Redis, at $REDIS_URL
     #[arg(long)]
     redis: bool,
@@ -73,7 +76,10 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
         .to_owned(),
         domains: options.domain.clone(),
         uploads: options.uploads.clone(),
-        postgres: options.postgres.then_some(Postgres::Volume),
+        postgres: options
+            .postgres
+            .then_some(Postgres::Volume)
+            .or(options.postgres_ha.then_some(Postgres::Patroni)),
         has_redis: options.redis,
     };
     let conversion =
@@ -96,6 +102,7 @@ impl Options {
             ("--domain", !self.domain.is_empty()),
             ("--uploads", self.uploads.is_some()),
             ("--postgres", self.postgres),
+            ("--postgres-ha", self.postgres_ha),
             ("--redis", self.redis),
         ];
         all.into_iter()

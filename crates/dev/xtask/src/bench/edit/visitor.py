@@ -1,5 +1,5 @@
-"""Sends up to 20 requests a second to each address, and prints a line for each request that fails."""
-import http.client, sys, threading, time
+"""Sends up to 20 requests a second to each address, and prints the time and the page of each answer."""
+import http.client, os, sys, threading, time
 
 
 def visit(address):
@@ -8,11 +8,12 @@ def visit(address):
         try:
             front.request("GET", "/?visitor", headers={"Host": "example.com"})
             response = front.getresponse()
-            if not response.read().startswith(b"Hello"):
-                print(address, response.status, flush=True)
-        except (OSError, http.client.HTTPException) as error:
-            print(address, repr(error), flush=True)
+            body = response.read().strip()
+            page = body if response.status == 200 else b"failed"
+        except (OSError, http.client.HTTPException):
+            page = b"failed"
             front.close()
+        os.write(1, b"%f %s\n" % (time.time(), page))
         time.sleep(0.05)
 
 

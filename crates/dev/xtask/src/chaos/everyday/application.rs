@@ -47,7 +47,8 @@ pub(super) fn machine_of<'a>(lab: &'a Lab, service: &str) -> Result<&'a Machine>
 
 /// Runs a statement on the machine of PostgreSQL, and returns its rows.
 pub(super) fn query_postgres(lab: &Lab, statement: &str) -> Result<String> {
-    let psql = "timeout 60 psql --host=127.0.0.1 --username=postgres -XqAtc".split(' ');
+    let psql =
+        "timeout 60 psql --host=127.0.0.1 --port=15432 --username=postgres -XqAtc".split(' ');
     machine_of(lab, POSTGRES)?.read(psql.chain([statement]))
 }
 

@@ -57,7 +57,7 @@ def log_visit(service, host, number):
 
 class Postgres:
     def __init__(self, address):
-        self.connection = psycopg2.connect(host=address, user="postgres", sslmode="disable", async_=True)
+        self.connection = psycopg2.connect(host=address, port=15432, user="postgres", sslmode="disable", async_=True)
         self.close = self.connection.close
         if not select.select([], [self.connection], [], CONNECT_LIMIT)[1]:
             raise TimeoutError

@@ -13,7 +13,7 @@ use super::upgrade::Programs;
 use crate::bench::site;
 
 pub(super) struct ClusterSide {
-    cluster: Cluster,
+    pub(super) cluster: Cluster,
     programs: Programs,
 }
 

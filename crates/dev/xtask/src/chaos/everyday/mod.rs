@@ -21,6 +21,7 @@ mod cue;
 mod event;
 mod harm;
 mod measure;
+mod patroni;
 mod plain;
 mod play;
 mod restarts;
@@ -44,6 +45,7 @@ use cue::Cue;
 use event::{Event, Kind};
 use harm::{Table, Visits};
 use measure::Meter;
+use patroni::Patroni;
 use plain::PlainSide;
 use side::{Side, in_parallel};
 use upgrade::Programs;
@@ -66,6 +68,9 @@ pub(crate) struct Options {
     #[arg(long, value_name = "KIND[=N][@MACHINE]", value_delimiter = ',', requires = "everyday",
           conflicts_with_all = ["minutes", "seed"], long_help = event::help())]
     events: Vec<Event>,
+    /// Leave out the example postgres-ha, which runs on a cluster of three
+    #[arg(long, requires = "everyday")]
+    no_patroni: bool,
     /// Run the programs of an earlier release, such as 1.5.0
     #[arg(long, value_name = "VERSION", requires = "everyday", value_parser = parse_release)]
     release: Option<Version>,
@@ -95,6 +100,7 @@ struct Day {
     kinds: Vec<Kind>,
     begins_with_upgrade: bool,
     visits: Visits,
+    has_patroni: bool,
 }
 
 impl Day {
@@ -106,6 +112,7 @@ impl Day {
             kinds: Kind::all().collect(),
             begins_with_upgrade: true,
             visits: Visits::Counted,
+            has_patroni: true,
         }
     }
 
@@ -121,6 +128,7 @@ impl Day {
             duration: Duration::MAX,
             begins_with_upgrade: kinds.first() == Some(&Kind::Upgrade),
             visits: Visits::Counted,
+            has_patroni: true,
             kinds,
         })
     }
@@ -128,13 +136,14 @@ impl Day {
 
 /// Builds the programs that the options ask for, and plays their events.
 pub(super) fn run(options: &Options, seed: u64, duration: Duration) -> Result<()> {
-    let day = if options.events.is_empty() {
+    let mut day = if options.events.is_empty() {
         println!("An ordinary day with seed {seed}");
         Day::seeded(seed, duration)
     } else {
         Day::listed(options.events.clone())?
     };
-    deps::ensure(&[deps::BUILD, deps::LAB, deps::EVERYDAY])?;
+    day.has_patroni = options.machines == 3 && !options.no_patroni && options.release.is_none();
+    deps::ensure(&[deps::BUILD, deps::LAB, deps::EVERYDAY, deps::PATRONI])?;
     let programs = match (options.release, &options.programs) {
         (Some(version), _) => Programs::released(version)?,
         (None, Some(folder)) => Programs::present(Fleet::from_folder(folder.canonicalize()?)?),
@@ -157,6 +166,7 @@ pub(crate) fn run_short() -> Result<()> {
         .collect::<Result<_>>()?;
     let day = Day {
         visits: Visits::Untimed,
+        has_patroni: false,
         ..Day::listed(events)?
     };
     compare(day, Programs::present(Fleet::built()?), 3)
@@ -164,7 +174,7 @@ pub(crate) fn run_short() -> Result<()> {
 
 /// Plays a random seed for long enough to include every kind, with the programs that are built already.
 pub(crate) fn run_long() -> Result<()> {
-    deps::ensure(&[deps::EVERYDAY])?;
+    deps::ensure(&[deps::EVERYDAY, deps::PATRONI])?;
     previous_release::build(&[Version::PREVIOUS])?;
     let seed = super::random_seed()?;
     println!("An ordinary day with seed {seed}");
@@ -184,7 +194,8 @@ fn compare(day: Day, mut programs: Programs, machines: usize) -> Result<()> {
     let plain = PlainSide::boot()?;
     let sides: [&dyn Side; 2] = [&cluster, &plain];
     let folder = build::target_dir().join(&day.name);
-    let result = play_day(day, sides);
+    let patroni = day.has_patroni.then(|| Patroni::new(&cluster.cluster));
+    let result = play_day(day, sides, patroni);
     if result.is_err() {
         for side in sides {
             let folder = folder.join(side.name());
@@ -201,7 +212,7 @@ fn compare(day: Day, mut programs: Programs, machines: usize) -> Result<()> {
     result
 }
 
-fn play_day(day: Day, sides: [&dyn Side; 2]) -> Result<()> {
+fn play_day(day: Day, sides: [&dyn Side; 2], mut patroni: Option<Patroni<'_>>) -> Result<()> {
     let mut meters = in_parallel(sides, |side| {
         system::prepare(side.lab(), day.kinds.contains(&Kind::Resolved))
             .and_then(|()| side.deploy())
@@ -215,9 +226,15 @@ fn play_day(day: Day, sides: [&dyn Side; 2]) -> Result<()> {
             break;
         }
         note(&format!("---- {event} ----"));
-        let harms = in_parallel(meters.iter_mut().zip(Cue::pair()), |(meter, cue)| {
-            meter.measure(event, number, &cue)
-        });
+        let mut play = || {
+            in_parallel(meters.iter_mut().zip(Cue::pair()), |(meter, cue)| {
+                meter.measure(event, number, &cue)
+            })
+        };
+        let harms = match &mut patroni {
+            Some(patroni) => patroni.write_during(event, play),
+            None => play(),
+        };
         match harms.as_deref() {
             // Ctrl-C also interrupts the clients and the commands of the event
             _ if interrupt.received() => break,

@@ -14,7 +14,7 @@ const CADDYFILE: &str = "http://example.com {\n\treverse_proxy 127.0.0.1:8081 12
 const PORTS: &str = "[Service]\nEnvironment=PORT_HTTP=808%i\n";
 
 const BACKUP: &str = "
-    pg_dumpall --host=127.0.0.1 --username=postgres >/mnt/shared/postgres.sql
+    pg_dumpall --host=127.0.0.1 --port=15432 --username=postgres >/mnt/shared/postgres.sql
     redis-cli --rdb /mnt/shared/redis.rdb";
 
 pub(super) struct PlainSide {

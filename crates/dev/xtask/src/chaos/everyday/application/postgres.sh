@@ -8,4 +8,4 @@ if [ ! -e "$PGDATA" ]; then
     echo 'host all all samenet trust' >>"$PGDATA.new/pg_hba.conf"
     mv "$PGDATA.new" "$PGDATA"
 fi
-exec postgres -c 'listen_addresses=*' -c unix_socket_directories=
+exec postgres -p 15432 -c 'listen_addresses=*' -c unix_socket_directories=

@@ -55,9 +55,13 @@ apply_installation() {
 stop_fleetd_only() {
     # without this file, fleet:lease.service ends instead of taking the place of fleetd
     rm -f /run/fleet/lease.json
+    [ -d /run/systemd/system ] || return 0
+    ! systemctl --quiet is-active fleet.service || kill_fleetd
     # The tunnels and the closed ports stay for the units, which then ask the machine's name servers.
-    [ ! -d /run/systemd/system ] || /usr/bin/fleetd stop-services || true
-    { [ -d /run/systemd/system ] && systemctl --quiet is-active fleet.service; } || return 0
+    /usr/bin/fleetd stop-services || true
+}
+
+kill_fleetd() {
     touch "$was_running"
     drop_ins=/run/systemd/system/fleet.service.d
     mkdir -p "$drop_ins"

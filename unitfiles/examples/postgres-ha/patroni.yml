@@ -41,6 +41,7 @@ postgresql:
     max_slot_wal_keep_size: 10GB
   pg_hba:
     - local all all peer
+    - local replication replicator scram-sha-256
     - local replication all peer
     - host all all all scram-sha-256
     - host replication replicator all scram-sha-256

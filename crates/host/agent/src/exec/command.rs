@@ -47,6 +47,8 @@ pub(super) struct ServiceFile {
 /// How a service has ended.
 enum End {
     Exit(u8),
+    /// It has one of the [`SETUP_FAILURES`], which a command may have too, and this line in the journal.
+    NotSetUp(u8, String),
     Failed(String),
     /// Its client, its unit or the machine has ended it.
     Interrupted(&'static str),
@@ -101,7 +103,8 @@ impl Agent {
             never = hand_over => never,
         };
         let end = match (end, handed_over, &command.confined) {
-            (End::Exit(_) | End::Failed(_), Err(_), Some(confined)) => {
+            (End::NotSetUp(status, _), Ok(()), _) => End::Exit(status),
+            (End::Exit(_) | End::NotSetUp(..) | End::Failed(_), Err(_), Some(confined)) => {
                 self.run_service(confined, interruption).await
             }
             (End::Exit(_), Err(error), None) => {
@@ -111,7 +114,7 @@ impl Agent {
         };
         match end {
             End::Exit(status) => Frame::Exit(status),
-            End::Failed(reason) => Frame::Failure(reason),
+            End::Failed(reason) | End::NotSetUp(_, reason) => Frame::Failure(reason),
             End::Interrupted(reason) => Frame::Failure(reason.to_owned()),
         }
     }
@@ -188,9 +191,9 @@ impl Agent {
             Err(error) => return End::Failed(with_causes(&error)),
         };
         if SETUP_FAILURES.contains(&status)
-            && let Some(line) = explanation().await.filter(|line| line.contains("Failed "))
+            && let Some(line) = explanation().await
         {
-            return End::Failed(line);
+            return End::NotSetUp(status, line);
         }
         End::Exit(status)
     }

@@ -20,7 +20,7 @@ const SHELL: [&str; 3] = [
 /// Kills the processes that have the variable `$0`. Those of `podman exec` are in the container's
 /// control group, and would outlive the service.
 const KILL_MARKED: &str =
-    r#"grep -lsxzF "$0" /proc/[0-9]*/environ | cut -d/ -f3 | xargs -r kill -9"#;
+    r#"PATH=/usr/bin:/bin; grep -lsxzF "$0" /proc/[0-9]*/environ | cut -d/ -f3 | xargs -r kill -9"#;
 
 /// The service of one command.
 pub(super) struct Service<'a> {
@@ -102,7 +102,8 @@ impl Service<'_> {
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
         let secrets =
             generated("Service", "ExecStopPost").filter(|line| line.contains(" secret rm "));
-        for line in [remove].into_iter().chain(secrets) {
+        // after systemd has killed conmon, the first attempt only notices that
+        for line in [remove.clone(), remove].into_iter().chain(secrets) {
             let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
         }
         commands += "Delegate=yes\nKillMode=mixed\n";
@@ -136,7 +137,8 @@ impl Service<'_> {
             .terminal
             .as_ref()
             .map_or("", |_| self.stream_options);
-        let commands = format!("{terminal}{options}ExecStart=-{runner} {wrapper}\n");
+        let commands =
+            format!("{terminal}StandardError=journal\n{options}ExecStart=-{runner} {wrapper}\n");
         Texts {
             task: self.text(files, execution, &commands),
             confined: None,

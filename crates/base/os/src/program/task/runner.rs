@@ -37,6 +37,10 @@ pub fn run_task(socket: &Path, wrapper: Vec<String>) -> io::Result<()> {
         });
     }
     let mut errors = File::from(streams[2].try_clone()?);
+    if matches!(request.work, Work::Become(_)) {
+        connection.write_all(b"?")?;
+        connection.read_exact(&mut [0])?;
+    }
     match request.carry_out(streams, wrapper) {
         // ignore a failure: the task was given up
         Ok(status) => _ = connection.write_all(&status.into_raw().to_be_bytes()),

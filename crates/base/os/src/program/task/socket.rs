@@ -91,7 +91,11 @@ impl TaskSocket {
             }),
             has_input: true,
         };
-        send(&mut self.accept_runner().await?, &request, streams).await
+        let mut runner = self.accept_runner().await?;
+        send(&mut runner, &request, streams).await?;
+        // a sandbox may kill the runner at any call, so it asks before it becomes the program
+        let question = runner.read_u8().await?;
+        runner.write_u8(question).await
     }
 
     async fn accept_runner(&self) -> io::Result<UnixStream> {

@@ -11,7 +11,7 @@ use unitfile::UnitName;
 /// instance of `web@.service`, or else the service `APPLICATION-web` that has `Project=`.
 ///
 /// # Errors
-/// Several applications have that process, or the cluster does not answer.
+/// Several applications or different instances match, or the cluster does not answer.
 pub(super) async fn find(client: &Client, missing: &str) -> Result<Option<String>> {
     let Some(process) = missing.strip_suffix(".service") else {
         return Ok(None);
@@ -44,11 +44,21 @@ pub(super) async fn find(client: &Client, missing: &str) -> Result<Option<String
     } else {
         instances
     };
-    let services = BTreeSet::from_iter(candidates.iter().map(|(_, name)| name.prefix()));
-    if services.len() > 1 {
+    // only numbered instances are alike
+    let choices = BTreeSet::from_iter(candidates.iter().map(|(_, name)| {
+        let is_numbered = name
+            .instance()
+            .is_some_and(|instance| instance.parse::<u32>().is_ok());
+        if is_numbered {
+            name.prefix()
+        } else {
+            name.stem()
+        }
+    }));
+    if choices.len() > 1 {
         bail!(
-            "Several applications have the process {process}; name one of {}",
-            names(&Vec::from_iter(services))
+            "{process} is ambiguous; name one of {}",
+            names(&Vec::from_iter(choices))
         );
     }
     // a running instance sorts first

@@ -29,15 +29,23 @@ fn deploy(cluster: &Cluster) -> Result<Database<'_>> {
     cluster.start("client.service", CLIENT).map(|_| database)
 }
 
+/// Needs no fleetd, which may hang.
+fn journals(cluster: &Cluster) -> String {
+    let command = ["journalctl", "--lines=300", "--unit=pg", "--unit=db"];
+    cluster
+        .lab
+        .machines()
+        .iter()
+        .flat_map(|machine| machine.read(command))
+        .collect()
+}
+
 /// Returns the machine of the primary, once it has both standbys.
 fn wait_until_complete<'a>(database: &Database<'a>) -> Result<&'a Machine> {
     let cluster = database.cluster;
-    let journal = || {
-        cluster
-            .fleetctl("journal --lines 1000 pg")
-            .unwrap_or_default()
-    };
-    database.wait_for_standbys().with_context(journal)?;
+    database
+        .wait_for_standbys()
+        .with_context(|| journals(cluster))?;
     cluster.machine(&cluster.wait_active(DB)?)
 }
 
@@ -81,7 +89,7 @@ fn keeps_orders(
 ) -> Result<()> {
     let (cluster, primary) = (database.cluster, wait_until_complete(database)?);
     let start = wait_for_order(cluster)?;
-    action(primary).context(name.to_owned())?;
+    action(primary).with_context(|| format!("{name}\n{}", journals(cluster)))?;
     wait_until_complete(database)?;
     wait_for_order(cluster)?;
 
@@ -174,7 +182,7 @@ fn postgres_switches_over_before_maintenance() -> Result<()> {
             Ok(())
         })?;
         keeps_orders(database, "restart of fleetd", |primary| {
-            let timeline = "SELECT timeline_id FROM pg_control_checkpoint()";
+            let timeline = "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8)";
             let before = database.query(timeline)?;
             primary.read(["systemctl", "restart", "fleet"])?;
             wait_for_order(cluster)?;

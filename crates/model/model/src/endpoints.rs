@@ -33,8 +33,10 @@ pub struct UnitCopy<'a> {
 pub enum Availability {
     /// It is ready.
     Ready,
-    /// It runs, but other copies of its service take its requests. Usually it is about to stop.
+    /// It runs, but other copies of its service take its requests. It is about to stop.
     Withdrawn,
+    /// It is ready, but the other version of a blue-green update takes its requests.
+    PassedOver,
     /// It is about to stop, but no copy of its service is ready. It takes requests until it stops.
     LastResort,
     /// It is not ready.
@@ -98,7 +100,7 @@ impl Cluster {
             if copy.availability == Availability::Ready
                 && switch.passes_over(copy.unit, copy.state, copy.requirements.update_order)
             {
-                copy.availability = Availability::Withdrawn;
+                copy.availability = Availability::PassedOver;
             }
         }
         let ready = copies
@@ -106,7 +108,10 @@ impl Cluster {
             .filter(|it| it.availability == Availability::Ready);
         let served: BTreeSet<_> = ready.map(|copy| service(copy.unit)).collect();
         for copy in &mut copies {
-            if copy.availability == Availability::Withdrawn && !served.contains(&service(copy.unit))
+            if matches!(
+                copy.availability,
+                Availability::Withdrawn | Availability::PassedOver
+            ) && !served.contains(&service(copy.unit))
             {
                 copy.availability = Availability::LastResort;
             }

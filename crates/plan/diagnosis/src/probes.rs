@@ -8,7 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use model::condition::{ANY_AUTO_PORT, Condition, FRONT_SERVICE, SiteCheck, Subject};
 use model::domain::PORT_NAME;
-use model::endpoints::UnitCopy;
+use model::endpoints::{Availability, UnitCopy};
 use model::protocol::SITE_CHECKS;
 use model::{Cluster, Kind, Machine, MachineId, Requirements, glob};
 use unitfile::{UnitName, UnitType};
@@ -239,10 +239,14 @@ impl<'a> Probes<'a> {
         answers && knows_listeners && listeners.all(stays)
     }
 
+    /// Includes both versions of a blue-green update, so that the rollout can compare them.
     fn serving(&self) -> impl Iterator<Item = &UnitCopy<'a>> {
         self.copies
             .iter()
-            .filter(|copy| copy.availability.is_listed() && !copy.requirements.ports.is_empty())
+            .filter(|copy| {
+                copy.availability.is_listed() || copy.availability == Availability::PassedOver
+            })
+            .filter(|copy| !copy.requirements.ports.is_empty())
     }
 
     fn address_of(&self, machine: &Machine) -> Option<IpAddr> {

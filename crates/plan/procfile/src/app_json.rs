@@ -186,11 +186,20 @@ impl Converter<'_> {
                 format!("the job needs the name {name}; rename that process"),
             );
         }
+        // as in Dokku, the command may be the name of a process, which then runs only as this job
+        let named = self
+            .processes
+            .get_mut(command)
+            .filter(|_| command != WEB)
+            .and_then(|process| {
+                process.instances.get_or_insert(0);
+                process.command.clone()
+            });
         self.processes.insert(
             name,
             Process {
                 schedule,
-                ..Process::running(command)
+                ..Process::running(named.as_deref().unwrap_or(command))
             },
         );
     }

@@ -99,7 +99,12 @@ impl Converter<'_> {
             lines.push(format!("ImageFrom={}\nResolveNames=yes", options.engine));
         }
         if matches!(kind, Kind::Web | Kind::Worker) {
-            let default = if kind == Kind::Web { WEB_INSTANCES } else { 1 };
+            // with uploads, a second instance would fail together with the first
+            let default = if kind == Kind::Web && options.uploads.is_none() {
+                WEB_INSTANCES
+            } else {
+                1
+            };
             lines.push(format!(
                 "Instances={}",
                 process.instances.unwrap_or(default)

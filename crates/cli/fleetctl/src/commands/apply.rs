@@ -200,6 +200,7 @@ async fn checked_files(
     check.apply_warning_policy();
     output::eprint(&check.to_text());
     quadlets.print_advice(path);
+    super::convert::written::warn_if_outdated(path);
     named.print_warnings(&options.variables.variable_files);
     if check.has_errors() {
         return None;

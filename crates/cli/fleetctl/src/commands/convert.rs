@@ -2,7 +2,7 @@
 
 mod compose_file;
 mod project;
-mod written;
+pub(crate) mod written;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

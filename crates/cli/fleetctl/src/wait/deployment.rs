@@ -326,12 +326,11 @@ impl<'a> FollowedDeployment<'a> {
         }
     }
 
-    /// The names of the stand-ins for which the units that have not had their turn may be waiting.
+    /// The names of the stand-ins for which unfinished updates may be waiting.
     fn possible_stand_ins(&self) -> BTreeSet<UnitName> {
-        let waiting = self
-            .units
-            .values()
-            .filter(|(unit, progress)| is_update(unit) && *progress == Progress::Waiting);
+        let waiting = self.units.values().filter(|(unit, progress)| {
+            is_update(unit) && matches!(progress, Progress::Waiting | Progress::InProgress)
+        });
         let names = waiting.filter_map(|(unit, _)| UnitName::parse(&unit.name).ok());
         names
             .flat_map(|name| [stand_in::name(&name), stand_in::double(&name)])

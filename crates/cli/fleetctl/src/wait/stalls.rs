@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use client::Client;
+use model::stand_in;
 use outcome::{Goal, TrackedUnit};
 use terminal::{format, output};
 use tokio::time::Instant;
+use unitfile::UnitName;
 
 use super::now;
 
@@ -60,9 +62,21 @@ impl Stalls {
             });
         let mut tracked: BTreeMap<String, TrackedUnit> = tracked.collect();
         self.report(&mut tracked);
+        // a unit beside a stand-in may still run the old version
+        let service = |name: &str| {
+            UnitName::parse(name)
+                .ok()
+                .map(|name| (name.prefix().to_owned(), stand_in::has_name(&name)))
+        };
+        let services = BTreeSet::from_iter(tracked.keys().filter_map(|name| service(name)));
+        let has_stand_in = |name| {
+            service(name).is_some_and(|(prefix, is_stand_in)| {
+                !is_stand_in && services.contains(&(prefix, true))
+            })
+        };
         let settling = tracked
             .iter()
-            .filter(|(_, unit)| unit.is_settling())
+            .filter(|(name, unit)| unit.is_settling() && !has_stand_in(name))
             .map(|(name, _)| name.as_str());
         if self.last_outcome.elapsed() >= SETTLE_REPORT_TIME {
             self.print_once(

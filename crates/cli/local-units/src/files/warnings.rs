@@ -74,8 +74,11 @@ fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
 
 fn about_interpreters(tree: &LocalTree, file: &UnitFile) -> Option<String> {
     let scripts = tree.types.iter().filter_map(|(path, found)| match found {
+        // "#! coding: utf-8" names no interpreter
         FileType::Script(interpreter)
-            if !may_exist(tree, interpreter) && !has_own_interpreter(tree, file, path) =>
+            if !interpreter.ends_with(':')
+                && !may_exist(tree, interpreter)
+                && !has_own_interpreter(tree, file, path) =>
         {
             Some((path.as_str(), interpreter))
         }

@@ -58,8 +58,14 @@ impl Connector {
         is_tls: bool,
         max_status: u16,
     ) -> Verdict {
-        let request = Request::get(path)
-            .header(HOST, &address.authority)
+        let request = match &address.site {
+            // otherwise many frameworks answer with a redirect, and never run the page
+            Some(site) => Request::get(path)
+                .header(HOST, site)
+                .header("X-Forwarded-Proto", "https"),
+            None => Request::get(path).header(HOST, &address.authority),
+        };
+        let request = request
             .header(USER_AGENT, "fleetd-health-check")
             .header(ACCEPT, "*/*")
             .header(CONNECTION, "close")

@@ -84,6 +84,8 @@ kinds! {
     OtherDirectory = "other-directory",
     /// the command ends a process that writes to a volume outside of its units
     OtherWriter = "other-writer",
+    /// a `Procfile` or `app.json` has changed since `fleetctl convert`
+    OutdatedConversion = "outdated-conversion",
     /// an instance that systemd has started keeps its version
     OutdatedInstance = "outdated-instance",
     /// a unit or a command uses or changes something outside of its namespace

@@ -51,7 +51,7 @@ impl SiteCheck {
                     .saturating_mul(check.failures)
                     .as_secs()
                     .max(1),
-                host: server.authority,
+                host: server.site.unwrap_or(server.authority),
                 path,
             }),
             _ => None,

@@ -142,6 +142,7 @@ fn describe(copy: &UnitCopy<'_>, lists_unready: bool) -> NamedUnit {
         Availability::Ready => "ready".to_owned(),
         Availability::Withdrawn if copy.machine.leaving => "its machine leaves".to_owned(),
         Availability::Withdrawn => "about to stop".to_owned(),
+        Availability::PassedOver => "another version takes the requests".to_owned(),
         Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
         Availability::Down if state.is_ready() => "its service is unhealthy".to_owned(),
         Availability::Down => {

@@ -66,8 +66,10 @@ pub struct ProbeAddress {
     pub host: String,
     /// The TCP port.
     pub port: u16,
-    /// The header `Host`: host and port as the option has them, or `HealthCheckHost=`.
+    /// Host and port as the option has them.
     pub authority: String,
+    /// `HealthCheckHost=`: the request looks like that of a visitor of this site.
+    pub site: Option<String>,
     /// The name of the `Port=NAME:auto` whose variable stands for the port. The port is 0 until
     /// [`HealthCheck::with_ports`] sets it.
     pub auto_port: Option<String>,
@@ -102,10 +104,8 @@ impl HealthCheck {
     pub(super) fn from_section(section: &Section<'_>) -> Option<HealthCheck> {
         let line = probe_line(section).filter(|_| keeps_running(section))?;
         let mut probe = parse_probe(section, &line).ok()?;
-        if let (Probe::Http { address, .. }, Some(host)) =
-            (&mut probe, section.written(typed::HEALTH_CHECK_HOST))
-        {
-            address.authority = host;
+        if let Probe::Http { address, .. } = &mut probe {
+            address.site = section.written(typed::HEALTH_CHECK_HOST);
         }
         Some(HealthCheck {
             probe,
@@ -262,6 +262,7 @@ fn parse_url(text: &str, auto_port: Option<&str>) -> Option<Probe> {
             },
             auto_port: auto_port.map(str::to_owned),
             authority: authority.to_string(),
+            site: None,
         })
     };
     let path = match uri.query() {

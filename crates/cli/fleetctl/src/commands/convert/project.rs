@@ -61,9 +61,10 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
     );
     let mut written = Written::open(&directory)?;
     let has = |program| os::program::find(program).is_ok();
+    let project_path = relative(&units, &project);
     let settings = procfile::Options {
         name,
-        project_path: relative(&units, &project).display().to_string(),
+        project_path: project_path.display().to_string(),
         units_path: units
             .strip_prefix(&project)
             .ok()
@@ -90,7 +91,7 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
         let path = source.join(path);
         append(&path, text).with_context(|| format!("Error writing {}", path.display()))?;
     }
-    written.update(&conversion.files)?;
+    written.update(&project_path, &conversion.files)?;
     report(&conversion, &directory);
     Ok(crate::commands::exit_code(conversion.problems.is_empty()))
 }

@@ -5,12 +5,15 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use api_types::warning::WarningKind;
+use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use model::content::Digest;
 use serde::{Deserialize, Serialize};
-use terminal::output;
+use terminal::{output, warnings};
 use unit_directory::CREDENTIALS;
 
 const RECORD: &str = ".converted";
+const SOURCES: [&str; 2] = ["Procfile", "app.json"];
 
 /// The content of the file `.converted`, which goes into git with the units.
 #[derive(Default, Serialize, Deserialize)]
@@ -20,6 +23,28 @@ pub(super) struct Written {
     options: Vec<String>,
     /// The digest of each file as it was written. A credential has none, which could reveal it.
     files: BTreeMap<String, Option<Digest>>,
+    /// The digests of the project's files that were converted, by their paths from the units.
+    sources: BTreeMap<PathBuf, Option<Digest>>,
+}
+
+/// Warns if the units in a directory were converted from files that have changed since.
+pub(crate) fn warn_if_outdated(directory: &Path) {
+    let sources = Written::open(directory).unwrap_or_default().sources;
+    for (path, converted) in sources {
+        if digest_of(&directory.join(&path)).is_some_and(|present| Some(present) != converted) {
+            warnings::warn(&WarningKind::OutdatedConversion.says(format!(
+                "{} has changed since the units were written; repeat \"fleetctl convert\"",
+                path.file_name().unwrap_or_default().display()
+            )));
+        }
+    }
+}
+
+/// Ignores the kind of line ends, which git may change.
+fn digest_of(source: &Path) -> Option<Digest> {
+    let mut bytes = local_file::read_found(source, MAX_SOURCE_BYTES).ok()?;
+    bytes.retain(|byte| *byte != b'\r');
+    Some(Digest::of(&bytes))
 }
 
 impl Written {
@@ -55,8 +80,12 @@ impl Written {
         Ok(())
     }
 
-    /// Writes the files that are new or unedited, and names the others.
-    pub(super) fn update(&mut self, files: &BTreeMap<String, String>) -> Result<()> {
+    /// Writes the files that are new or unedited, and names the others. `project` is relative to them.
+    pub(super) fn update(
+        &mut self,
+        project: &Path,
+        files: &BTreeMap<String, String>,
+    ) -> Result<()> {
         for (name, text) in files {
             let path = self.directory.join(name);
             self.write(name, text)
@@ -72,6 +101,10 @@ impl Written {
                 path.display()
             ));
         }
+        let sources = SOURCES.map(|name| project.join(name));
+        self.sources = sources
+            .map(|path| (path.clone(), digest_of(&self.directory.join(path))))
+            .into();
         self.save()
     }
 

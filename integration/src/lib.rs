@@ -76,7 +76,7 @@ pub use record::home;
 pub use release::create_common_releases;
 pub use router::Uplink;
 pub use ssh::Operator;
-pub use tools::{api_tools, backup_programs, conda_environment};
+pub use tools::{api_tools, backup_programs, conda_environment, vendored};
 pub use virtual_machine::VirtualMachine;
 pub use wait::wait_for;
 pub use web_page::{CHROMIUM_OPTIONS, WebPage};

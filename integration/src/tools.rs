@@ -37,6 +37,17 @@ pub fn api_tools() -> Result<PathBuf> {
     environment("api-tools", script, &packages)
 }
 
+/// Returns a directory with these packages from PyPI, as a project without an image ships them.
+///
+/// # Errors
+/// `python3-venv` is missing, or pip fails.
+pub fn vendored(packages: &[&str]) -> Result<PathBuf> {
+    let script = r#"/usr/bin/python3 -m venv "$0"
+        "$0/bin/pip" install --no-compile --target "$0/vendor" "$@"
+        sed -i '1s|^#!.*python.*|#!/usr/bin/python3|' "$0"/vendor/bin/*"#;
+    Ok(environment(&packages[0].replace("==", "-"), script, packages)?.join("vendor"))
+}
+
 fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {
     let prefix = home().join(name);
     fs::create_dir_all(home())?;

@@ -1,6 +1,7 @@
 //! The front with Debian's Caddy, and updates that start before they stop. Pebble is the authority.
 
 mod harm;
+mod procfile;
 mod releases;
 mod routing;
 
@@ -128,6 +129,18 @@ fn deploy(cluster: &Cluster, version: &str) -> Result<String> {
         &application(version, "shop.example.com"),
     )?;
     cluster.fleetctl("apply shop")
+}
+
+#[test]
+fn the_front_runs_under_the_systemd_of_debian_13() -> Result<()> {
+    crate::quadlets::run("front-13", 1, |cluster, _| {
+        let m1 = cluster.machine("m1")?;
+        m1.copy_tool("/usr/bin/caddy".as_ref(), "/usr/local/bin/caddy")?;
+        enable(cluster)?;
+        cluster.write_unit("own.caddy", "respond closed-today")?;
+        cluster.fleetctl("cluster front set shop.example.com --directives own.caddy")?;
+        wait_for_text(&["closed-today"], || get(&cluster.lab, m1, SHOP)).map(drop)
+    })
 }
 
 #[test]

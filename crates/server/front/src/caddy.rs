@@ -30,10 +30,10 @@ const STARTED: &str = "/run/fleet/front-started.json";
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The settings of a check. It has the front's rights, or it would accept files that the front cannot
-/// read. It has a `/dev/shm` of its own, which a full disk does not affect.
-const CHECK_PROPERTIES: [&str; 3] = [
+/// read. It has a `/dev/shm` of its own, which a full disk does not affect. systemd 257 refuses that
+/// as a working directory.
+const CHECK_PROPERTIES: [&str; 2] = [
     "TemporaryFileSystem=/dev/shm:mode=1777",
-    "WorkingDirectory=/dev/shm",
     "Environment=HOME=/dev/shm",
 ];
 
@@ -43,19 +43,22 @@ const CHECK_PROPERTIES: [&str; 3] = [
 /// Caddy cannot be run.
 #[boxed::future]
 pub async fn adapt(directives: &str) -> io::Result<Result<Value, String>> {
-    let task = check_with(&["adapt", "--validate", "--config", "Caddyfile"])?
-        .with_file("Caddyfile", ":80 {\n\timport directives\n}\n".to_owned())
-        .with_file("directives", format!("{directives}\n"));
+    let task = check_with(&["adapt", "--validate", "--config", "/dev/shm/Caddyfile"])?
+        .with_file(
+            "/dev/shm/Caddyfile",
+            ":80 {\n\timport directives\n}\n".to_owned(),
+        )
+        .with_file("/dev/shm/directives", format!("{directives}\n"));
     Ok(match verdict(task).await? {
         Ok(adapted) => own_handler(&serde_json::from_str(&adapted)?),
-        Err(refusal) => Err(refusal.replace("/dev/shm/directives", "directives")),
+        Err(refusal) => Err(refusal.replace("/dev/shm/", "")),
     })
 }
 
 /// Returns why Caddy refuses a configuration.
 pub(crate) async fn validate(configuration: &Value) -> io::Result<Result<(), String>> {
-    let task = check_with(&["validate", "--config", "front.json"])?
-        .with_file("front.json", configuration.to_string());
+    let task = check_with(&["validate", "--config", "/dev/shm/front.json"])?
+        .with_file("/dev/shm/front.json", configuration.to_string());
     Ok(verdict(task).await?.map(drop))
 }
 

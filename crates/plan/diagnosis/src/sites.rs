@@ -100,7 +100,14 @@ fn without_instance(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> O
 }
 
 fn on_one_machine(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
-    let instances = launched.iter().filter(|unit| !unit.is_stand_in());
+    let shares_volume = |unit: &Unit| {
+        unit.requirements
+            .iter()
+            .any(|options| options.shares_volume)
+    };
+    let instances = launched
+        .iter()
+        .filter(|unit| !unit.is_stand_in() && !shares_volume(unit));
     let machines = Vec::from_iter(instances.filter_map(|unit| cluster.targets.get(&unit.name)));
     let [first, others @ ..] = &machines[..] else {
         return None;

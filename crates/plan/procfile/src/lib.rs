@@ -16,6 +16,7 @@
 
 mod addons;
 mod app_json;
+mod command;
 mod cron;
 mod environment;
 mod ignore;

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use model::files::check_path;
 use unitfile::quote_argument;
 
+use crate::command::container_arguments;
+use crate::processes::WEB;
 use crate::{Converter, Place, Problem, Project, read};
 
 /// Where a service finds the project.
@@ -111,6 +113,7 @@ impl Runtime {
 impl Image {
     fn of(file: &'static str, text: &str) -> Image {
         let (mut stages, mut stage, mut image) = (BTreeMap::new(), None, Image::default());
+        let mut variables = BTreeMap::new();
         for (number, line) in (1..).zip(text.lines()) {
             let mut words = line
                 .split_whitespace()
@@ -124,7 +127,17 @@ impl Image {
                     stages.insert(std::mem::replace(&mut stage, words.nth(1)), image);
                     image = stages.get(&Some(first)).cloned().unwrap_or_default();
                 }
-                "EXPOSE" => image.port = image.port.or(first.trim_end_matches("/tcp").parse().ok()),
+                "ARG" | "ENV" if first.contains('=') => {
+                    variables.extend(words.chain([first]).filter_map(|word| word.split_once('=')))
+                }
+                "ENV" => variables.extend(words.next().map(|value| (first, value))),
+                "EXPOSE" => {
+                    let word = first.trim_end_matches("/tcp");
+                    let value = variables
+                        .get(word.trim_matches(['$', '{', '}']))
+                        .unwrap_or(&word);
+                    image.port = image.port.or(value.trim_matches('"').parse().ok());
+                }
                 "WORKDIR" if first.starts_with('/') => image.directory = first.to_owned(),
                 "WORKDIR" => image.directory += &format!("/{first}"),
                 "VOLUME" => image
@@ -197,6 +210,14 @@ impl Converter<'_> {
     pub(crate) fn name_needs(&mut self) {
         if let Runtime::Image(image) = &self.runtime {
             self.result.packages.extend(["podman", "catatonit"]);
+            if image.port.is_none() && self.processes.contains_key(WEB) {
+                let message = format!(
+                    "no EXPOSE names a port, so web must listen at $PORT, which is {DEFAULT_PORT}"
+                );
+                self.result
+                    .notes
+                    .extend([Place::of_file("Dockerfile").says(message)]);
+            }
             let is_kept = |line: &str| {
                 self.options
                     .uploads
@@ -211,6 +232,17 @@ impl Converter<'_> {
                 .notes
                 .extend(lost.map(|(place, _)| place.says(message)));
         }
+        let below_app = self
+            .variables
+            .iter()
+            .filter(|(_, (_, value))| value.starts_with("/app/"));
+        self.result
+            .notes
+            .extend(below_app.map(|(name, (place, _))| {
+                place.says(format!(
+                    "{name}: the project is not at /app; write /proc/self/cwd in its place"
+                ))
+            }));
         for (
             mark,
             Language {
@@ -321,35 +353,4 @@ impl Converter<'_> {
             .map(move |addon| format!("{name}-{}.env", addon.suffix));
         [format!("{name}.env")].into_iter().chain(addons)
     }
-}
-
-/// Writes a command for `Exec=`. Plain words stay words, because they may be the arguments of an
-/// `ENTRYPOINT`, and the image may have no shell.
-fn container_arguments(command: &str, port: u16) -> String {
-    let words = command.split_whitespace().map(|word| {
-        let stem = word.strip_suffix("$PORT").or(word.strip_suffix("${PORT}"));
-        stem.map_or(word.to_owned(), |stem| format!("{stem}{port}"))
-    });
-    let plain = Vec::from_iter(words).join(" ");
-    let sets_variable = command
-        .split_whitespace()
-        .next()
-        .is_some_and(|word| word.contains('='));
-    if !sets_variable
-        && plain
-            .chars()
-            .all(|char| char.is_alphanumeric() || " ,-./:=@_+".contains(char))
-    {
-        return plain;
-    }
-    // a shell that stays would not pass SIGTERM on
-    let exec = match (
-        command.contains([';', '&', '|', '(']) || command.starts_with("exec "),
-        sets_variable,
-    ) {
-        (true, _) => "",
-        (false, true) => "exec env ",
-        (false, false) => "exec ",
-    };
-    format!("/bin/sh -c {}", quote_argument(&format!("{exec}{command}")))
 }

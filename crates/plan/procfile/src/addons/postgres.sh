@@ -27,6 +27,6 @@ fi
 # Applications for Heroku often insist on TLS, without checking the certificate.
 cd "$RUNTIME_DIRECTORY"
 openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -days 3650 -subj /CN=postgres \
-    -keyout tls.key -out tls.crt 2>/dev/null
+    -keyout tls.key -out tls.crt
 exec postgres -c 'listen_addresses=*' -c unix_socket_directories="$PWD" \
     -c ssl=on -c ssl_key_file="$PWD/tls.key" -c ssl_cert_file="$PWD/tls.crt"

@@ -40,6 +40,7 @@ if ! accepts_configuration; then
     # -Z: the SELinux label of /usr/bin. With that of /var/lib, systemd could not run fleetd.
     [ "$1" -eq 1 ] || mv -fZ "$saved"/fleetd "$saved"/fleetctl /usr/bin/
     say 'the previous programs stay. Correct the configuration and run "dnf reinstall flotilla".'
+    # the directory stays: it tells "fleetctl cluster upgrade" of the refusal
     exit 1
 fi
 rm -rf "$saved"

@@ -14,7 +14,9 @@ elif has apt-get && { [ -w /usr ] || [ -n "$deb" ]; }; then
     kinds=deb version=$deb
 elif has dnf && [ -w /usr ]; then
     kinds=rpm
-    version=$(rpm -q --qf '%{VERSION}' flotilla) || version=
+    packaged=$(rpm -q --qf '%{VERSION}' flotilla) || packaged=
+    # after a refused upgrade, rpm has recorded the new version, but the previous programs have stayed
+    [ -n "$packaged" ] && [ -d /var/lib/rpm-state/flotilla ] || version=$packaged
 else
     kinds=tar
     # the extension needs systemd 255, and has no labels for SELinux

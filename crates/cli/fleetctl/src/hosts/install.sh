@@ -15,7 +15,11 @@ with_deb() {
 
 with_rpm() {
     mv package flotilla.rpm
-    dnf install --assumeyes --setopt=install_weak_deps=True ./flotilla.rpm
+    verb=install
+    ! rpm --quiet --query "$(rpm --query --package flotilla.rpm)" || verb=reinstall
+    dnf $verb --assumeyes --setopt=install_weak_deps=True ./flotilla.rpm || return
+    # dnf succeeds even if the package's script has refused the upgrade, which leaves this directory
+    [ ! -d /var/lib/rpm-state/flotilla ]
 }
 
 # On a new machine, "fleetctl cluster init" or "join" installs the other files.
@@ -59,4 +63,4 @@ restart_fleetd() {
 }
 
 # into a file, so that a lost connection does not interrupt the installation
-"with_$kind" >log 2>&1 || { tail -n 20 log >&2; exit 1; }
+"with_$kind" >log 2>&1 || { tail -n 30 log >&2; exit 1; }

@@ -5,6 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, ensure};
 use futures_util::future::join_all;
 use terminal::output;
+use tokio::sync::OnceCell;
 
 use super::programs::{Download, Program, Supply};
 use super::{Host, Package, PackageOptions};
@@ -16,6 +17,14 @@ pub(crate) struct Installation<'a> {
     downloads: Vec<Download>,
     /// Whether its package manager installs Caddy.
     gets_caddy: bool,
+}
+
+/// Where a machine gets a program that it lacks.
+enum Source {
+    Download(Download),
+    Distribution,
+    /// Nowhere; the text says what the user can do.
+    Missing(String),
 }
 
 /// Installs what the machines lack, on all at the same time. Only `new` machines get Flotilla.
@@ -48,70 +57,84 @@ impl<'a> Installation<'a> {
     /// Plans the upgrade of a machine. A program that it lacks comes only from the packages' directory.
     pub(crate) fn of_upgrade(
         host: &'a Host,
-        packages: &PackageOptions,
+        package: Package,
+        directory: &Path,
         has_front: bool,
-    ) -> Result<Installation<'a>> {
-        let package = host.package(packages)?;
+    ) -> Installation<'a> {
         let lacking = host.lacking_programs(has_front);
-        let downloads =
-            lacking.filter_map(|(it, _)| it.download_in(packages.directory(), &host.processor));
-        Ok(Installation {
+        let downloads = lacking.filter_map(|(it, _)| it.download_in(directory, &host.processor));
+        Installation {
             host,
             package: Some(package).filter(|it| host.version.as_ref() != Some(&it.version)),
             downloads: downloads.collect(),
             gets_caddy: false,
-        })
+        }
     }
 
+    /// Plans the setup of a machine. A missing restic is only reported: the cluster works without it.
     async fn plan(
         host: &'a Host,
         packages: &PackageOptions,
         needs_package: bool,
         has_front: bool,
     ) -> Result<Installation<'a>> {
-        let package = needs_package.then(|| host.package(packages)).transpose();
-        let kind = package.as_ref().ok().and_then(|it| Some(it.as_ref()?.kind));
-        let has_manager = kind
-            .or(host.kinds.first().copied())
-            .is_some_and(|it| it.has_manager());
-        let (mut downloads, mut gets_caddy, mut offers) = (Vec::new(), false, None);
-        let mut problems = Vec::from_iter(package.as_ref().err().map(|it| format!("{it:#}")));
-        let directory = packages.directory();
-        for (program, mut supply) in host.lacking_programs(has_front) {
-            if program == Program::Restic && !needs_package {
-                continue;
-            }
-            if let Some(download) = program.download_in(directory, &host.processor) {
-                downloads.push(download);
-                continue;
-            }
-            if supply == Supply::Absent && has_manager {
-                if offers.is_none() {
-                    offers = Some(host.offers().await);
-                }
-                supply = offers.map_or(supply, |it| it[program as usize]);
-            }
-            let lack = || {
-                format!(
-                    "{host}: {}",
-                    program.describe_lack(supply, directory, &host.processor)
-                )
+        let (package, mut problems) =
+            match needs_package.then(|| host.package(packages)).transpose() {
+                Ok(package) => (package, Vec::new()),
+                Err(error) => (None, vec![format!("{error:#}")]),
             };
-            match (program, supply) {
-                (Program::Caddy, Supply::Good) => gets_caddy = true,
-                (Program::Caddy, _) => problems.push(lack()),
+        let mut plan = Installation {
+            host,
+            package,
+            downloads: Vec::new(),
+            gets_caddy: false,
+        };
+        let lacking = host.lacking_programs(has_front);
+        let wanted = lacking.filter(|(it, _)| needs_package || *it != Program::Restic);
+        for source in plan.sources(wanted, packages.directory()).await {
+            match source {
+                (_, Source::Download(download)) => plan.downloads.push(download),
+                (Program::Caddy, Source::Distribution) => plan.gets_caddy = true,
+                (Program::Caddy, Source::Missing(lack)) => problems.push(lack),
                 // the package recommends it
-                (Program::Restic, Supply::Good) => {}
-                (Program::Restic, _) => output::eprint(&lack()),
+                (Program::Restic, Source::Distribution) => {}
+                (Program::Restic, Source::Missing(lack)) => output::eprint(&lack),
             }
         }
         ensure!(problems.is_empty(), "{}", problems.join("\n"));
-        Ok(Installation {
-            host,
-            package: package?,
-            downloads,
-            gets_caddy,
-        })
+        Ok(plan)
+    }
+
+    /// Looks for each program in the directory, and then in the machine's distribution.
+    async fn sources(
+        &self,
+        lacking: impl Iterator<Item = (Program, Supply)>,
+        directory: &Path,
+    ) -> Vec<(Program, Source)> {
+        let (host, offers, mut sources) = (self.host, OnceCell::new(), Vec::new());
+        for (program, mut supply) in lacking {
+            let download = program.download_in(directory, &host.processor);
+            if download.is_none() && supply == Supply::Absent && self.uses_manager() {
+                supply = program.offered_in(offers.get_or_init(|| host.offers()).await);
+            }
+            let source = match (download, supply) {
+                (Some(download), _) => Source::Download(download),
+                (None, Supply::Good) => Source::Distribution,
+                (None, _) => {
+                    let lack = program.describe_lack(supply, directory, &host.processor);
+                    Source::Missing(format!("{host}: {lack}"))
+                }
+            };
+            sources.push((program, source));
+        }
+        sources
+    }
+
+    /// Whether apt or dnf installs the machine's programs.
+    fn uses_manager(&self) -> bool {
+        let kind = self.package.as_ref().map(|it| &it.kind);
+        kind.or(self.host.kinds.first())
+            .is_some_and(|it| it.has_manager())
     }
 
     /// Whether a running fleetd restarts.
@@ -174,15 +197,9 @@ impl Host {
         needed.filter(|(_, supply)| *supply != Supply::Good)
     }
 
-    /// What the distribution has, in the order of [`Program`]. If it does not tell, the installation shows
-    /// that.
-    async fn offers(&self) -> [Supply; 2] {
-        let answer = self
-            .shell
-            .run(include_str!("offers.sh"), &[])
-            .await
-            .unwrap_or_default();
-        let mut lines = answer.lines();
-        [Program::Caddy, Program::Restic].map(|it| it.supply(lines.next().unwrap_or("unknown")))
+    /// The output of `offers.sh`. If the script fails, the installation shows what the distribution has.
+    async fn offers(&self) -> String {
+        let answer = self.shell.run(include_str!("offers.sh"), &[]).await;
+        answer.unwrap_or_default()
     }
 }

@@ -124,7 +124,7 @@ impl PackageOptions {
     }
 
     /// The directory with the packages.
-    pub(super) fn directory(&self) -> &Path {
+    pub(crate) fn directory(&self) -> &Path {
         match self.package.parent() {
             _ if !self.package.is_file() => &self.package,
             Some(parent) if parent != Path::new("") => parent,

@@ -60,6 +60,13 @@ impl Program {
         }
     }
 
+    /// Judges its line in the output of `offers.sh`.
+    pub(super) fn offered_in(self, offers: &str) -> Supply {
+        let mut lines = offers.lines().filter_map(|line| line.split_once(' '));
+        let own = lines.find(|(name, _)| *name == self.name());
+        own.map_or(Supply::Good, |(_, offer)| self.supply(offer))
+    }
+
     /// Finds the latest release for a processor in a directory, by the name that its makers give it.
     pub(super) fn download_in(self, directory: &Path, processor: &Processor) -> Option<Download> {
         let found = os::file::entries(directory).filter_map(|entry| {
@@ -138,5 +145,16 @@ mod tests {
             assert_eq!(Program::Caddy.supply(line), Supply::Good, "{line}");
         }
         assert_eq!(Program::Caddy.supply(""), Supply::Absent);
+    }
+
+    #[test]
+    fn an_offer_is_found_by_the_name_of_its_program() {
+        let offers = "restic offered 0.12.1-2\ncaddy absent";
+        assert_eq!(Program::Caddy.offered_in(offers), Supply::Absent);
+        assert_eq!(
+            Program::Restic.offered_in(offers),
+            Supply::TooOld(Version(0, 12))
+        );
+        assert_eq!(Program::Caddy.offered_in(""), Supply::Good);
     }
 }

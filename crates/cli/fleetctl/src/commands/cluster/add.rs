@@ -71,7 +71,7 @@ pub(super) async fn admit(
         }
     }
     hosts::remember(hosts);
-    let has_front = gets_front || super::front::is_enabled(client).await;
+    let has_front = gets_front || super::front::is_enabled(client).await?;
     let is_new = |host: &Host| new.iter().any(|it| it.machine_id == host.machine_id);
     hosts::install_missing(hosts, is_new, packages, has_front).await?;
     for host in new {

@@ -99,9 +99,11 @@ impl Settings {
     }
 }
 
-/// Whether the cluster says that it has a front.
-pub(super) async fn is_enabled(client: &Client) -> bool {
-    client.front().await.is_ok_and(|it| it.settings.enabled)
+/// Whether the cluster has a front. A release without that feature has none.
+pub(super) async fn is_enabled(client: &Client) -> Result<bool> {
+    let front = client.front().if_supported().await;
+    let front = front.context("Unable to find out whether the cluster has a front")?;
+    Ok(front.is_some_and(|it| it.settings.enabled))
 }
 
 const HELP: &str = "\

@@ -45,14 +45,17 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
         [] => Host::inspect_all(&destinations(&before)?).await?,
         named => Host::inspect_all(named).await?,
     };
-    let has_front = super::front::is_enabled(client).await;
+    let has_front = super::front::is_enabled(client).await?;
     let turns = hosts.iter().map(|host| {
         let member = before.iter().find(|it| it.machine_id == host.machine_id);
         let member = member.with_context(|| {
             format!("{host} is no member of this cluster; see \"fleetctl cluster status\"")
         })?;
-        let installation = Installation::of_upgrade(host, &options.packages, has_front)?;
-        Ok((member, host, installation, host.package(&options.packages)?))
+        let package = host.package(&options.packages)?;
+        let version = package.version.clone();
+        let directory = options.packages.directory();
+        let installation = Installation::of_upgrade(host, package, directory, has_front);
+        Ok((member, host, installation, version))
     });
     let mut turns = hosts::all_or_errors(turns.collect())?;
     hosts::remember(&hosts);
@@ -60,7 +63,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     turns.sort_by_key(|(member, _, installation, _)| {
         (is_up(member), installation.has_package(), member.leader)
     });
-    for (_, host, installation, package) in turns {
+    for (_, host, installation, version) in turns {
         if installation.has_package() {
             require_others(client, host).await?;
         }
@@ -68,7 +71,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
         until_back(client, host)
             .await
             .context("Stopped the upgrade")?;
-        output::print(&format!("{host} runs Flotilla {}", package.version));
+        output::print(&format!("{host} runs Flotilla {version}"));
     }
     Ok(())
 }

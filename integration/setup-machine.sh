@@ -11,6 +11,7 @@
 #                    file. Without --conf an existing file is kept, and a new one is the sample
 #   --link           hard-link the programs if possible
 #   --no-docs        omit manual pages, shell completions and examples
+#   --emulator COMMAND  with --only-files: runs a fleetctl for another processor
 #   --enable         start fleet at boot; "fleetctl cluster init" and "join" do this too
 #   --now            start or restart fleet; the cluster's units keep running
 #   --only-files     install the files of a package and change nothing else
@@ -18,7 +19,7 @@ set -eu
 umask 022
 
 prefix=/usr/local
-root='' programs='' unitfiles='' link='' enable='' now='' conf='' only_files='' no_docs=''
+root='' programs='' unitfiles='' link='' enable='' now='' conf='' only_files='' no_docs='' emulator=''
 
 # All files that fleet installs, except /etc/fleet/fleet.conf. Packages are made of them, too.
 install_files() {
@@ -34,10 +35,10 @@ install_files() {
 
     [ -z "$no_docs" ] || return 0
     fleetctl=$root$prefix/bin/fleetctl
-    "$fleetctl" completion bash | put - share/bash-completion/completions/fleetctl
-    "$fleetctl" completion zsh | put - share/zsh/site-functions/_fleetctl
-    "$fleetctl" completion fish | put - share/fish/vendor_completions.d/fleetctl.fish
-    "$fleetctl" man "$root$prefix/share/man/man1" >/dev/null
+    $emulator "$fleetctl" completion bash | put - share/bash-completion/completions/fleetctl
+    $emulator "$fleetctl" completion zsh | put - share/zsh/site-functions/_fleetctl
+    $emulator "$fleetctl" completion fish | put - share/fish/vendor_completions.d/fleetctl.fish
+    $emulator "$fleetctl" man "$root$prefix/share/man/man1" >/dev/null
     put - share/doc/flotilla/fleet.conf <"$unitfiles/fleet.conf"
     for examples in examples shop; do
         [ ! -d "$unitfiles/$examples" ] || cp -R "$unitfiles/$examples" "$root$prefix/share/doc/flotilla/"
@@ -72,12 +73,13 @@ while [ $# -gt 0 ]; do
     --enable) enable=yes; shift; continue ;;
     --now) now=yes; shift; continue ;;
     --only-files) only_files=yes; shift; continue ;;
-    --programs | --unitfiles | --root | --prefix | --conf) [ $# -ge 2 ] || fail "$1 needs a value" ;;
+    --programs | --unitfiles | --root | --prefix | --conf | --emulator) [ $# -ge 2 ] || fail "$1 needs a value" ;;
     *) fail "unknown option $1" ;;
     esac
     case $1 in
     --programs) programs=$2 ;;
     --unitfiles) unitfiles=$2 ;;
+    --emulator) emulator=$2 ;;
     --root) root=${2%/} ;;
     --prefix) prefix=${2%/} ;;
     --conf) conf="$conf$2

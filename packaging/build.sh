@@ -1,12 +1,13 @@
 #!/bin/sh
 # Builds packages from the programs. setup-machine.sh has the list of their files.
 #
-#   build.sh --programs DIR --output DIR [--docs DIR] [--version VERSION] [--uncompressed] [FORMAT]...
+#   build.sh --programs DIR --output DIR [OPTION]... [FORMAT]...
 #
 #   --programs DIR     directory with fleetd and fleetctl
 #   --output DIR       directory for the packages
 #   --docs DIR         the site and the manual pages, from "cargo xtask docs"
 #   --version VERSION  version of the packages, that of fleetctl by default
+#   --emulator COMMAND runs programs for another processor: fleetctl writes its own manual pages
 #   --uncompressed     neither compression nor symbols, which saves tests most of the time
 #   FORMAT             deb, rpm, tar, sysext, or client for fleetctl alone; all by default
 set -eu
@@ -14,7 +15,7 @@ umask 022
 
 here=$(dirname "$(readlink -f "$0")")
 programs='' output='' docs='' version='' deb_compression=xz rpm_compression=w9.gzdio
-gzip='gzip -n' symbols=yes
+gzip='gzip -n' squashfs='' symbols=yes emulator=''
 # the oldest version that can read what this one writes
 oldest_version=1.0.0
 maintainer='Flotilla maintainers <maintainers@flotilla.example>'
@@ -23,8 +24,8 @@ fail() { echo "build.sh: $*" >&2; exit 1; }
 
 while [ $# -gt 0 ]; do
     case $1 in
-    --uncompressed) deb_compression=none rpm_compression=w.ufdio gzip='gzip -1n' symbols=''; shift; continue ;;
-    --programs | --output | --docs | --version) [ $# -ge 2 ] || fail "$1 needs a value" ;;
+    --uncompressed) deb_compression=none rpm_compression=w.ufdio gzip='gzip -1n' squashfs=-noD symbols=''; shift; continue ;;
+    --programs | --output | --docs | --version | --emulator) [ $# -ge 2 ] || fail "$1 needs a value" ;;
     -*) fail "unknown option $1" ;;
     *) break ;;
     esac
@@ -33,19 +34,24 @@ while [ $# -gt 0 ]; do
     --output) output=$2 ;;
     --docs) docs=$2 ;;
     --version) version=$2 ;;
+    --emulator) emulator=$2 ;;
     esac
     shift 2
 done
 [ -n "$programs" ] || fail 'missing option: --programs DIR, the directory with fleetd and fleetctl'
 [ -n "$output" ] || fail 'missing option: --output DIR'
 [ $# -gt 0 ] || set -- deb rpm tar sysext client
-[ -n "$version" ] || version=$("$programs/fleetctl" --version | sed 's/.* //')
 
-case $(uname -m) in
-x86_64) machine=x86_64 debian=amd64 systemd=x86-64 ;;
-aarch64) machine=aarch64 debian=arm64 systemd=arm64 ;;
-*) fail "unknown architecture $(uname -m)" ;;
+processor_of() { LC_ALL=C readelf --file-header "$programs/$1" | sed -n 's/^ *Machine: *//p'; }
+case $(processor_of fleetd),$(processor_of fleetctl) in
+*X86-64,*X86-64) machine=x86_64 debian=amd64 systemd=x86-64 ;;
+AArch64,AArch64) machine=aarch64 debian=arm64 systemd=arm64 ;;
+*) fail "$programs must have fleetd and fleetctl, both for x86_64 or both for arm64" ;;
 esac
+strip=$(command -v "$machine-linux-gnu-strip") || strip=strip
+own_version=$($emulator "$programs/fleetctl" --version) ||
+    fail "fleetctl for $debian does not run on this machine; name an emulator with --emulator"
+[ -n "$version" ] || version=${own_version##* }
 
 # equal sources give equal packages
 : "${SOURCE_DATE_EPOCH:=$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}"
@@ -60,10 +66,10 @@ doc=$files/usr/share/doc/flotilla
 mkdir "$files"
 chmod 755 "$work"
 sh "$here/../integration/setup-machine.sh" --only-files --root "$files" --prefix /usr \
-    --programs "$programs" --unitfiles "$here/../unitfiles"
+    --programs "$programs" --unitfiles "$here/../unitfiles" --emulator "$emulator"
 # The symbols stay, so that a backtrace names its functions.
 for program in "$files"/usr/bin/*; do
-    strip ${symbols:+--strip-debug} "$program"
+    "$strip" ${symbols:+--strip-debug} "$program"
     [ -z "$symbols" ] || readelf --sections "$program" | grep -q '\.symtab' ||
         fail "${program##*/} has no symbols, which backtraces need; give programs that are not stripped"
 done
@@ -106,9 +112,9 @@ pack_deb() {
     printf 'flotilla (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
         "$version" "$maintainer" "$date" | gzip -9n >"$root/usr/share/doc/flotilla/changelog.gz"
     size=$(du -sk "$root" | cut -f 1)
-    glibc=$(objdump -T "$root"/usr/bin/* | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | cut -d _ -f 2)
+    glibc=$(readelf --version-info "$root"/usr/bin/* | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | cut -d _ -f 2)
     # the linker of "cargo xtask package" includes this library
-    if objdump -p "$root"/usr/bin/* | grep -q libgcc_s; then libgcc=', libgcc-s1'; else libgcc=''; fi
+    if readelf --dynamic "$root"/usr/bin/* | grep -q libgcc_s; then libgcc=', libgcc-s1'; else libgcc=''; fi
     mkdir -p "$root/DEBIAN"
     fill "$2" | grep -v '^#' >"$root/DEBIAN/control"
     (cd "$root" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
@@ -167,7 +173,7 @@ build_sysext() {
     mkdir "$root/usr/lib/systemd/system/multi-user.target.d"
     printf '[Unit]\nUpholds=fleet-at-boot.service\n' >"$root/usr/lib/systemd/system/multi-user.target.d/fleet.conf"
     printf 'ID=_any\nARCHITECTURE=%s\nEXTENSION_RELOAD_MANAGER=1\n' "$systemd" >"$root/$release"
-    mksquashfs "$root" "$output/flotilla-$version-$machine.raw" -all-root -noappend -quiet -no-progress
+    mksquashfs "$root" "$output/flotilla-$version-$machine.raw" -all-root -noappend -quiet -no-progress $squashfs
 }
 
 for format in "$@"; do

@@ -91,6 +91,7 @@ pub(crate) const LONG_STORIES: Packages = &[
     "nmap",
     "nscd",
     "rpm",
+    "squashfs-tools",
     "tcpdump",
 ];
 
@@ -111,6 +112,20 @@ pub(crate) const DOCS: Packages = &["lowdown"];
 
 /// What `cargo xtask package` needs beside the build.
 pub(crate) const PACKAGING: Packages = &["binutils", "python3-venv", "rpm", "squashfs-tools"];
+
+/// What strips and runs programs for arm64 on another processor.
+pub(crate) const FOR_ARM64: Packages = &[
+    "binutils-aarch64-linux-gnu",
+    "libc6-arm64-cross",
+    "qemu-user",
+];
+
+/// What strips and runs programs for amd64 on another processor.
+pub(crate) const FOR_AMD64: Packages = &[
+    "binutils-x86-64-linux-gnu",
+    "libc6-amd64-cross",
+    "qemu-user",
+];
 
 /// What measures a network.
 pub(crate) const NETWORK_METERS: Packages = &["iperf3", "busybox-static"];

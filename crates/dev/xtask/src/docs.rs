@@ -29,15 +29,12 @@ const MANUAL_PAGES: [(&str, u8, &str, &str); 3] = [
     ),
 ];
 
-/// Returns a directory with the layout of `/usr/share`.
+/// Builds the site and the manual pages. Returns a directory with the layout of `/usr/share`.
 ///
 /// # Errors
 /// A program cannot be installed, or fails.
 pub(crate) fn build() -> Result<PathBuf> {
-    deps::ensure(&[deps::DOCS])?;
-    let (output, work) = (target_dir().join("docs"), target_dir().join("tmp/docs"));
-    _ = fs::remove_dir_all(&work);
-    copy_pages(&workspace().join("docs"), &work, 0)?;
+    let (output, work) = (target_dir().join("docs"), working_copy()?);
     let site = output.join("doc/flotilla/html");
     run_in_workspace(
         Command::new(mdbook()?)
@@ -46,7 +43,30 @@ pub(crate) fn build() -> Result<PathBuf> {
             .arg("--dest-dir")
             .arg(&site),
     )?;
+    write_manual_pages(&work, &output)?;
+    println!("The manual is {}", site.join("index.html").display());
+    Ok(output)
+}
 
+/// Like [`build`], without the site, which needs mdBook.
+///
+/// # Errors
+/// lowdown cannot be installed, or fails.
+pub(crate) fn build_manual_pages() -> Result<PathBuf> {
+    let output = target_dir().join("tmp/manual-pages");
+    write_manual_pages(&working_copy()?, &output)?;
+    Ok(output)
+}
+
+fn working_copy() -> Result<PathBuf> {
+    let work = target_dir().join("tmp/docs");
+    _ = fs::remove_dir_all(&work);
+    copy_pages(&workspace().join("docs"), &work, 0)?;
+    Ok(work)
+}
+
+fn write_manual_pages(work: &Path, output: &Path) -> Result<()> {
+    deps::ensure(&[deps::DOCS])?;
     for (name, section, subject, source) in MANUAL_PAGES {
         let (input, directory) = (
             work.join("reference").join(source),
@@ -70,8 +90,7 @@ pub(crate) fn build() -> Result<PathBuf> {
                 .args([page, input]),
         )?;
     }
-    println!("The manual is {}", site.join("index.html").display());
-    Ok(output)
+    Ok(())
 }
 
 /// Debian has no package of it.

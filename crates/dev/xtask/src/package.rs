@@ -1,5 +1,7 @@
 //! `cargo xtask package`: builds packages of Flotilla for the usual distributions.
 
+mod toolchain;
+
 use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,17 +9,12 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 
-use crate::build::{run_in_workspace, target_dir};
-use crate::deps;
+use crate::build::{Profile, run_in_workspace, target_dir};
 use crate::test::programs::cargo_test;
+use crate::{deps, docs};
 
 /// The version of the C library from which on the programs run: that of RHEL 8 and Debian 10.
 const GLIBC: &str = "2.28";
-
-/// Links programs against an older C library than this machine's. It brings the linker, zig.
-const ZIGBUILD: [&str; 2] = ["cargo-zigbuild==0.24.1", "ziglang==0.17.1"];
-
-const RUST_FOR_MACOS: [&str; 2] = ["rust=1.94.0", "rust-std-aarch64-apple-darwin=1.94.0"];
 
 /// The Debian releases on which `--test` installs the package.
 const DEBIAN_RELEASES: [&str; 4] = ["bullseye", "bookworm", "trixie", "forky"];
@@ -28,6 +25,12 @@ pub(crate) struct Options {
     /// Package fleetd and fleetctl from this directory instead of building them
     #[arg(long, value_name = "DIR")]
     programs: Option<PathBuf>,
+    /// Processor of the packages [default: that of this machine]
+    #[arg(long, conflicts_with = "test")]
+    arch: Option<Arch>,
+    /// Omit the manual as HTML, for which mdBook would be compiled; its text and manual pages stay
+    #[arg(long)]
+    no_site: bool,
     /// Version of the packages, such as 1.2.0~rc1, instead of that of the programs
     #[arg(long)]
     version: Option<String>,
@@ -41,6 +44,8 @@ pub(crate) struct Options {
 /// Builds all packages, and tests the .deb.
 pub(crate) const WITH_TESTS: Options = Options {
     programs: None,
+    arch: None,
+    no_site: false,
     version: None,
     test: true,
     formats: Vec::new(),
@@ -60,23 +65,63 @@ enum Format {
     Client,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Arch {
+    #[value(alias = "x86_64")]
+    Amd64,
+    #[value(alias = "aarch64")]
+    Arm64,
+}
+
+impl Arch {
+    fn of_host() -> Result<Arch> {
+        let arch = Arch::from_str(env::consts::ARCH, false).ok();
+        arch.context("there are no packages for this machine's processor; choose one with --arch")
+    }
+
+    /// Its name in Rust and Linux.
+    fn machine(self) -> &'static str {
+        match self {
+            Arch::Amd64 => "x86_64",
+            Arch::Arm64 => "aarch64",
+        }
+    }
+
+    /// Installs the tools for its packages. Returns the command that runs its programs, which is empty
+    /// for this machine's processor.
+    fn install_tools(self) -> Result<String> {
+        deps::ensure(&[deps::PACKAGING])?;
+        let machine = self.machine();
+        if machine == env::consts::ARCH {
+            return Ok(String::new());
+        }
+        deps::ensure(&[match self {
+            Arch::Amd64 => deps::FOR_AMD64,
+            Arch::Arm64 => deps::FOR_ARM64,
+        }])?;
+        Ok(format!("qemu-{machine} -L /usr/{machine}-linux-gnu"))
+    }
+}
+
 /// Builds the packages in `target/package`.
 ///
 /// # Errors
 /// A required program is missing, or the build fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
-    deps::ensure(&[deps::PACKAGING])?;
+    let arch = options.arch.map_or_else(Arch::of_host, Ok)?;
+    let emulator = arch.install_tools()?;
     let programs = match &options.programs {
         Some(programs) => programs.canonicalize(),
-        None => build_programs()?.canonicalize(),
+        None => build_programs(arch, Profile::Release)?.canonicalize(),
     };
     let programs = programs.context("the directory of the programs")?;
     let output = target_dir().join("package");
-    let mut script = Command::new("sh");
-    script.arg("packaging/build.sh");
-    script.arg("--programs").arg(&programs);
-    script.arg("--output").arg(&output);
-    script.arg("--docs").arg(crate::docs::build()?);
+    let mut script = build_script(&programs, &emulator, &output);
+    script.arg("--docs").arg(if options.no_site {
+        docs::build_manual_pages()?
+    } else {
+        docs::build()?
+    });
     if let Some(version) = &options.version {
         script.arg("--version").arg(version);
     }
@@ -88,6 +133,14 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         test_deb(&programs)?;
     }
     Ok(())
+}
+
+fn build_script(programs: &Path, emulator: &str, output: &Path) -> Command {
+    let mut script = Command::new("sh");
+    script.args(["packaging/build.sh", "--emulator", emulator]);
+    script.arg("--programs").arg(programs);
+    script.arg("--output").arg(output);
+    script
 }
 
 /// Runs the story of the Debian package on machines with each release.
@@ -106,65 +159,43 @@ fn test_deb(programs: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Builds optimized programs that run with all C libraries since [`GLIBC`], and returns their
-/// directory.
-fn build_programs() -> Result<PathBuf> {
+/// Builds programs that run with all C libraries since [`GLIBC`], and returns their directory.
+fn build_programs(arch: Arch, profile: Profile) -> Result<PathBuf> {
     deps::ensure(&[deps::BUILD])?;
-    let tools = zigbuild()?;
-    let target = format!("{}-unknown-linux-gnu", env::consts::ARCH);
+    let target = format!("{}-unknown-linux-gnu", arch.machine());
+    let (name, directory) = match profile {
+        Profile::Debug => ("dev", "debug"),
+        Profile::Release => ("release", "release"),
+    };
+    let (mut build, output) = toolchain::cargo_for(&target)?;
     println!("Building fleetd and fleetctl: up to 25 minutes the first time");
-    let mut build = Command::new(tools.join("cargo-zigbuild"));
     build
-        .args([
-            "zigbuild",
-            "--release",
-            "--package",
-            "fleetd",
-            "--package",
-            "fleetctl",
-        ])
-        .args(["--target", &format!("{target}.{GLIBC}")])
-        .env("PATH", path_with([tools])?);
+        .args(["zigbuild", "--package=fleetd", "--package=fleetctl"])
+        .args(["--profile", name, "--target", &format!("{target}.{GLIBC}")]);
     run_in_workspace(&mut build)?;
-    Ok(target_dir().join(target).join("release"))
+    Ok(output.join(directory))
 }
 
-/// Checks that fleetctl compiles for macOS; linking would need Apple's SDK. rustup may lack that target,
-/// so this takes conda-forge's Rust.
+/// Checks that fleetctl compiles for macOS; linking would need Apple's SDK.
 ///
 /// # Errors
-/// micromamba is missing, or the build fails.
+/// The toolchain cannot be installed, or the build fails.
 pub(crate) fn check_for_macos() -> Result<()> {
-    let rust = integration::conda_environment("rust-for-macos", &RUST_FOR_MACOS)?.join("bin");
-    let tools = zigbuild()?;
-    let mut build = Command::new(tools.join("cargo-zigbuild"));
-    build.args([
-        "check",
-        "--package=fleetctl",
-        "--target=aarch64-apple-darwin",
-    ]);
-    build
-        .env("CARGO", rust.join("cargo"))
-        .env("RUSTC", rust.join("rustc"));
-    build.env("CARGO_TARGET_DIR", target_dir().join("macos"));
-    build.env("CARGO_INCREMENTAL", "0");
-    run_in_workspace(build.env("PATH", path_with([tools, rust])?))
+    let target = "aarch64-apple-darwin";
+    let (mut build, _) = toolchain::cargo_for(target)?;
+    run_in_workspace(build.args(["check", "--package=fleetctl", "--target", target]))
 }
 
-/// Installs zig and its driver for cargo, and returns the directory with their programs.
-fn zigbuild() -> Result<PathBuf> {
-    let tools = target_dir().join("zigbuild");
-    if !tools.join("bin/cargo-zigbuild").exists() {
-        run_in_workspace(Command::new("python3").args(["-m", "venv"]).arg(&tools))?;
-        let mut pip = Command::new(tools.join("bin/pip"));
-        run_in_workspace(pip.args(["install", "--quiet"]).args(ZIGBUILD))?;
-    }
-    Ok(tools.join("bin"))
-}
-
-/// `$PATH` with other directories in front.
-fn path_with(directories: impl IntoIterator<Item = PathBuf>) -> Result<std::ffi::OsString> {
-    let path = env::var_os("PATH").unwrap_or_default();
-    env::join_paths(directories.into_iter().chain(env::split_paths(&path)))
-        .context("extending PATH")
+/// Builds all packages for arm64 from unoptimized programs, and starts the programs of each package.
+///
+/// # Errors
+/// The toolchain cannot be installed, the build fails, or a package is wrong.
+pub(crate) fn check_for_arm64() -> Result<()> {
+    let emulator = Arch::Arm64.install_tools()?;
+    let programs = build_programs(Arch::Arm64, Profile::Debug)?;
+    let output = tempfile::tempdir_in(target_dir())?;
+    run_in_workspace(build_script(&programs, &emulator, output.path()).arg("--uncompressed"))?;
+    let mut check = Command::new("sh");
+    check.arg("packaging/check-arm64.sh").arg(output.path());
+    run_in_workspace(check.args([GLIBC, &emulator]))
 }

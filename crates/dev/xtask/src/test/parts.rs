@@ -57,7 +57,7 @@ pub(super) enum Part {
     Containers,
     /// Long stories: the commands of the manual
     Manual,
-    /// Long stories: the Vagrantfile, and the examples for Ansible and cloud-init
+    /// Long stories: imitations of other systems, and the files for Vagrant, Ansible and cloud-init
     Provisioning,
     /// Long stories: earlier releases, beside this one
     Upgrades,
@@ -83,6 +83,8 @@ pub(super) enum Part {
     Packages,
     /// fleetctl, compiled for macOS
     Macos,
+    /// The packages for arm64, with unoptimized programs that an emulator starts
+    Arm64,
 }
 
 impl Part {
@@ -98,7 +100,7 @@ impl Part {
             "network" | "rented" | "addresses" | "names" | "front" => Part::Network,
             "quadlets" | "twin" => Part::Containers,
             "guides" | "recipes" | "openapi" => Part::Manual,
-            "provisioning" => Part::Provisioning,
+            "provisioning" | "setup_over_ssh" => Part::Provisioning,
             _ => Part::OtherStories,
         }
     }
@@ -159,6 +161,7 @@ impl Part {
             }
             Part::Packages => package::run(&package::WITH_TESTS),
             Part::Macos => package::check_for_macos(),
+            Part::Arm64 => package::check_for_arm64(),
         }
     }
 

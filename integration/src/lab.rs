@@ -128,8 +128,11 @@ impl Lab {
     ///
     /// # Errors
     /// The lab has machines of another kind, or the release cannot be created.
-    pub fn with_bare_machines(mut self, codename: &str) -> Result<Lab> {
-        let release = format!("{codename}{BARE}");
+    pub fn with_bare_machines(self, codename: &str) -> Result<Lab> {
+        self.with_release(format!("{codename}{BARE}"))
+    }
+
+    pub(crate) fn with_release(mut self, release: String) -> Result<Lab> {
         ensure!(
             self.machines.is_empty() || self.record.release.as_ref() == Some(&release),
             "lab {} has machines of another kind; choose another name",

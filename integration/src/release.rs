@@ -30,6 +30,18 @@ pub(crate) const WITH_KERNEL: &str = "trixie-kernel";
 const KERNEL_PACKAGES: &str = "linux-image-amd64,initramfs-tools,udev,kmod,openssh-server,btrfs-progs,rsync,python3,\
      nftables,wireguard-tools";
 
+/// The release of virtual machines with SELinux, and its packages beside those of [`WITH_KERNEL`]. The
+/// policy's package loads nothing into the host's kernel, because debootstrap mounts no selinuxfs.
+pub(crate) const WITH_SELINUX: &str = "trixie-selinux";
+const SELINUX_PACKAGES: &str = "selinux-policy-default,dbus-broker,libpam-systemd,caddy,restic";
+
+/// The releases of [imitations](crate::Imitation), and their packages beside those of bare machines.
+pub(crate) const LIKE_COREOS: &str = "coreos-bare";
+pub(crate) const LIKE_RHEL: &str = "rhel-bare";
+const IMITATION_PACKAGES: &str =
+    "iproute2,nftables,wireguard-tools,wireguard-go,rsync,bzip2,ca-certificates";
+const RHEL_PACKAGES: &str = "dnf,rpm,createrepo-c,dbus-broker,firewalld,network-manager";
+
 /// The end of the name of a release for bare machines, and all its packages beside the essential ones.
 pub(crate) const BARE: &str = "-bare";
 const BARE_PACKAGES: &str = "systemd,systemd-sysv,libpam-systemd,dbus,openssh-server,sudo,python3";
@@ -84,6 +96,15 @@ impl Release {
             WITH_PODMAN => ("trixie", format!("{PACKAGES},{PODMAN_PACKAGES}")),
             WITH_COMPOSE => ("trixie", format!("{PACKAGES},{COMPOSE_PACKAGES}")),
             WITH_KERNEL => ("trixie", format!("{PACKAGES},{KERNEL_PACKAGES}")),
+            WITH_SELINUX => (
+                "trixie",
+                format!("{PACKAGES},{KERNEL_PACKAGES},{SELINUX_PACKAGES}"),
+            ),
+            LIKE_COREOS => ("trixie", format!("{BARE_PACKAGES},{IMITATION_PACKAGES}")),
+            LIKE_RHEL => (
+                "trixie",
+                format!("{BARE_PACKAGES},{IMITATION_PACKAGES},{RHEL_PACKAGES}"),
+            ),
             _ => match codename.strip_suffix(BARE) {
                 Some(suite) => (suite, BARE_PACKAGES.to_owned()),
                 None => (codename, PACKAGES.to_owned()),

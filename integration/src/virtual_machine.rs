@@ -10,7 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 
 use crate::cgroup::Cgroup;
-use crate::release::{Release, WITH_KERNEL};
+use crate::release::{Release, WITH_KERNEL, WITH_SELINUX};
 use crate::{Fleet, Lab, machine, shell, ssh, wait_for};
 
 /// The time limit of a boot, a shutdown or a command.
@@ -32,6 +32,13 @@ const MAKE_DISKS: &str = r#"
         strip -o stripped "$program"
         mv stripped "$program"
     done
+    if [ -e etc/selinux/config ]; then
+        # the policy forbids this mount
+        sed -i /9p/d etc/fstab
+        mkdir -p var/lib/fleet-volumes
+        # this only writes the labels of files: the host's kernel gets no policy
+        chroot . setfiles -m -F /etc/selinux/default/contexts/files/file_contexts /
+    fi
     cd ..
     mkfs.ext4 -q -d root/var/lib lib.img 2G
     mkfs.ext4 -q volumes.img 1G
@@ -53,6 +60,11 @@ const KERNEL_OPTIONS: &str = "console=ttyS0 quiet root=/dev/vda net.ifnames=0 no
     mitigations=off systemd.ssh_auto=no systemd.mask=getty.target systemd.mask=timers.target \
     systemd.mask=modprobe@drm.service";
 
+/// The further options of a machine with SELinux. Caddy's own service would take port 80. The generator
+/// fails under the policy, and is not needed.
+const SELINUX_OPTIONS: &str = "security=selinux selinux=1 enforcing=1 systemd.mask=caddy.service \
+    systemd.mask=systemd-network-generator.service";
+
 /// A virtual machine with Debian 13 and its stock kernel. `/var/lib` is on a second disk, and
 /// `/var/lib/fleet-volumes` on a third one, for which the boot does not wait.
 ///
@@ -65,6 +77,8 @@ pub struct VirtualMachine<'lab> {
     address: Ipv4Addr,
     folder: PathBuf,
     cgroup: Cgroup,
+    release: Release,
+    kernel_options: String,
 }
 
 impl<'lab> VirtualMachine<'lab> {
@@ -74,7 +88,20 @@ impl<'lab> VirtualMachine<'lab> {
     /// # Errors
     /// debootstrap or qemu is missing, or the machine does not boot.
     pub fn create(lab: &'lab Lab, fleet: &Fleet) -> Result<Self> {
-        Release::create(WITH_KERNEL)?;
+        Self::of_release(lab, fleet, WITH_KERNEL, "")
+    }
+
+    /// Like [`create`](Self::create), with Debian's SELinux policy enforced. The machine also has
+    /// dbus-broker, Caddy and restic, but no shared storage.
+    ///
+    /// # Errors
+    /// As [`create`](Self::create).
+    pub fn with_selinux(lab: &'lab Lab, fleet: &Fleet) -> Result<Self> {
+        Self::of_release(lab, fleet, WITH_SELINUX, SELINUX_OPTIONS)
+    }
+
+    fn of_release(lab: &'lab Lab, fleet: &Fleet, release: &str, options: &str) -> Result<Self> {
+        Release::create(release)?;
         let number = lab.machines().len() + 1;
         let name = format!("m{number}");
         let machine = VirtualMachine {
@@ -83,6 +110,8 @@ impl<'lab> VirtualMachine<'lab> {
             folder: lab.folder().join(&name),
             cgroup: Cgroup::of(lab.name(), &name),
             name,
+            release: Release::named(release),
+            kernel_options: format!("{KERNEL_OPTIONS} {options}"),
         };
         machine.make_disks(fleet)?;
         machine.cgroup.create()?;
@@ -93,7 +122,7 @@ impl<'lab> VirtualMachine<'lab> {
 
     fn make_disks(&self, fleet: &Fleet) -> Result<()> {
         fs::create_dir(&self.folder)?;
-        let (release, root) = (Release::named(WITH_KERNEL), self.folder.join("root"));
+        let (release, root) = (&self.release, self.folder.join("root"));
         shell::read(
             Command::new("cp")
                 .arg("-a")
@@ -113,7 +142,7 @@ impl<'lab> VirtualMachine<'lab> {
     /// The machine runs already or does not boot; the message has its console.
     pub fn boot(&self) -> Result<()> {
         ensure!(self.cgroup.is_empty(), "{} runs already", self.name);
-        let release = Release::named(WITH_KERNEL);
+        let release = &self.release;
         let shared = self.lab.machine("m1")?.shared_storage();
         let mut qemu = self
             .lab
@@ -123,7 +152,7 @@ impl<'lab> VirtualMachine<'lab> {
             .args(QEMU.split_whitespace())
             .args([Path::new("-kernel"), &release.path("/vmlinuz")])
             .args([Path::new("-initrd"), &release.path("/initrd.img")])
-            .args(["-append", KERNEL_OPTIONS, "-netdev"])
+            .args(["-append", &self.kernel_options, "-netdev"])
             .arg(format!("tap,id=lab,ifname={},script=no", self.name))
             .arg("-virtfs")
             .arg(format!(
@@ -135,6 +164,11 @@ impl<'lab> VirtualMachine<'lab> {
             self.read("systemctl is-system-running --wait")
         });
         started.map(drop).with_context(|| self.console())
+    }
+
+    /// The IP address.
+    pub fn address(&self) -> Ipv4Addr {
+        self.address
     }
 
     /// Runs a script as root, which must succeed, and returns its standard output.

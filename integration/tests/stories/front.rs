@@ -5,6 +5,7 @@ mod procfile;
 mod releases;
 mod routing;
 
+use std::net::IpAddr;
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{fs, thread};
@@ -78,9 +79,13 @@ pub(crate) fn enable(cluster: &Cluster) -> Result<()> {
 
 /// Runs curl against one machine. It follows redirects, and verifies the certificates.
 pub(crate) fn get(lab: &Lab, front: &Machine, arguments: &str) -> Result<String> {
+    get_at(lab, front.address(), arguments)
+}
+
+/// Like [`get`], for the machine with an address.
+pub(crate) fn get_at(lab: &Lab, address: IpAddr, arguments: &str) -> Result<String> {
     let line = format!(
-        "-sSfL --noproxy * --max-time 60 --cacert root.pem --connect-to ::{}: {arguments}",
-        front.address()
+        "-sSfL --noproxy * --max-time 60 --cacert root.pem --connect-to ::{address}: {arguments}"
     );
     read(lab, lab.command("curl").args(line.split(' ')))
 }

@@ -11,7 +11,7 @@ use integration::{Lab, Machine};
 use crate::eventually::wait_for_text;
 use crate::support::{ensure_failed_with, fleet, stderr_of};
 
-const TOKEN: &str = "9b1f3c5e7a2d4f6081a3c5e7092b4d6f8e0c2a4f6d8b1e3a5c7f9d0b2e4a6c81";
+pub(crate) const TOKEN: &str = "9b1f3c5e7a2d4f6081a3c5e7092b4d6f8e0c2a4f6d8b1e3a5c7f9d0b2e4a6c81";
 
 /// The programs are in a home directory, as after `cargo install`.
 #[test]

@@ -1,0 +1,60 @@
+//! A member that enforces Debian's SELinux policy.
+
+use anyhow::{Context, Result, ensure};
+use integration::{Backing, Cluster, Fleet, VirtualMachine};
+
+use super::{BACK_UP_AND_RESTORE, DATA};
+use crate::eventually::wait_for_text;
+use crate::front::{self, SHOP};
+use crate::support::run_story;
+
+#[test]
+fn the_front_a_volume_and_exec_work_under_selinux() -> Result<()> {
+    run_story("selinux-vm", 1, Backing::EmbeddedStore, |cluster| {
+        // an emulated machine needs many seconds to renew its lease while systemd reloads
+        let fleet = Fleet::built()?
+            .conf("agent_ttl=40s")
+            .conf("metadata=selinux=yes");
+        let guest = VirtualMachine::with_selinux(&cluster.lab, &fleet.disabled())?;
+        tell(cluster, &guest).with_context(|| {
+            let log = guest.read("journalctl --unit='fleet*'; journalctl --grep=avc: || :");
+            log.unwrap_or_else(|_| guest.console())
+        })
+    })
+}
+
+fn tell(cluster: &Cluster, guest: &VirtualMachine) -> Result<()> {
+    ensure!(guest.read("getenforce")? == "Enforcing");
+    cluster.start("data.service", DATA)?;
+    let m1 = cluster.machine("m1")?;
+    m1.write_file("/var/lib/data/rows", "from m1")?;
+    guest.read(cluster.fleetctl("cluster token")?.trim())?;
+    println!("fleetd runs as {}", guest.read("ps -o label= -C fleetd")?);
+
+    println!("a volume arrives");
+    cluster.fleetctl("move data m2")?;
+    ensure!(guest.read("cat /var/lib/data/rows")? == "from m1");
+
+    println!("the machine's front serves a unit of the machine");
+    front::enable(cluster)?;
+    cluster.write_unit("shop/server.py", front::SERVER)?;
+    let shop = front::application("v1", SHOP) + "MachineMetadata=selinux=yes\n";
+    cluster.write_unit("shop/shop.service", &shop)?;
+    cluster.fleetctl("apply shop")?;
+    wait_for_text(&["v1 /"], || {
+        front::get_at(&cluster.lab, guest.address().into(), SHOP)
+    })?;
+
+    println!("exec passes its streams and its exit code");
+    let exec =
+        cluster.try_fleetctl("exec data sh -c 'uname -n; cat >&2; exit 7' <<END\ninput\nEND")?;
+    ensure!(
+        exec.status.code() == Some(7) && exec.stdout == b"m2\n" && exec.stderr == b"input\n",
+        "{exec:?}"
+    );
+
+    println!("the volume is backed up and restored");
+    let printed = m1.read(["sh", "-c", BACK_UP_AND_RESTORE])?;
+    ensure!(printed.contains("rows: first"), "{printed}");
+    Ok(())
+}

@@ -35,7 +35,7 @@ mod snapshots;
 mod subvolumes;
 mod writing;
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, BufRead, Read, Write};
 use std::os::fd::AsFd;
 use std::process::ExitCode;
@@ -184,8 +184,20 @@ fn read_task() -> Result<Task> {
     read_line(&mut io::BufReader::with_capacity(1, input))
 }
 
+/// Makes the programs that this task starts stay in its SELinux domain, if that is the one of init
+/// scripts, as in Debian's policy. rsync would otherwise be confined as a daemon, which may not run
+/// `fleetd volume connect`. Only threads that are created afterwards inherit the setting.
+fn keep_selinux_domain() {
+    let context = fs::read_to_string("/proc/thread-self/attr/current").unwrap_or_default();
+    if context.contains(":initrc_t") {
+        // if the policy forbids this, a program that fails reports its own error
+        _ = fs::write("/proc/thread-self/attr/exec", context);
+    }
+}
+
 impl Task {
     fn carry_out(self) -> Result<()> {
+        keep_selinux_domain();
         if !self.reads_input() {
             std::thread::spawn(|| {
                 // exit when fleetd closes the input; systemd then ends the programs that the task

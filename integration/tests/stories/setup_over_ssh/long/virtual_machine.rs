@@ -25,18 +25,23 @@ fn the_front_a_volume_and_exec_work_under_selinux() -> Result<()> {
 
 fn tell(cluster: &Cluster, guest: &VirtualMachine) -> Result<()> {
     ensure!(guest.read("getenforce")? == "Enforcing");
-    cluster.start("data.service", DATA)?;
+    // before the machine joins: the command would not wait long enough for an emulated Caddy
+    front::enable(cluster)?;
     let m1 = cluster.machine("m1")?;
-    m1.write_file("/var/lib/data/rows", "from m1")?;
     guest.read(cluster.fleetctl("cluster token")?.trim())?;
     println!("fleetd runs as {}", guest.read("ps -o label= -C fleetd")?);
 
-    println!("a volume arrives");
-    cluster.fleetctl("move data m2")?;
-    ensure!(guest.read("cat /var/lib/data/rows")? == "from m1");
+    wait_for_text(&["active"], || {
+        guest.read("systemctl is-active fleet:front")
+    })?;
+
+    // it begins there, because the machine cannot receive files that have no labels
+    println!("a unit with a volume starts");
+    cluster.fleetctl("cordon m1")?;
+    cluster.start("data.service", DATA)?;
+    cluster.fleetctl("uncordon m1")?;
 
     println!("the machine's front serves a unit of the machine");
-    front::enable(cluster)?;
     cluster.write_unit("shop/server.py", front::SERVER)?;
     let shop = front::application("v1", SHOP) + "MachineMetadata=selinux=yes\n";
     cluster.write_unit("shop/shop.service", &shop)?;
@@ -54,7 +59,17 @@ fn tell(cluster: &Cluster, guest: &VirtualMachine) -> Result<()> {
     );
 
     println!("the volume is backed up and restored");
-    let printed = m1.read(["sh", "-c", BACK_UP_AND_RESTORE])?;
+    // the emulated machine needs longer than the default to answer
+    let patience = "FLEETCTL_REQUEST_TIMEOUT=60";
+    let printed = m1.read(["env", patience, "sh", "-c", BACK_UP_AND_RESTORE])?;
     ensure!(printed.contains("rows: first"), "{printed}");
+
+    println!("the volume leaves");
+    cluster.fleetctl("move data m1")?;
+    ensure!(m1.read_file("/var/lib/data/rows")? == b"rows: first\n");
+
+    println!("the volume returns");
+    cluster.fleetctl("move data m2")?;
+    ensure!(guest.read("cat /var/lib/data/rows")? == "rows: first");
     Ok(())
 }

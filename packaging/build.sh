@@ -78,7 +78,7 @@ gzip -9n "$files"/usr/share/man/man?/*
 cp "$here/deb/copyright" "$doc/copyright"
 
 # The manual. In a package, the files of unitfiles are beside it, and links into the source become text.
-cp -R "$here/../README.md" "$here/../CHANGELOG.md" "$here/../docs" "$doc/"
+cp -R "$here/../README.md" "$here/../CHANGELOG.md" "$here/../SECURITY.md" "$here/../docs" "$doc/"
 find "$doc" -name '*.md' -exec sed -E -i -e 's#unitfiles/##g' \
     -e 's#\[([^]]*)\]\((\.\./)*(crates/|CONTRIBUTING|Vagrantfile)[^)]*\)#\1#g' {} +
 

@@ -150,7 +150,7 @@ impl Server<'_> {
             "automatic_https": {"disable": true},
             "protocols": Vec::from_iter(["h1", "h2"].into_iter().chain(has_plain_grpc.then_some("h2c"))),
             "read_header_timeout": "1m",
-            "logs": reporting::access_logs(self.sites, port),
+            "logs": reporting::access_logs(self.sites, port, self.edition),
             "errors": reporting::error_pages(self.sites),
             "tls_connection_policies": self.tls,
         });

@@ -3,8 +3,9 @@
 use unitfile::quote_argument;
 
 /// Words that begin no program.
-const OF_THE_SHELL: [&str; 12] = [
-    ".", ":", "!", "cd", "done", "esac", "eval", "exec", "exit", "export", "fi", "wait",
+const OF_THE_SHELL: [&str; 14] = [
+    ".", ":", "!", "}", "cd", "done", "esac", "eval", "exec", "exit", "export", "fi", "source",
+    "wait",
 ];
 
 /// Returns the value of `Exec=`. Plain words stay words, because they may be the arguments of an
@@ -16,35 +17,49 @@ pub(crate) fn container_arguments(command: &str, port: u16) -> String {
     });
     let plain = Vec::from_iter(words).join(" ");
     let is_plain = |char: char| char.is_alphanumeric() || " ,-./:=@_+\"'".contains(char);
-    if exec_prefix(command) == "exec " && plain.chars().all(is_plain) {
+    let syntax = without_quoted_text(command);
+    // Quadlet drops an empty argument and all that follow it
+    let has_empty = plain.contains("''") || plain.contains("\"\"");
+    if !has_empty && exec_prefix(&syntax) == "exec " && plain.chars().all(is_plain) {
         return plain;
     }
     // a shell that stays would not pass SIGTERM on: "a && b" becomes "a && exec b"
-    let last = command.rsplit("&&").next().unwrap_or(command);
-    let last = last.rsplit(';').next().unwrap_or(last).trim_start();
-    let earlier = &command[..command.len() - last.len()];
-    format!(
-        "/bin/sh -c {}",
-        quote_argument(&format!("{earlier}{}{last}", exec_prefix(last)))
-    )
+    let last = syntax.rsplit("&&").next().unwrap_or_default();
+    let last = last.rsplit(';').next().unwrap_or_default().trim_start();
+    let (earlier, program) = command.split_at(command.len() - last.len());
+    let script = format!("{earlier}{}{program}", exec_prefix(last));
+    let needs_bash = syntax
+        .split([';', '&'])
+        .any(|part| part.trim_start().starts_with("source "));
+    let shell = if needs_bash { "bash" } else { "sh" };
+    format!("/bin/{shell} -c {}", quote_argument(&script))
+}
+
+/// Replaces each quoted or escaped byte: `a 'b;c'; d` becomes `a _____; d`.
+fn without_quoted_text(command: &str) -> String {
+    let (mut quote, mut is_escaped) = (None, false);
+    let hide = |byte: u8| {
+        match (byte, quote) {
+            _ if std::mem::take(&mut is_escaped) => {}
+            (b'\\', None | Some(b'"')) => is_escaped = true,
+            (b'"' | b'\'' | b'`', None) => quote = Some(byte),
+            _ if quote == Some(byte) => quote = None,
+            (..0x80, None) => return char::from(byte),
+            _ => {}
+        }
+        '_'
+    };
+    command.bytes().map(hide).collect()
 }
 
 /// What lets a command replace the shell; nothing unless it is certain to be one program.
-fn exec_prefix(command: &str) -> &'static str {
-    let is_simple = !command
-        .replace("2>&1", "")
-        .contains(['&', '|', '(', ')', '`'])
-        && command.matches('{').count() == command.matches('}').count()
-        && ['"', '\'']
-            .iter()
-            .all(|quote| command.matches(*quote).count().is_multiple_of(2));
-    match command
-        .split_whitespace()
-        .next()
-        .filter(|word| is_simple && !OF_THE_SHELL.contains(word))
-    {
-        Some(word) if word.contains('=') => "exec env ",
-        Some(_) => "exec ",
+fn exec_prefix(syntax: &str) -> &'static str {
+    let is_simple = !syntax.replace("2>&1", "").contains(['&', '|', '(', ')']);
+    let mut words = syntax.split_whitespace().enumerate();
+    match words.find(|(_, word)| !word.contains('=')) {
+        Some((_, program)) if !is_simple || OF_THE_SHELL.contains(&program) => "",
+        Some((0, _)) => "exec ",
+        Some(_) => "exec env ",
         None => "",
     }
 }
@@ -62,9 +77,10 @@ mod tests {
         for (command, script) in [
             ("a && b ${C} 2>&1", "a && exec b ${C} 2>&1"),
             ("a; Q=* b", "a; exec env Q=* b"),
-            ("exec a", "exec a"),
+            ("X=1 exec a", "X=1 exec a"),
             ("a | b", "a | b"),
-            ("a -g 'b; c'", "a -g 'b; c'"),
+            ("a -g 'b; c'", "exec a -g 'b; c'"),
+            (r"a 'é()' \; b", r"exec a 'é()' \; b"),
             ("while a; do b; done", "while a; do b; done"),
         ] {
             assert_eq!(

@@ -20,7 +20,8 @@ pub(crate) fn calendar_times(schedule: &str) -> Option<Vec<String>> {
         "@monthly" => "0 0 1 * *",
         "@yearly" | "@annually" => "0 0 1 1 *",
         other => other,
-    };
+    }
+    .replace('?', "*");
     let [minute, hour, day, month, weekday] = Vec::from_iter(schedule.split_whitespace())[..]
     else {
         return None;

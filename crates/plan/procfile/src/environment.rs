@@ -51,11 +51,16 @@ impl Converter<'_> {
             Some(("'", inner)) => inner
                 .split_once('\'')
                 .map(|(value, after)| (value.to_owned(), after))?,
-            Some(("\"", inner)) => {
-                unescape(inner).map(|(value, after)| (self.expand(&value), after))?
-            }
+            Some(("\"", inner)) => unescape(inner)
+                .map(|(value, after)| (self.expand(&value).replace(ESCAPED_DOLLAR, "$"), after))?,
             _ => {
-                let value = raw.lines().next()?.split(" #").next()?;
+                let value = raw
+                    .lines()
+                    .next()?
+                    .split(" #")
+                    .next()?
+                    .split("\t#")
+                    .next()?;
                 (self.expand(value.trim()), &raw[value.len()..])
             }
         };
@@ -95,6 +100,12 @@ impl Converter<'_> {
                     format!("{name} looks like a value for development; check it in {path}"),
                 );
             }
+            if value.contains("${") || value.starts_with('$') {
+                self.note(
+                    place,
+                    format!("the $ in {name} stays as it is; check it in {path}"),
+                );
+            }
             match self.runtime {
                 Runtime::Image(_) if value.contains('\n') => {
                     let remedy = format!(
@@ -116,6 +127,9 @@ impl Converter<'_> {
     }
 }
 
+/// Stands for `\$` until the variables are expanded. No text file has this character.
+const ESCAPED_DOLLAR: char = '\0';
+
 /// Linux passes no larger variable to a program.
 const MAX_EXPANDED_BYTES: usize = 128 << 10;
 
@@ -127,7 +141,10 @@ fn unescape(text: &str) -> Option<(String, &str)> {
             '"' => return Some((value, chars.as_str())),
             '\\' => match chars.next()? {
                 'n' => value.push('\n'),
-                escaped @ ('"' | '\\' | '$') => value.push(escaped),
+                'r' => value.push('\r'),
+                't' => value.push('\t'),
+                '$' => value.push(ESCAPED_DOLLAR),
+                escaped @ ('"' | '\\') => value.push(escaped),
                 other => value.extend(['\\', other]),
             },
             char => value.push(char),

@@ -92,7 +92,7 @@ impl Converter<'_> {
         let present = read(self.project, file)?.unwrap_or_default();
         let missing = lines
             .iter()
-            .filter(|line| !present.lines().any(|known| known.trim() == *line));
+            .filter(|line| !present.lines().any(|known| known.trim_end() == *line));
         let missing = String::from_iter(missing.flat_map(|line| [line, "\n"]));
         if !missing.is_empty() {
             let separator = if present.is_empty() || present.ends_with('\n') {

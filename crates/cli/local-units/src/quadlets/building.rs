@@ -79,22 +79,27 @@ impl Build<'_> {
         let Ok(inner) = found.strip_prefix(&project) else {
             return Ok(());
         };
-        let kinds: &[&str] = if self.engine == "podman" {
-            &[".containerignore", ".dockerignore"]
-        } else {
-            &[".dockerignore"]
-        };
-        let mut names = [recipe, ""]
-            .into_iter()
-            .flat_map(|stem| kinds.iter().map(move |kind| format!("{stem}{kind}")));
+        // in the order of buildah's `ContainerIgnoreFile`
+        let names = [
+            format!("{recipe}.dockerignore"),
+            format!("{recipe}.containerignore"),
+            ".containerignore".to_owned(),
+        ];
         let name = names
+            .into_iter()
+            .filter(|name| self.engine == "podman" || name.ends_with(".dockerignore"))
             .find(|name| project.join(name).exists())
             .unwrap_or_else(|| ".dockerignore".to_owned());
         let text =
             local_file::read_found(&project.join(&name), MAX_SOURCE_BYTES).unwrap_or_default();
         // unlike git, the engines anchor each pattern at the top, and the last one that matches any parent decides
         let mut is_ignored = false;
-        for line in unitfile::decode_lossy(&text).lines().map(str::trim) {
+        for line in unitfile::decode_lossy(&text).lines() {
+            // the engines expand no braces, and podman keeps a slash that follows a space
+            if line.contains('{') || line.contains(" /") && !line.contains('!') {
+                continue;
+            }
+            let line = line.trim();
             let pattern = line
                 .trim_start_matches('!')
                 .trim_start_matches("./")

@@ -121,7 +121,7 @@ impl Client {
         request: &v2::VolumeRequest,
     ) -> Result<Watch<v2::VolumeReply>, ClientError> {
         let route = self.post("/volumes").since(VOLUMES);
-        route.json(request).stream().await
+        route.json(request).slow().stream().await
     }
 }
 

@@ -104,6 +104,8 @@ fn a_check_that_cannot_work_is_refused() {
 fn options_have_defaults_and_an_empty_value_resets_them() {
     let text = "HealthCheck=true\nHealthCheckIntervalSec=500ms\nHealthCheckFailures=9\nHealthCheckFailures=";
     let expected = HealthCheck {
+        max_status: 399,
+        names: [].into(),
         probe: Probe::Command("true".to_owned()),
         interval: Duration::from_millis(500),
         timeout: Duration::from_secs(2),

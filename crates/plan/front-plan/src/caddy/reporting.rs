@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
+use super::Edition;
 use crate::Sites;
 
 const DEFAULT_PAGE: &str = include_str!("unavailable.html");
@@ -15,15 +16,16 @@ pub fn access_log_mark(host: &str) -> String {
 }
 
 /// A server's `logs`. Each site with a log of its own gets a logger with its name.
-pub(super) fn access_logs(sites: &Sites, port: u16) -> Value {
+pub(super) fn access_logs(sites: &Sites, port: u16, edition: Edition) -> Value {
     let logged = sites
         .hosts
         .iter()
         .filter(|(_, site)| site.options.access_log);
-    // Caddy 2.6 compares the whole header, including a port
-    let names =
-        logged.flat_map(|(host, _)| [(host.clone(), host), (format!("{host}:{port}"), host)]);
-    let names = BTreeMap::from_iter(names);
+    let mut names = BTreeMap::from_iter(logged.clone().map(|(host, _)| (host.clone(), host)));
+    // Caddy 2.6 compares the whole header; a recent one refuses a name with a port
+    if edition == Edition::Early && ![80, 443].contains(&port) {
+        names.extend(logged.map(|(host, _)| (format!("{host}:{port}"), host)));
+    }
     if names.is_empty() {
         return json!(sites.settings.access_log.then(|| json!({})));
     }

@@ -2,11 +2,14 @@
 
 import os
 import re
+import shutil
+import signal
 import subprocess
 import time
+from contextlib import closing
 
 from backrest import PGBACKREST
-from postgres import Failure, programs, query, run
+from postgres import Failure, connect, programs, query, run
 
 # After a failure, PostgreSQL's archiver pauses for a minute.
 ARCHIVE_PATIENCE = 120
@@ -24,6 +27,8 @@ fsync = off
 shared_buffers = 128MB
 wal_keep_size = 0
 logging_collector = off
+log_destination = stderr
+log_min_messages = warning
 lc_messages = 'C'
 """
 
@@ -44,10 +49,40 @@ def archive_until_now(primary):
 
 def start_copy(directory, backup, until):
     """Returns a server with the commits up to a time, or with all. Its socket is in the directory."""
+    if not until:
+        return replay(directory, backup)
+    server = replay(directory, backup, "--type=time", f"--target={until.isoformat(' ')}")
+    if not has_half_dropped_database(directory):
+        return server
+    # A replay to a time ends just before the next commit, and DROP DATABASE deletes files before its
+    # commit. So end just after the previous one. PostgreSQL names it only when it stops before it.
+    last = re.search(r"last completed transaction was at log time (.*)", discard(server, directory))
+    if not last:
+        return replay(directory, backup, "--type=immediate")
+    server = replay(directory, backup, "--type=time", f"--target={last[1]}", "--target-exclusive")
+    last = re.search(r"recovery stopping before \w+ of transaction (\d+)", discard(server, directory))
+    return replay(directory, backup, "--type=xid", f"--target={last[1]}")
+
+
+def has_half_dropped_database(directory):
+    with closing(connect(directory, "template1")) as copy:
+        return bool(query(copy, "SELECT 1 FROM pg_database WHERE datconnlimit = -2"))
+
+
+def discard(server, directory):
+    """Deletes a copy, and returns its messages."""
+    server.send_signal(signal.SIGQUIT)
+    server.wait()
+    for name in ("data", "tablespaces"):
+        shutil.rmtree(directory / name, ignore_errors=True)
+    return (directory / "log").read_text(errors="replace")
+
+
+def replay(directory, backup, *target):
     data, log = directory / "data", directory / "log"
     options = [f"--stanza={backup['stanza']}", f"--set={backup['label']}", f"--pg1-path={data}"]
-    if until:
-        options += ["--type=time", f"--target={until.isoformat(' ')}", "--target-action=promote"]
+    if target:
+        options += [*target, "--target-action=promote"]
     run(*PGBACKREST, *options, f"--tablespace-map-all={directory}/tablespaces", "restore")
     (directory / "hba.conf").write_text("local all all peer\n")
     with open(data / "postgresql.auto.conf", "a") as settings:

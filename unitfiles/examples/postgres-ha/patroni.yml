@@ -3,7 +3,7 @@ scope: pg
 
 # The cluster's store: through this machine's fleetd, or through any other while that is down.
 # With your own etcd, bin/start takes etcd_servers from fleet.conf. If that etcd needs a login or
-# certificates, replace this section.
+# certificates, add username and password, or cert and key, and replace cacert.
 etcd3:
   hosts: localhost:7443,member.fleet.internal:7443
   use_proxies: true

@@ -10,6 +10,7 @@ NAME = socket.gethostname().split(".")[0]
 MEMBERS, PRIMARY = os.environ["MEMBERS"], os.environ["PRIMARY"]
 # What the cluster puts before the names of a namespace.
 PREFIX = os.environ["FLEET_NAMESPACE"] + "--" if os.environ.get("FLEET_NAMESPACE") else ""
+EXEC = f"fleetctl exec --machine {NAME} {PREFIX}{MEMBERS}"
 LOGIN = base64.b64encode(f"patroni:{os.environ['PATRONI_RESTAPI_PASSWORD']}".encode()).decode()
 
 

@@ -17,11 +17,33 @@ from postgres import programs
 FLEET_CONF = Path("/etc/fleet/fleet.conf")
 
 
-def own_etcd():
-    """Returns the URLs in etcd_servers. Only root can read them."""
-    text = FLEET_CONF.read_text(errors="replace") if FLEET_CONF.exists() else ""
-    lines = re.findall(r"^\s*etcd_servers\s*=(.*)", text, re.MULTILINE)
-    return [urlsplit(url) for url in re.findall(r"https?://[^\s,\"']+\w", "".join(lines[-1:]))]
+def fleet_options():
+    """Returns the options in fleet.conf. Only root can read them."""
+    text = FLEET_CONF.read_text("utf-8-sig", errors="replace") if FLEET_CONF.exists() else ""
+    lines = re.findall(r"^\s*(\w+)\s*=(.*)", text, re.MULTILINE)
+    return {name: value.split(" #")[0].strip(" \t\"'") for name, value in lines}
+
+
+def complete_store(settings, fleet):
+    """Leads Patroni to the store that fleetd uses, unless patroni.yml names other hosts."""
+    store, login = settings["etcd3"], f"{MEMBERS}.store-login"
+    etcd = [urlsplit(url) for url in re.findall(r"https?://[^\s,\"']+\w", fleet.get("etcd_servers", ""))]
+    # All databases have the same scope, and several clusters may share an etcd.
+    cluster = fleet.get("etcd_key_prefix", "/_coreos.com/fleet/").strip("/")
+    namespace = f"/patroni/{cluster}/{PREFIX}{MEMBERS}/"
+    if "member.fleet.internal" not in str(store.get("hosts")):
+        # The example of 1.5.0 has its keys in Patroni's default namespace.
+        if PREFIX + MEMBERS != "pg":
+            settings.setdefault("namespace", namespace)
+    elif etcd:
+        store |= {"hosts": [url.netloc for url in etcd], "protocol": etcd[0].scheme}
+        if store.get("cacert") == "/run/fleet/ca.pem":
+            del store["cacert"]
+        settings.setdefault("namespace", namespace)
+    else:
+        password = Path(os.environ["CREDENTIALS_DIRECTORY"], login).read_text().strip()
+        store |= {"username": PREFIX + login, "password": password}
+        store["hosts"] = store["hosts"].replace(":7443", f":{fleet.get('cluster_port') or 7443}")
 
 
 def listen_addresses(port):
@@ -38,18 +60,11 @@ def listen_addresses(port):
     return ",".join(sorted(own | set(subprocess.check_output(["hostname", "-I"], text=True).split())))
 
 
-def complete(path, etcd):
+def complete(path, fleet):
     """Returns the configuration of this member."""
     settings, host = yaml.safe_load(Path(path).read_text()), f"{NAME}.member.fleet.internal"
     port, api_port = os.environ["PGPORT"], os.environ["API_PORT"]
-    store, login = settings["etcd3"], f"{MEMBERS}.store-login"
-    is_edited = "member.fleet.internal" not in str(store.get("hosts"))
-    if etcd and not is_edited:
-        settings["etcd3"] = {"hosts": [url.netloc for url in etcd], "protocol": etcd[0].scheme}
-        settings["namespace"] = f"/patroni/{PREFIX}{MEMBERS}/"
-    elif not is_edited:
-        password = Path(os.environ["CREDENTIALS_DIRECTORY"], login).read_text().strip()
-        store |= {"username": PREFIX + login, "password": password}
+    complete_store(settings, fleet)
     settings["restapi"] |= {"listen": f"*:{api_port}", "connect_address": f"{host}:{api_port}"}
     settings["postgresql"] |= {
         "listen": f"{listen_addresses(port)}:{port}",

@@ -28,7 +28,7 @@ postgresql:
     replication:
       username: replicator
   parameters:
-    # Standbys keep the log until the primary has archived it; see bin/pgbackrest-push.
+    # Standbys keep the log until it is in the archive; see bin/pgbackrest-push.
     archive_mode: always
     # The loss of all machines costs at most this much.
     archive_timeout: 60s

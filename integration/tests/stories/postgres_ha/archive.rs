@@ -143,8 +143,36 @@ fn half_an_hour_of_faults_leaves_each_second_restorable() -> Result<()> {
     })
 }
 
+fn the_standbys_archive_what_a_new_primary_never_had() -> Result<()> {
+    run_story("patroni-gap-s", 3, Backing::EmbeddedStore, |cluster| {
+        let database = &deploy(cluster)?;
+        cluster.fleetctl("stop pg-archive")?;
+        keeps_orders(database, "a fresh copy becomes the primary", |primary| {
+            let [fresh, _] = standbys(cluster, primary)?;
+            database.query("SELECT pg_switch_wal()")?;
+            wipe(database, fresh)?;
+            super::wait_until_complete(database)?;
+            cluster
+                .fleetctl(&format!("move db {}", fresh.name()))
+                .map(drop)
+        })?;
+        cluster.fleetctl("start pg-archive")?;
+        let moment = Moment::mark(database)?;
+        // each member tries again within a minute
+        let unsent = "find /var/lib/pg/data/pg_wal/archive_status -name *.ready";
+        for machine in cluster.lab.machines() {
+            wait_for("the log to be sent", TIMEOUT, || {
+                ensure!(machine.read(unsent.split(' '))?.is_empty());
+                Ok(())
+            })?;
+        }
+        moment.restore(cluster).map(drop)
+    })
+}
+
 mod long {
     crate::support::tests! {
         half_an_hour_of_faults_leaves_each_second_restorable,
+        the_standbys_archive_what_a_new_primary_never_had,
     }
 }

@@ -97,9 +97,17 @@ pub struct OwnSite {
 #[serde(default)]
 pub struct SiteOptions {
     /// Whether the fronts log its requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub access_log: bool,
     /// The HTML for visitors whom no instance answers; empty for the default.
+    #[serde(skip_serializing_if = "String::is_empty")]
     pub error_page: String,
+}
+
+impl SiteOptions {
+    pub(crate) fn is_default(&self) -> bool {
+        *self == SiteOptions::default()
+    }
 }
 
 /// A machine's report on whether its Caddy serves the current sites.

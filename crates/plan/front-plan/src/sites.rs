@@ -59,7 +59,7 @@ pub struct Site {
     pub directives: String,
     /// The own or the ordered certificate.
     pub certificate: Option<Certificate>,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "SiteOptions::is_default")]
     pub(crate) options: SiteOptions,
     pub(crate) is_secure: bool,
     pub(crate) paths: Vec<SitePath>,

@@ -367,7 +367,7 @@ mod tests {
         old.states[0].hash = "bbbbbbbbbb".to_owned();
         assert_eq!(
             phase(Goal::Started, None, &old),
-            in_progress("active (running)")
+            in_progress("active (running): its previous version has not stopped yet")
         );
         let superseded =
             Phase::Superseded("another client replaced its unit file (aaaaaaa)".to_owned());

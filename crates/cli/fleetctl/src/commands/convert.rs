@@ -27,8 +27,8 @@ pub(crate) struct Options {
 }
 
 const HELP: &str = "\
-Of a project, it reads Procfile, Dockerfile, app.json and .env. A second run keeps the files that you
-have edited or deleted, and all credentials.
+Of a project, it reads Procfile, Dockerfile, app.json and .env. A second run keeps the files that
+you have edited or deleted, and all credentials.
 
 A Compose file becomes Quadlets in a new directory. Its variables come from the environment and from
 .env beside it. Secrets, env_file and variables that look like passwords become files in

@@ -196,7 +196,7 @@ fn a_blue_green_update_switches_while_all_doubles_are_ready() {
 #[test]
 fn a_further_name_follows_its_check_and_stays_in_its_namespace() {
     let mut cluster = three_machines();
-    let options = "HealthCheck=true\nNameCheck=db true";
+    let options = "HealthCheck=true\nNameCheck=db\ttrue";
     run(&mut cluster, "db.service", "m1", "");
     run(&mut cluster, "pg@1.service", "m1", options);
     run(&mut cluster, "pg@2.service", "m2", options);

@@ -100,7 +100,7 @@ types! {
     HttpStatus -> u16: "a status from 200 to 599", ["499"], |text| text.parse().ok().filter(|status| (200..600).contains(status));
     Owner -> String: "the name of a set or a service", ["site"],
         |text| (!text.is_empty() && !text.contains(char::is_whitespace)).then(|| text.to_owned());
-    Directory -> (): "a relative path such as ../..", [], |text| (!text.starts_with('/')).then_some(());
+    Directory -> (): "a relative path such as ../..", ["../.."], |text| (!text.starts_with('/')).then_some(());
     KeyValue -> (): "key=value", ["disk=ssd"], |text| split_key_value(text).map(drop);
     Weighted -> (): "[WEIGHT] VALUE with a weight from 1 to 100", ["zone", "80 zone"],
         |text| matches!(split_weight(text), (1..=100, text) if !text.is_empty()).then_some(());
@@ -122,7 +122,7 @@ types! {
     PublicPorts -> (): "numbers of ports, or names from Port=; networks may follow, as in 5432@203.0.113.0/24,10.8.0.1", ["80 443", "8000-8010", "5432@10.8.0.0/24"], |_| Some(());
     Paths -> (): "relative paths", ["web.toml static/"], |_| Some(());
     Probe -> (): "a URL or a command", ["http://localhost:8080/health", "test -d /run"], |_| Some(());
-    NamedProbe -> (): "a name, and a URL or a command", [], |_| Some(());
+    NamedProbe -> (): "a name, and a URL or a command", ["db http://localhost:8008/primary"], |_| Some(());
     Command -> (): "a shell command", ["pg_dumpall"], |_| Some(());
     Text -> (): "any text", [], |_| Some(());
 }

@@ -245,6 +245,8 @@ impl TestEnvironment {
             !(line.starts_with("Waiting for ") && line.contains(": scheduled on "))
                 || line.ends_with("activating (start)")
         });
+        // this line depends on the time too
+        lines.retain(|line| !line.ends_with("watched for failures (UpdateSettleSec=)"));
         lines
             .chunk_by_mut(|a, b| results.iter().any(|it| a.contains(it) && b.contains(it)))
             .for_each(<[_]>::sort_unstable);

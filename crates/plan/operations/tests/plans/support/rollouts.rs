@@ -376,14 +376,17 @@ impl TestRollouts {
     }
 }
 
-/// At most `UpdateParallelism=` targets may be changed at the same time.
+/// At most `UpdateParallelism=` targets may be changed at the same time, except while doubles serve.
 fn assert_parallelism(rollout: &Rollout) {
     let in_progress = [Progress::InProgress, Progress::RollingBack];
     let targets = rollout.targets.values();
     let count = targets
         .filter(|target| in_progress.contains(&target.state))
         .count();
-    assert!(count <= rollout.parallelism as usize, "{rollout:?}");
+    assert!(
+        rollout.urgent || count <= rollout.parallelism as usize,
+        "{rollout:?}"
+    );
 }
 
 fn file(version: &str) -> UnitFile {

@@ -15,6 +15,7 @@ from member import MEMBERS, NAME, PREFIX, addresses
 from postgres import programs
 
 FLEET_CONF = Path("/etc/fleet/fleet.conf")
+HOST_NAME = f"{NAME}.member.fleet.internal"
 
 
 def fleet_options():
@@ -60,15 +61,33 @@ def listen_addresses(port):
     return ",".join(sorted(own | set(subprocess.check_output(["hostname", "-I"], text=True).split())))
 
 
+def own_host():
+    """Returns where other members reach this one, or None while the cluster has lost the machine.
+
+    The machine's name ends when its fleetd hangs. If that happens to the primary, the standbys must still
+    connect to it: Patroni hands the role only to one that has caught up. So an address is better.
+    """
+    own = addresses(f"{NAME}.member")
+    if len(own) != 1:
+        return HOST_NAME if own else None
+    (address,) = own
+    return f"[{address}]" if ":" in address else address
+
+
+def connect_addresses(host):
+    """Returns the part of the configuration that names this member's host."""
+    ports = {"restapi": os.environ["API_PORT"], "postgresql": os.environ["PGPORT"]}
+    return yaml.safe_dump({part: {"connect_address": f"{host}:{port}"} for part, port in ports.items()})
+
+
 def complete(path, fleet):
     """Returns the configuration of this member."""
-    settings, host = yaml.safe_load(Path(path).read_text()), f"{NAME}.member.fleet.internal"
+    settings = yaml.safe_load(Path(path).read_text())
     port, api_port = os.environ["PGPORT"], os.environ["API_PORT"]
     complete_store(settings, fleet)
-    settings["restapi"] |= {"listen": f"*:{api_port}", "connect_address": f"{host}:{api_port}"}
+    settings["restapi"] |= {"listen": f"*:{api_port}"}
     settings["postgresql"] |= {
         "listen": f"{listen_addresses(port)}:{port}",
-        "connect_address": f"{host}:{port}",
         "bin_dir": str(programs(backrest.DATA)),
         "data_dir": backrest.DATA,
         "pgpass": f"{backrest.RUNTIME}/pgpass",

@@ -22,6 +22,8 @@ pub(super) struct Use<'a> {
     is_program: bool,
     /// Whether `-` precedes it, so that it need not exist.
     is_optional: bool,
+    /// Whether it is one of the directories in a variable such as `PATH`, where a missing one is skipped.
+    is_searched: bool,
 }
 
 enum Target {
@@ -77,6 +79,11 @@ pub(super) fn find<'a>(unit: &UnitName, file: &'a UnitFile, has_files: bool) -> 
                 target,
                 is_program: is_first && option.name.starts_with("Exec"),
                 is_optional: before.ends_with('-') || option.name.starts_with("Condition"),
+                is_searched: option.name == "Environment"
+                    && (before.ends_with(':') || rest[word.len()..].starts_with(':'))
+                    && before
+                        .rsplit_once('=')
+                        .is_some_and(|(variable, _)| variable.ends_with("PATH")),
             });
         }
     }
@@ -116,7 +123,8 @@ fn problem(found: &Use<'_>, manifest: Option<&Manifest>) -> Option<String> {
         Some((_, Entry::File { executable, .. })) if found.is_program && !executable => {
             Some(format!("{path} is not executable; run \"chmod +x\" on it"))
         }
-        None if !found.is_optional && !continues_after_delimiter(manifest, path) => {
+        None if found.is_optional || found.is_searched => None,
+        None if !continues_after_delimiter(manifest, path) => {
             Some(format!("Files= does not provide {path}"))
         }
         _ => None,

@@ -224,9 +224,12 @@ fn tutorial() -> Result<()> {
     ])?;
     prepare_https(&cluster)?;
     let follow = |section| guide::follow(&cluster, &format!("tutorial.md#{section}"));
-    ["Deploy the application", "Cut the power"]
-        .into_iter()
-        .try_for_each(follow)?;
+    // If the database began on m2, it would not move, and the power cut would come within the second
+    // in which a failover may lose the new account.
+    cluster.fleetctl("cordon m2")?;
+    follow("Deploy the application")?;
+    cluster.fleetctl("uncordon m2")?;
+    follow("Cut the power")?;
     cluster.wait_for_replicas("accounts-db")?;
 
     cluster.machine("m2")?.kill()?;

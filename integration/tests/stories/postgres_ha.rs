@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use integration::{Backing, Cluster, Database, Machine, wait_for};
 
 use crate::eventually::{TIMEOUT, wait_for_text};
@@ -89,7 +89,7 @@ fn keeps_orders(
 ) -> Result<()> {
     let (cluster, primary) = (database.cluster, wait_until_complete(database)?);
     let start = wait_for_order(cluster)?;
-    action(primary).with_context(|| format!("{name}\n{}", journals(cluster)))?;
+    action(primary).map_err(|error| anyhow!("{name}: {error:#}\n{}", journals(cluster)))?;
     wait_until_complete(database)?;
     wait_for_order(cluster)?;
 

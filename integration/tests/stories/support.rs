@@ -53,10 +53,15 @@ fn run_on(
     story: impl FnOnce(&mut Cluster) -> Result<()>,
 ) -> Result<()> {
     story(cluster).map_err(|error| {
-        // the test harness would hold back `eprintln!` until all stories have ended
-        let _ = writeln!(std::io::stderr(), "{name}: {:.1000}", format!("{error:#}"));
+        report_now(name, &format!("{error:#}"));
         anyhow!("on {backing}: {error:#}\n{}", cluster.logs())
     })
+}
+
+/// Prints the beginning of a failure. The test harness would hold back `eprintln!` until all stories have
+/// ended.
+fn report_now(name: &str, failure: &str) {
+    let _ = writeln!(std::io::stderr(), "{name}: {failure:.1000}");
 }
 
 /// Shortens the name of a story to a valid name of a lab: its beginning, a hash, and the letter of

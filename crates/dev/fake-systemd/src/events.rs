@@ -114,7 +114,7 @@ impl Manager {
         let host = Arc::new(GuardHost(self.this.clone()));
         self.spawn(
             notifier,
-            guard::watch(self.guard_files.clone(), host),
+            fence_guard::watch(self.guard_files.clone(), host),
             Event::ProcessEnded(None),
         );
     }

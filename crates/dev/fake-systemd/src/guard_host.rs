@@ -4,7 +4,7 @@ use std::sync::{Mutex, Weak};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use guard::{Host, Resource};
+use fence_guard::{Host, Resource};
 use unitfile::UnitName;
 
 use crate::events::Event;

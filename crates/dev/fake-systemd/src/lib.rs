@@ -123,7 +123,7 @@ impl FakeSystemd {
         let manager = self.dispatched();
         let units = manager.units.iter();
         units
-            .filter(|(name, _)| name.as_str() != guard::SERVICE)
+            .filter(|(name, _)| name.as_str() != fence_guard::SERVICE)
             .filter_map(|(name, unit)| Some((name.clone(), unit.invocation.as_ref()?.0)))
             .collect()
     }

@@ -35,7 +35,7 @@ pub(crate) struct Manager {
     /// The calls that were carried out, such as `start web.service`.
     pub(crate) calls: Vec<String>,
     pub(crate) is_reloading: bool,
-    pub(crate) guard_files: guard::GuardFiles,
+    pub(crate) guard_files: fence_guard::GuardFiles,
     booted_at: Instant,
     pub(crate) ended_invocations: Vec<EndedInvocation>,
     /// The end of each unit's latest start job, as the journal has it.
@@ -60,7 +60,7 @@ impl Manager {
             unreachable: false,
             calls: Vec::new(),
             is_reloading: false,
-            guard_files: guard::GuardFiles {
+            guard_files: fence_guard::GuardFiles {
                 runtime_units: directory.with_file_name("runtime"),
                 drop_ins: directory.to_owned(),
             },

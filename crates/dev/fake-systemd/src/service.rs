@@ -115,7 +115,7 @@ impl Manager {
         self.unit(name).has_main_process = true;
         match (service.service_type, self.notify_program.clone()) {
             (ServiceType::Oneshot, _) => self.run_command(name, command, State::Start),
-            _ if name.as_str() == guard::SERVICE => {
+            _ if name.as_str() == fence_guard::SERVICE => {
                 self.run_guard(name);
                 self.set_state(name, State::Running);
             }

@@ -218,7 +218,7 @@ pub(crate) fn is_movable(name: &str) -> bool {
 
 /// Whether the unit is one of those with which fleetd keeps leases and addresses.
 pub(crate) fn belongs_to_fleetd(name: &UnitName) -> bool {
-    name.as_str().starts_with("fleet-") || name.as_str() == guard::SERVICE
+    name.as_str().starts_with("fleet-") || name.as_str() == fence_guard::SERVICE
 }
 
 fn has_option(name: &str, option: &str) -> bool {

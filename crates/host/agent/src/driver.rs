@@ -54,7 +54,7 @@ pub(crate) struct Driver {
     wake_at: Option<Duration>,
     next_status_check: Instant,
     volume_access: watch::Receiver<BTreeMap<VolumeName, Access>>,
-    paused: watch::Receiver<BTreeSet<guard::Resource>>,
+    paused: watch::Receiver<BTreeSet<fence_guard::Resource>>,
 }
 
 /// A reason to plan again.

@@ -1,7 +1,7 @@
 //! Binds fenced units (`Fence=yes`) and replicated volumes to the machine's lease. [`model::fence`]
 //! describes the protocol.
 //!
-//! fleetd only grants these resources, and tells the [`guard`] when the lease ends. The guard takes them
+//! fleetd only grants these resources, and tells the [`fence_guard`] when the lease ends. The guard takes them
 //! away, so that works whatever becomes of fleetd.
 //!
 //! | file | content |
@@ -21,7 +21,7 @@ mod volumes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use guard::{GuardFiles, Resource};
+use fence_guard::{GuardFiles, Resource};
 use parking_lot::Mutex;
 use systemd::Systemd;
 use tokio::sync::watch;

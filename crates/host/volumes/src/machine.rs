@@ -376,7 +376,7 @@ pub(crate) struct Changes {
     records: watch::Receiver<VolumeRecords>,
     entries: watch::Receiver<Entries>,
     memberships: watch::Receiver<Option<Membership>>,
-    paused: watch::Receiver<BTreeSet<guard::Resource>>,
+    paused: watch::Receiver<BTreeSet<fence_guard::Resource>>,
 }
 
 impl Changes {

@@ -1,7 +1,7 @@
 //! What the guard does with a fenced unit or a replicated volume after the machine's lease has ended.
 //!
 //! A replicated volume and its units are *paused*, which can be undone. Any other fenced unit is
-//! *revoked*: it must end. The crate `guard` observes and acts.
+//! *revoked*: it must end. The crate `fence-guard` observes and acts.
 //!
 //! A lease that returns changes nothing here. Another machine may have taken over meanwhile, so fleetd
 //! asks the records, and then confirms or revokes what is paused.

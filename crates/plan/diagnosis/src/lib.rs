@@ -1,6 +1,6 @@
 //! What the machines check, and which problems follow from their results.
 //!
-//! The leader lists the checks, the crate `checks` carries them out on each machine, and [`problems`]
+//! The leader lists the checks, the crate `machine-checks` carries them out on each machine, and [`problems`]
 //! judges the resulting [conditions](model::condition). A missing result is never good news.
 //!
 //! | file | question |

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use diagnosis::Backends;
-use gate::{Cause, Gate, Timers, Turns};
+use disruption_budget::{Cause, Gate, Timers, Turns};
 use model::deployment::Failure;
 use model::domain::Domain;
 use model::rollout::{TargetId, TargetUpdate};
@@ -273,7 +273,11 @@ impl<'c> Observer<'c> {
     }
 
     /// Whether a stop that the scheduler holds back has waited for as long as it may.
-    pub(crate) fn has_waited_at_gate(&mut self, unit: &UnitName, wait: &gate::Wait) -> bool {
+    pub(crate) fn has_waited_at_gate(
+        &mut self,
+        unit: &UnitName,
+        wait: &disruption_budget::Wait,
+    ) -> bool {
         self.has_waited(unit, Wait::Gate, wait.limit())
     }
 

@@ -4,7 +4,7 @@
 //! A unit that waits keeps its machine and its assignment. Rollouts, moves and drains have asked the
 //! gate before.
 
-use gate::{Cause, Gate, Wait};
+use disruption_budget::{Cause, Gate, Wait};
 use model::graph::reachable;
 use model::{Assignment, DesiredState, Readiness, Refusal, Rollout, UnitState, UpdateAction, Verb};
 use unitfile::UnitName;

@@ -22,7 +22,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use gate::Turns;
+use disruption_budget::Turns;
 use model::{ChangeSet, ChangedItem};
 use model::{Cluster, MachineId};
 use unitfile::UnitName;

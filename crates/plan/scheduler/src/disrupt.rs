@@ -21,7 +21,7 @@ mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gate::{Cause, Gate, Turns, Wait};
+use disruption_budget::{Cause, Gate, Turns, Wait};
 use model::pending_reason;
 use model::{Cluster, MachineId, Readiness, Refusal};
 use unitfile::UnitName;

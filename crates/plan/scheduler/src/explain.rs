@@ -3,7 +3,7 @@
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 
-use gate::{Cause, Turns, Wait};
+use disruption_budget::{Cause, Turns, Wait};
 use model::ChangeSet;
 use model::{Cluster, MachineId, Refusal};
 use unitfile::UnitName;

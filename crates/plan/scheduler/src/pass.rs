@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gate::{Cause, Turns, Wait};
+use disruption_budget::{Cause, Turns, Wait};
 use model::{Cluster, MachineId, Refusal};
 use unitfile::Hash;
 

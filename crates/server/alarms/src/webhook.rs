@@ -174,8 +174,11 @@ async fn exchange(url: &str, request: request::Builder, body: String) -> Result<
     let request = request
         .uri(uri.context("invalid URL: expected https://HOST/PATH")?)
         .body(body.into())?;
-    let response = https::Client::new("")?.with_proxies().send(request).await?;
-    let pause = https::retry_after(response.headers()).unwrap_or_default();
+    let response = http_client::Client::new("")?
+        .with_proxies()
+        .send(request)
+        .await?;
+    let pause = http_client::retry_after(response.headers()).unwrap_or_default();
     let refusal = Refusal {
         text: format!("{} answers with {}", host(url), response.status()),
         pause: pause.min(MAX_RETRY_AFTER),

@@ -97,7 +97,7 @@ pub struct Api {
     /// The volumes of this machine. `None` for the fleetd of a user.
     pub(super) volumes: Option<volumes::Volumes>,
     /// The checks of this machine. `None` for the fleetd of a user.
-    pub(super) inspector: Option<Arc<checks::Inspector>>,
+    pub(super) inspector: Option<Arc<machine_checks::Inspector>>,
     /// The instances of domains on this machine.
     pub(super) site_instances: Option<Arc<dyn front::ThisMachine>>,
     /// Which units of the cluster this machine has and had.
@@ -214,7 +214,7 @@ impl Api {
     }
 
     /// Sets what checks this machine's conditions.
-    pub fn with_inspector(mut self, inspector: Option<Arc<checks::Inspector>>) -> Self {
+    pub fn with_inspector(mut self, inspector: Option<Arc<machine_checks::Inspector>>) -> Self {
         self.inspector = inspector;
         self
     }

@@ -7,13 +7,13 @@ pub(crate) mod header;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, ClosedVolume, Edit};
 use api_types::warning::{
     ALLOW_HEADER, Finding, Refusal, STRICT_HEADER, Warning, WarningKind, WarningPolicy,
 };
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use futures_util::future::join_all;
-use judgment::{Change, ClosedVolume, Edit};
 use records::RecordKind;
 use scheduler::PlanContext;
 use tokio::time::timeout;
@@ -90,7 +90,7 @@ impl Judge {
                 ..PlanContext::default()
             };
             let judged =
-                worker::judge(move || judgment::judge(&cluster, &change, &context)).await?;
+                worker::judge(move || admission::judge(&cluster, &change, &context)).await?;
             findings.extend(judged.findings);
             let closed = judged.closed_volumes.iter();
             let of_writers = join_all(closed.map(|volume| self.other_writers(volume))).await;
@@ -165,7 +165,7 @@ impl Judge {
         let mirror = self.api.mirror.get();
         let answer = mirror.query(move |snapshot| {
             let cluster = snapshot.cluster();
-            cluster.revision >= revision && judgment::is_contained(cluster, &change)
+            cluster.revision >= revision && admission::is_contained(cluster, &change)
         });
         Ok(self.api.wait_for(answer).await?.unwrap_or(false))
     }

@@ -4,7 +4,6 @@
 //! their route; everything else is shared by them.
 
 mod access;
-mod admission;
 mod alarm_sender;
 mod ask_machines;
 mod author;
@@ -26,6 +25,7 @@ mod query;
 mod reach;
 mod releases;
 mod request;
+mod request_limits;
 mod response;
 mod router;
 mod routes;

@@ -16,7 +16,7 @@ use super::access::AccessRules;
 use super::error::{ApiError, naming_etcd};
 use super::judge::header::HeaderWarnings;
 use super::routes::{self, CLUSTER, MONITORING, Route, SETS};
-use super::{Api, admission, health, metrics, reach, web_page};
+use super::{Api, health, metrics, reach, request_limits, web_page};
 
 /// The `Server` header of every response.
 const SERVER: HeaderValue = HeaderValue::from_static(concat!("fleetd/", env!("CARGO_PKG_VERSION")));
@@ -39,7 +39,7 @@ pub(super) fn router(api: Arc<Api>) -> Router {
         .nest_service("/fleet/ui", web_page::router(routes.clone(), closing))
         .fallback_service(routes)
         .layer(middleware::map_response(remove_allow_header))
-        .layer(middleware::from_fn(admission::refuse_excess))
+        .layer(middleware::from_fn(request_limits::refuse_excess))
 }
 
 /// Removes the `Allow` header, which lacks the methods that [`refuse`] answers.
@@ -62,7 +62,7 @@ pub(super) fn routes(api: Arc<Api>) -> Router {
         .route("/readyz", get(health::ready))
         .route("/", refuse(StatusCode::METHOD_NOT_ALLOWED, ""))
         .fallback(|uri: Uri| async move { not_found(uri.path()) })
-        .layer(middleware::from_fn(admission::limit))
+        .layer(middleware::from_fn(request_limits::limit))
         .layer(middleware::from_fn_with_state(
             (api.clone(), Arc::new(access)),
             handle,

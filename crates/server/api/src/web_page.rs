@@ -31,7 +31,7 @@ use ui::Visit;
 
 use crate::author::Author;
 use crate::error::ApiError;
-use crate::{access, admission, clock};
+use crate::{access, clock, request_limits};
 
 /// Time for each request that the page makes.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,7 +42,7 @@ const BUFFER_SIZE: usize = 64 << 10;
 pub(super) fn router(api: Router, closing: CancellationToken) -> Router {
     ui::router()
         .layer(middleware::from_fn_with_state((api, closing), visit))
-        .layer(middleware::from_fn(admission::limit))
+        .layer(middleware::from_fn(request_limits::limit))
 }
 
 async fn visit(
@@ -137,7 +137,7 @@ impl Connector for InProcess {
         let service = service_fn(move |mut request| {
             let extensions = request.extensions_mut();
             extensions.insert(caller.clone());
-            extensions.insert(admission::Nested);
+            extensions.insert(request_limits::Nested);
             if let Some(limits) = &limits {
                 extensions.insert(limits.clone());
             }

@@ -23,7 +23,7 @@ use std::time::Duration;
 use ::agent::{Agent, AgentError, CredentialSource, Directories, LeaveLimits};
 use ::file_store::Contents;
 use api::{Credentials, Listener};
-use checks::Inspector;
+use machine_checks::Inspector;
 use members::{ClusterHandle, ClusterPort, OwnAddress};
 use model::Machine;
 use records::{RecordKind, Registry};

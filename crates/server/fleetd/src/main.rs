@@ -45,11 +45,11 @@ fn main() -> ExitCode {
             );
         }
         Ok(args::Command::GuardLease(runtime_units, drop_ins)) => {
-            let files = guard::GuardFiles {
+            let files = fence_guard::GuardFiles {
                 runtime_units,
                 drop_ins,
             };
-            return run_service(c"fleet-fence", guard::serve(files));
+            return run_service(c"fleet-fence", fence_guard::serve(files));
         }
         Ok(args::Command::KeepLease) => {
             log::start(0);

@@ -53,8 +53,8 @@ impl Driver {
     fn observe_fence(&mut self) {
         let paused = self.paused.borrow_and_update().clone();
         let units = paused.into_iter().filter_map(|resource| match resource {
-            guard::Resource::Unit(name) => Some(name),
-            guard::Resource::Volume(_) => None,
+            fence_guard::Resource::Unit(name) => Some(name),
+            fence_guard::Resource::Volume(_) => None,
         });
         self.observe(Observation::Paused(units.collect()));
         let fenced = self
@@ -63,7 +63,7 @@ impl Driver {
             .filter(|(_, version)| version.spec.requirements.fence);
         let (fence, ended) = (&self.agent.fence, self.agent.fence.take_ended());
         let is_barred = |unit: &&UnitName| {
-            ended.contains(&guard::Resource::Unit((*unit).clone()))
+            ended.contains(&fence_guard::Resource::Unit((*unit).clone()))
                 || fence.is_barred(unit, self.machine.may_be_up(unit))
         };
         for unit in Vec::from_iter(fenced.map(|(unit, _)| unit).filter(is_barred).cloned()) {

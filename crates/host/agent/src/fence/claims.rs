@@ -1,7 +1,7 @@
 //! Binds fenced units to the lease when they are claimed, and unbinds them when they are down.
 
 use agent_plan::{Claim, Failure, Subject, Wait};
-use guard::Resource;
+use fence_guard::Resource;
 use model::activity::PAUSE_REASON;
 use model::{Assignment, Requirements};
 use unitfile::UnitName;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use agent_plan::Failure;
-use guard::{Resource, SERVICE};
+use fence_guard::{Resource, SERVICE};
 use model::ActiveState;
 use records::Membership;
 use systemd::JobResult;

@@ -8,7 +8,7 @@ use std::sync::Weak;
 use std::time::Duration;
 
 use agent_plan::Failure;
-use guard::Resource;
+use fence_guard::Resource;
 use model::fence::{REPLICATED_STOP_TIME, stopped_after};
 use model::volume::VolumeName;
 use tokio::sync::watch;

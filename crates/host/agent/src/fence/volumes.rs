@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use guard::Resource;
+use fence_guard::Resource;
 use model::volume::VolumeName;
 use records::Membership;
 use tokio::sync::MutexGuard;

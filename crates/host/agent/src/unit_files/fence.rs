@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME};
+use fence_guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME};
 use model::UnitSpec;
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use quadlet::{EngineCommand, Quadlet, engine_commands};

@@ -22,7 +22,7 @@ pub(super) fn guard_service(tokens: &Path, drop_ins: &Path) -> Definition {
     let [program, tokens, drop_ins] = [&own_program(), tokens, drop_ins].map(escape_specifiers);
     let text = format!(
         "{}ExecStart={program} guard-lease {tokens} {drop_ins}\n",
-        guard::UNIT_FILE
+        fence_guard::UNIT_FILE
     );
     Definition {
         service: FENCE,

@@ -166,7 +166,11 @@ async fn a_guard_that_was_stopped_is_started_again() {
     let mut machine = TestMachine::start().await;
     machine.launch(&[("db.service", &fenced())]).await;
     machine.wait_until_running("db.service").await;
-    let stop = machine.systemd.stop(&unit(guard::SERVICE)).await.unwrap();
+    let stop = machine
+        .systemd
+        .stop(&unit(fence_guard::SERVICE))
+        .await
+        .unwrap();
     stop.result().await;
     let ttl = machine.memberships.borrow().ttl;
     tokio::time::sleep(ttl + Duration::from_secs(1)).await;

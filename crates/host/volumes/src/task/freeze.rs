@@ -8,7 +8,7 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use guard::freezer::{
+use fence_guard::freezer::{
     WATCHDOG_PROPERTIES, feed_watchdog, has_running_process, set_frozen, watched_process,
 };
 use model::volume::frozen_path;

@@ -1,5 +1,5 @@
 //! Opens the directory of a volume for writing, and closes it in a planned change. When the lease ends,
-//! the [`guard`] pauses its writers.
+//! the [`fence_guard`] pauses its writers.
 
 use std::time::{Duration, Instant};
 
@@ -52,7 +52,7 @@ pub(super) fn list(place: &Place, units: &[UnitName]) -> Result<()> {
         prefixes.iter().any(|prefix| service.starts_with(prefix))
             || units.iter().any(|unit| unit.as_str() == service)
     };
-    report(&Report::Writers(guard::other_writers(
+    report(&Report::Writers(fence_guard::other_writers(
         &place.directory,
         is_excluded,
     )))
@@ -106,7 +106,7 @@ fn end_writers(place: &Place, closing: Closing, signal: Signal) -> bool {
     let mut writers = await_writers(place, closing, Duration::ZERO);
     writers.retain(|writer| !writer.is_spared(closing));
     for writer in &writers {
-        guard::send(signal, Pid::from_raw(writer.pid));
+        fence_guard::send(signal, Pid::from_raw(writer.pid));
     }
     let is_spared = |writer: &OtherWriter| writer.is_spared(closing);
     writers.is_empty()
@@ -119,7 +119,7 @@ fn end_writers(place: &Place, closing: Closing, signal: Signal) -> bool {
 fn await_writers(place: &Place, closing: Closing, limit: Duration) -> Vec<OtherWriter> {
     let since = Instant::now();
     loop {
-        let writers = guard::other_writers(&place.directory, |_| false);
+        let writers = fence_guard::other_writers(&place.directory, |_| false);
         if since.elapsed() >= limit || writers.iter().all(|writer| writer.is_spared(closing)) {
             return writers;
         }

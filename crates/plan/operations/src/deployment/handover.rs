@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gate::Cause;
+use disruption_budget::Cause;
 use model::deployment::DeployedUnit;
 use model::requirements::UpdatePolicy;
 use model::{DesiredState, Requirements, Rollout};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gate::{Cause, Gate, Wait};
+use disruption_budget::{Cause, Gate, Wait};
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, Reboot, RebootStep, Turn};
 use model::operation::Edit;

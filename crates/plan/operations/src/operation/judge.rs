@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use gate::{Cause, Gate};
+use disruption_budget::{Cause, Gate};
 use model::operation::{Action, Kind, Operation, Step};
 use model::requirements::UpdatePolicy;
 use model::{DesiredState, Ending, FailedAttempt, MachineId, Progress, Unit};

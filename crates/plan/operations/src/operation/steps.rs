@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use gate::Cause;
+use disruption_budget::Cause;
 use model::event::Event;
 use model::operation::{Action, Edit, Kind, Operation, RecordWrite, State, Step};
 use model::{Cluster, Progress};

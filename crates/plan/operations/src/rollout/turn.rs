@@ -1,6 +1,6 @@
 //! Whose turn it is in a rollout: the order of the targets, and their passage through the gate.
 
-use gate::{Cause, Gate, Wait};
+use disruption_budget::{Cause, Gate, Wait};
 use model::rollout::{RolloutPhase, TargetId};
 use model::{Cluster, MachineId, Readiness, Requirements, Rollout, UnitState, UpdateAction, Verb};
 

@@ -5,8 +5,8 @@
 
 use std::sync::Arc;
 
+use admission::Edit;
 use api_types::v1;
-use judgment::Edit;
 use model::requirements::RequirementsError;
 use model::{DesiredState, MachineId, requirements};
 use unitfile::{Hash, UnitFile, UnitName, UnitOption};

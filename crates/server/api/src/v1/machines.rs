@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v1;
 use axum::extract::State;
 use axum::http::header;
-use judgment::{Change, Edit};
 use model::MachineId;
 use model::limits::{METADATA_KEY, METADATA_VALUE, REQUEST_BODY};
 use records::{MetadataChange, RecordKind};

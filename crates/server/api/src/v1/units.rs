@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v1;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode, header};
-use judgment::{Change, Edit};
 use model::{Cluster, DesiredState};
 use records::RecordKind;
 use unitfile::UnitName;

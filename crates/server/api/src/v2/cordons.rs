@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, Edit};
 use api_types::v2;
 use axum::extract::{Path, State};
-use judgment::{Change, Edit};
 use model::limits::CORDON_REASON;
 use model::operation::{Action, Kind, Operation, Step};
 use model::protocol::OPERATIONS;

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{Credential, CredentialChange, NewCredential, PutCredentials};
 use api_types::warning::{Finding, Warning, WarningKind};
 use axum::body::Body;
 use axum::extract::{Path, State};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use judgment::{Change, Edit};
 use model::Cluster;
 use model::credentials::{UsedCredential, is_credential_name, used_credentials};
 use model::limits::{check_credential, check_credentials};

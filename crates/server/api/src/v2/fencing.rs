@@ -4,12 +4,12 @@
 use std::io;
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{FenceOutcome, FenceTest, PoweredOff};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::Request;
 use futures_util::{StreamExt, stream};
-use judgment::{Change, Edit};
 use members::fencing::Power;
 use members::{Caller, ClusterHandle};
 use model::MachineId;

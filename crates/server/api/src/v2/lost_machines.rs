@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, Edit};
 use api_types::v2;
 use axum::extract::{Path, State};
-use judgment::{Change, Edit};
 use model::{Cluster, LostMachine, MachineId};
 use records::RecordKind;
 use unitfile::UnitName;

@@ -120,7 +120,7 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
             .map(|(unit, wait)| {
                 (
                     unit.to_string(),
-                    super::stop_wait::describe(gate::Cause::Drain, &wait),
+                    super::stop_wait::describe(disruption_budget::Cause::Drain, &wait),
                 )
             })
             .collect(),

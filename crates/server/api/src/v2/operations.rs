@@ -3,9 +3,9 @@
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
-use judgment::{Change, Edit};
 use model::deployment::Phase;
 use model::operation::{Kind, Operation, Step};
 use model::protocol::OPERATIONS;

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{self, OrderResponse};
 use axum::extract::State;
 use axum::http::StatusCode;
-use judgment::{Change, Edit};
 use model::protocol::ORDERS;
 use model::{Event, Verb};
 use records::{Precondition, UnitWrite, WriteOutcome};

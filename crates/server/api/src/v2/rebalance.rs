@@ -3,9 +3,9 @@
 
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{self, PlannedMove};
 use axum::extract::State;
-use judgment::{Change, Edit};
 use model::operation::{Action, Kind, Operation, REBALANCE, Step};
 use model::{MachineId, Progress};
 use records::RecordKind;

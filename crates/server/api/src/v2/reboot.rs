@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, Edit};
 use api_types::v2::{self, RebootRequest, Role};
 use axum::Extension;
 use axum::extract::State;
 use axum::http::StatusCode;
-use judgment::{Change, Edit};
 use members::Caller;
 use model::maintenance::Reboot;
 use model::protocol::REBOOTS;

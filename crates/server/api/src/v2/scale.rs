@@ -4,10 +4,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, Edit};
 use api_types::v1;
 use api_types::v2::{ScaleRequest, Scaled};
 use axum::extract::{Path, State};
-use judgment::{Change, Edit};
 use model::operation::{Action, Kind, Operation, Step};
 use model::requirements::{self, MAX_INSTANCES, instance_file};
 use model::{Cluster, DesiredState, Progress, Requirements};

@@ -11,10 +11,10 @@ mod follow;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use admission::Change;
 use api_types::v2::{self, PromoteRequest, Set, SetDiff};
 use axum::extract::{Path, State};
 use deployment_plan::{UndoError, WithdrawnJob, is_down, withdrawn_job};
-use judgment::Change;
 use model::deployment::{Content, Deployment, Phase, SetRecord};
 use model::{Cluster, Unit};
 use records::{DEPLOYMENT_KINDS, RecordKind};

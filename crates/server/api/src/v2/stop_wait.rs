@@ -1,7 +1,7 @@
 //! What the planned stop of a unit waits for, as the leader's planners learn it from the gate.
 
 use api_types::v2::StopWait;
-use gate::{Cause, Gate, Wait};
+use disruption_budget::{Cause, Gate, Wait};
 use model::deployment::GroupState;
 use model::maintenance::RebootStep;
 use model::operation::Action;

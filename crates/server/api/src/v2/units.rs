@@ -3,11 +3,11 @@
 
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v1;
 use api_types::v2::{MoveRequest, PutResult, PutResults, PutUnits, UnitSummary};
 use api_types::warning::{Warning, WarningKind};
 use axum::extract::{Path, State};
-use judgment::{Change, Edit};
 use model::limits::SET_NAME;
 use model::operation::{Action, Kind, Operation, Step};
 use model::volume::shortfalls_of;

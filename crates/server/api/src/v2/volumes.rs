@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{Volume, VolumeAction, VolumeCandidates, VolumeReply, VolumeRequest, Volumes};
 use axum::Extension;
 use axum::body::Body;
 use axum::extract::State;
 use axum::http::{Request, StatusCode, Uri};
 use futures_util::StreamExt;
-use judgment::{Change, Edit};
 use members::Caller;
 use model::{Event, MachineId};
 use tokio::sync::mpsc::Receiver;

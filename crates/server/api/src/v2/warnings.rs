@@ -1,8 +1,8 @@
 //! `POST /fleet/v2/warnings`: the warnings that several changes would get together. Nothing is changed.
 
+use admission::{Change, Edit};
 use api_types::v2::Proposal;
 use api_types::warning::Warning;
-use judgment::{Change, Edit};
 use model::MachineId;
 use unitfile::UnitName;
 

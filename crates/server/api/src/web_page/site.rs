@@ -16,7 +16,7 @@ use records::SignInKind;
 use ui::Entrance;
 
 use super::sign_ins::{SESSION_SECONDS, Secret};
-use crate::admission;
+use crate::request_limits;
 
 struct Site {
     cluster: ClusterHandle,
@@ -48,7 +48,7 @@ pub(crate) fn router(page: Router, cluster: ClusterHandle, origin: String) -> Ro
         .with_state(site.clone())
         .merge(ui::assets())
         .layer(middleware::from_fn_with_state(site, guard))
-        .layer(middleware::from_fn(admission::refuse_excess))
+        .layer(middleware::from_fn(request_limits::refuse_excess))
 }
 
 /// Refuses what another site has caused, and restricts what a response may do in the browser.

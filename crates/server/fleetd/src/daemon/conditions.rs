@@ -3,8 +3,8 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
-use checks::{Helper, Inspector};
 use dns::NameFiles;
+use machine_checks::{Helper, Inspector};
 use model::own_service::{self, Check};
 
 use super::membership::{MembershipReceiver, membership_changed, next_membership};

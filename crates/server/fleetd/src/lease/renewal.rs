@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
-use guard::{GuardFiles, Resource};
+use fence_guard::{GuardFiles, Resource};
 use model::Machine;
 use model::address::address_service;
 use os::time::boot_time;

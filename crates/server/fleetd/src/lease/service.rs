@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
+use fence_guard::GuardFiles;
 use front::RouteKeeper;
-use guard::GuardFiles;
 use members::RemoteMembers;
 use model::Machine;
 use model::volume::VolumeName;

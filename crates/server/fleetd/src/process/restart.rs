@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
+use fence_guard::GuardFiles;
 use front::RouteKeeper;
-use guard::GuardFiles;
 use members::{OpenError, ThisMember};
 use model::{Machine, MachineId};
 use records::{RecordKind, Registry};

@@ -175,7 +175,7 @@ async fn log_in(front: &Front, account: &front_plan::Account) -> Result<Account>
 }
 
 fn client(front: &Front) -> Result<AccountBuilder> {
-    let transport = Transport(https::Client::new(&front.settings.authority_ca)?);
+    let transport = Transport(http_client::Client::new(&front.settings.authority_ca)?);
     Ok(Account::builder_with_http(Box::new(transport)))
 }
 
@@ -237,7 +237,7 @@ async fn authorize(order: &mut Order) -> Result<()> {
     bail!("the order is {:?}", status?)
 }
 
-struct Transport(https::Client);
+struct Transport(http_client::Client);
 
 impl HttpClient for Transport {
     fn request(
@@ -263,8 +263,8 @@ impl HttpClient for Transport {
 /// Reads the `Retry-After` of an error, which the library would drop.
 fn postponement(response: &Response<Bytes>) -> Option<Refusal> {
     let status = response.status();
-    let pause =
-        https::retry_after(response.headers()).filter(|_| status >= StatusCode::BAD_REQUEST)?;
+    let pause = http_client::retry_after(response.headers())
+        .filter(|_| status >= StatusCode::BAD_REQUEST)?;
     let problem = serde_json::from_slice::<Problem>(response.body()).ok();
     Some(Refusal {
         detail: problem

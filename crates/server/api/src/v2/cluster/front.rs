@@ -102,7 +102,7 @@ fn check(settings: &FrontSettings) -> anyhow::Result<()> {
         authority.is_empty() || authority.starts_with("https://"),
         "invalid authority {authority:?}: expected https://HOST/PATH"
     );
-    https::Client::new(authority_ca).map(drop)
+    http_client::Client::new(authority_ca).map(drop)
 }
 
 /// Answers with the directives. No request returns a private key.

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use admission::{Change, Edit};
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use judgment::{Change, Edit};
 use members::{ClusterHandle, CurrentAccessList};
 use model::MachineId;
 use records::RecordKind;

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use admission::{Change, Edit};
 use api_types::v2::{self, ApplyRequest, Role, UndoRequest};
 use axum::Extension;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use deployment_plan::{Effect, Origin, Request};
-use judgment::{Change, Edit};
 use members::{Caller, Denied};
 use model::credentials::used_credentials;
 use model::deployment::{DataTask, Refused};

@@ -14,9 +14,9 @@ EXEC = f"fleetctl exec --machine {NAME} {PREFIX}{MEMBERS}"
 LOGIN = base64.b64encode(f"patroni:{os.environ['PATRONI_RESTAPI_PASSWORD']}".encode()).decode()
 
 
-def ask(path, body=None, host="localhost"):
+def ask(path, body=None, host="localhost", timeout=10):
     """Returns the status and the text of the answer of a machine's Patroni."""
-    patroni = HTTPConnection(host, int(os.environ["API_PORT"]), timeout=30 if body else 10)
+    patroni = HTTPConnection(host, int(os.environ["API_PORT"]), timeout=30 if body else timeout)
     try:
         if body:
             patroni.request("POST", path, json.dumps(body), {"Authorization": f"Basic {LOGIN}"})

@@ -92,7 +92,7 @@ pub use current_identity::CurrentIdentity;
 pub use failure_detector::detect_failures;
 pub use instances::Instances;
 pub use local_network::first_address;
-pub use own_address::OwnAddress;
+pub use own_address::{AddressReader, OwnAddress};
 pub use path_test::open_test_port;
 pub use port::ClusterPort;
 pub use publish::{PublishError, follow_identity_records};

@@ -8,14 +8,13 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 use std::sync::Arc;
 
-use address::{AddressFiles, Interfaces};
 use identity::{Fingerprint, Signer};
 use nix::ifaddrs::{InterfaceAddress, getifaddrs};
 use nix::net::if_::{InterfaceFlags, if_nametoindex};
 use tokio::net::UdpSocket;
 
-use super::CurrentIdentity;
 use super::announcement::{Announcement, PACKET_LENGTH};
+use super::{AddressReader, CurrentIdentity};
 
 /// All machines on a link, see RFC 4291.
 const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
@@ -65,7 +64,7 @@ impl LocalNetwork {
         &self,
         is_searching: bool,
         ports: &BTreeSet<u16>,
-        unit_addresses: &AddressFiles,
+        reader: &AddressReader,
     ) {
         let identity = self.identity.get();
         let sender = Fingerprint::of_pem(&identity.certificate);
@@ -73,7 +72,7 @@ impl LocalNetwork {
             return;
         };
         let is_ipv6 = self.socket.local_addr().is_ok_and(|it| it.is_ipv6());
-        for (address, neighbors) in links(unit_addresses).into_iter().take(MAX_ADDRESSES) {
+        for (address, neighbors) in links(reader).into_iter().take(MAX_ADDRESSES) {
             let announcement = Announcement {
                 address: (address, self.port).into(),
                 is_searching,
@@ -109,13 +108,13 @@ impl LocalNetwork {
 
 /// The first address of this machine at which its neighbors reach it: for machines without a default
 /// route for IPv4.
-pub fn first_address(unit_addresses: &AddressFiles) -> Option<IpAddr> {
-    links(unit_addresses).first().map(|(address, _)| *address)
+pub fn first_address(reader: &AddressReader) -> Option<IpAddr> {
+    links(reader).first().map(|(address, _)| *address)
 }
 
 /// This machine's own addresses, and where the neighbors of each receive packets.
-fn links(unit_addresses: &AddressFiles) -> Vec<(IpAddr, SocketAddr)> {
-    let (Ok(interfaces), Ok(own)) = (getifaddrs(), Interfaces::read(unit_addresses)) else {
+fn links(reader: &AddressReader) -> Vec<(IpAddr, SocketAddr)> {
+    let (Ok(interfaces), Some(own)) = (getifaddrs(), reader.0()) else {
         return Vec::new();
     };
     let is_connected = |flags: InterfaceFlags| {
@@ -124,7 +123,7 @@ fn links(unit_addresses: &AddressFiles) -> Vec<(IpAddr, SocketAddr)> {
     };
     let connected = interfaces.filter(|interface| is_connected(interface.flags));
     let links = connected.filter_map(|interface| link(&interface));
-    links.filter(|(ip, _)| own.is_own(*ip)).collect()
+    links.filter(|(ip, _)| own.contains(ip)).collect()
 }
 
 fn link(interface: &InterfaceAddress) -> Option<(IpAddr, SocketAddr)> {

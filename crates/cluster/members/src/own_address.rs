@@ -1,11 +1,38 @@
 //! The address at which other machines reach this one. It may change while fleetd runs.
 
-use address::{AddressFiles, Interfaces};
+use std::collections::BTreeSet;
+use std::fmt;
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use super::access_list::join_port;
 
+/// Asks the machine for its present addresses, without those that belong to units and move with them.
+/// The answer is `None` if the kernel does not tell.
+#[derive(Clone)]
+pub struct AddressReader(pub Arc<dyn Fn() -> Option<BTreeSet<IpAddr>> + Send + Sync>);
+
+impl Default for AddressReader {
+    fn default() -> Self {
+        AddressReader(Arc::new(|| None))
+    }
+}
+
+impl fmt::Debug for AddressReader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("AddressReader")
+    }
+}
+
+/// All readers ask the same machine, so a new one is no change of its address.
+impl PartialEq for AddressReader {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 /// The address at which other machines reach this one, with its name and zone.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Default)]
 pub struct OwnAddress {
     /// The option `public_ip`; empty if it is not set.
     pub configured: String,
@@ -18,8 +45,8 @@ pub struct OwnAddress {
     pub hostname: String,
     /// The value of the metadata key `store_zone_key`; empty if the machine has none.
     pub zone: String,
-    /// Tell which addresses of this machine belong to units, and move with them.
-    pub unit_addresses: AddressFiles,
+    /// Tells which addresses the machine has.
+    pub reader: AddressReader,
 }
 
 impl OwnAddress {
@@ -44,9 +71,8 @@ impl OwnAddress {
     /// Whether this machine has an address, and not for a unit. If the kernel does not tell, nothing
     /// is taken to have changed.
     pub fn is_own(&self, address: &str) -> bool {
-        address.parse().is_ok_and(|ip| {
-            let interfaces = Interfaces::read(&self.unit_addresses).ok();
-            interfaces.is_none_or(|interfaces| interfaces.is_own(ip))
+        address.parse().is_ok_and(|ip: IpAddr| {
+            ip.is_loopback() || self.reader.0().is_none_or(|own| own.contains(&ip))
         })
     }
 }
@@ -60,6 +86,7 @@ mod tests {
             configured: configured.to_owned(),
             detected: detected.to_owned(),
             port: 7443,
+            reader: AddressReader(Arc::new(|| Some(BTreeSet::new()))),
             ..OwnAddress::default()
         };
         address.choose(published)

@@ -147,10 +147,8 @@ impl Search {
         let Some(network) = &self.network else { return };
         let mut ports = self.access_list.ports();
         ports.insert(self.port);
-        let unit_addresses = self.own_address.borrow().unit_addresses.clone();
-        network
-            .announce(is_searching, &ports, &unit_addresses)
-            .await;
+        let reader = self.own_address.borrow().reader.clone();
+        network.announce(is_searching, &ports, &reader).await;
     }
 
     /// Exchanges addresses with the members that can be reached, and with those that they know.

@@ -94,10 +94,13 @@ impl Interfaces {
 
     /// Whether an address is the machine's own, and not that of a unit.
     pub fn is_own(&self, ip: IpAddr) -> bool {
-        ip.is_loopback()
-            || self
-                .addresses()
-                .any(|it| it.network.ip == ip && !it.of_unit)
+        ip.is_loopback() || self.without_units().any(|own| own == ip)
+    }
+
+    /// All addresses that belong to no unit.
+    pub fn without_units(&self) -> impl Iterator<Item = IpAddr> {
+        let own = self.addresses().filter(|address| !address.of_unit);
+        own.map(|address| address.network.ip)
     }
 
     /// The machine's own addresses in its networks, without temporary ones. The store must work without

@@ -21,9 +21,9 @@ pub(crate) async fn run(
     signals: &mut Signals,
 ) -> anyhow::Result<()> {
     member.port.stop().await;
-    let unit_addresses = member.own_address.borrow().unit_addresses.clone();
+    let reader = member.own_address.borrow().reader.clone();
     let address =
-        first_address(&unit_addresses).map_or_else(String::new, |address| format!(" ({address})"));
+        first_address(&reader).map_or_else(String::new, |address| format!(" ({address})"));
     let message = format!(
         "this machine{address} is a copy of member {} at {original}, and is kept out of the cluster. To add it, \
          run \"systemd-id128 new > /etc/machine-id\" and \"fleetctl cluster join\" with a token. If it replaces \

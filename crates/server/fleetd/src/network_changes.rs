@@ -2,10 +2,11 @@
 
 use std::io;
 use std::net::Ipv6Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use address::{Interfaces, NetworkWatch};
-use members::{OwnAddress, ThisMember, first_address};
+use members::{AddressReader, OwnAddress, ThisMember, first_address};
 use model::Machine;
 use tokio::time::{Instant, sleep_until};
 
@@ -114,6 +115,8 @@ pub(crate) fn choose_addresses(
     machine: &mut Machine,
     facts: &MachineFacts,
 ) {
+    let of_units = facts.unit_addresses.clone();
+    let read = move || Some(Interfaces::read(&of_units).ok()?.without_units().collect());
     let mut address = OwnAddress {
         configured: selected_address(member, config, machine).unwrap_or_default(),
         detected: String::new(),
@@ -124,12 +127,12 @@ pub(crate) fn choose_addresses(
             .get(&config.store_zone_key)
             .cloned()
             .unwrap_or_default(),
-        unit_addresses: facts.unit_addresses.clone(),
+        reader: AddressReader(Arc::new(read)),
     };
     let towards_members = member.connector.addresses().own().map(|it| it.to_string());
     let detected = towards_members.filter(|it| address.is_own(it));
     let detected = detected.or_else(|| match machine.address.as_str() {
-        "" => first_address(&facts.unit_addresses).map(|it| it.to_string()),
+        "" => first_address(&address.reader).map(|it| it.to_string()),
         address => Some(address.to_owned()),
     });
     address.detected = detected.unwrap_or_default();

@@ -13,6 +13,10 @@ const KEEP_UNUSED: Duration = Duration::from_secs(600);
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 const INTERVAL_PER_UNIT: Duration = Duration::from_micros(200);
 
+/// How long units with a new need wait for the machines to check it. A machine that answers later may get
+/// such a unit, which then fails and moves on.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(500);
+
 /// The lists to write, and with `None` those to delete.
 pub(crate) type Changes = BTreeMap<Checker, Option<Checks>>;
 

@@ -18,23 +18,8 @@ use crate::clock::Clock;
 use crate::condition_recorder::ConditionRecorder;
 use crate::end_reason::EndReason;
 use crate::event_trimmer::EventTrimmer;
+use crate::pace::Pace;
 use crate::{Options, Status, change_log, epoch};
-
-/// Some work of each plan grows with the number of machines, and so does the number of changes. Plans
-/// are therefore this far apart for each machine, and the changes in between share one.
-const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
-
-/// Shorter intervals are below the resolution of the timer.
-const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
-
-/// Each look at a deployment judges all its units in progress. The next look follows after this many times
-/// its duration, so that a large deployment advances in batches, and not with the state of each unit.
-const DEPLOYMENT_PAUSE_FACTOR: u32 = 20;
-const MAX_DEPLOYMENT_PAUSE: Duration = Duration::from_millis(250);
-
-/// How long units with a new need wait for the machines to check it. A machine that answers later may get
-/// such a unit, which then fails and moves on.
-const CHECK_PATIENCE: Duration = Duration::from_millis(500);
 
 /// Leads the cluster until the leadership ends.
 ///
@@ -56,11 +41,10 @@ pub(crate) async fn lead(
         changes: ChangeSet::All,
         unresponsive: BTreeSet::new(),
         lease_monitor: LeaseMonitor::new(registry.clone()),
-        next_plan: None,
+        pace: Pace::default(),
         planner: Planner::default(),
         operations: operations::Planner::default(),
         next_step: None,
-        deployments_due: None,
         condition_recorder: ConditionRecorder::default(),
         event_trimmer: EventTrimmer::start(leadership),
         claim_expiry: ClaimExpiry::default(),
@@ -84,14 +68,11 @@ struct Leader<'a> {
     /// Machines that have not renewed their leases lately.
     unresponsive: BTreeSet<MachineId>,
     lease_monitor: LeaseMonitor,
-    /// The earliest time of the next plan, by `clock`.
-    next_plan: Option<Duration>,
+    pace: Pace,
     planner: Planner,
     operations: operations::Planner,
     /// When the operations of this round need another look, even if no record changes.
     next_step: Option<Duration>,
-    /// The earliest time of the next look at the deployments.
-    deployments_due: Option<Duration>,
     condition_recorder: ConditionRecorder,
     event_trimmer: EventTrimmer,
     claim_expiry: ClaimExpiry,
@@ -103,65 +84,91 @@ impl Leader<'_> {
         let mut reconcile_timer = interval(self.options.reconcile_interval);
         reconcile_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            self.collect_changes().await;
-            self.collect_burst().await;
-            self.check_new_needs().await?;
-            if self.mirror.cluster().leader.as_ref() != Some(&self.membership.machine.id) {
-                return Err(EndReason::Deposed);
-            }
-            if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
-                if !self.advance(Stage::Abandon).await? {
-                    Box::pin(self.begin_epoch(epoch)).await?;
-                }
+            self.observe().await?;
+            if self.prepare().await? {
                 continue;
             }
-            if self.advance(Stage::Machines).await? {
-                continue;
-            }
-            self.check_unresponsive().await;
-            if self.recall_units().await? {
-                continue;
-            }
-            let plan = self.plan();
-            self.commit(&plan).await?;
-            self.condition_recorder
-                .record(
-                    self.registry,
-                    self.leadership,
-                    self.mirror.cluster(),
-                    &plan,
-                    &self.planner,
-                )
-                .await;
-            self.event_trimmer
-                .update(self.mirror.event_records_written());
-            self.delete_expired_claims().await;
+            let plan = self.schedule().await?;
             let revision = self.mirror.cluster().revision;
-            self.next_step = self.deployments_due.filter(|due| self.clock.now() < *due);
-            if self.next_step.is_none() {
-                self.advance(Stage::Sets).await?;
-            }
-            for stage in [Stage::Services, Stage::Steps] {
-                self.advance(stage).await?;
-            }
-            let lists = self
-                .check_lists
-                .individual(self.mirror.cluster(), self.clock.now());
-            self.write_checks(&lists).await?;
-            // compare the revision too, because `changes` does not list the records that only
-            // operations depend on
+            self.advance_operations().await?;
+            self.list_checks().await?;
+            // `changes` does not list the records that only operations depend on
             if self.changes.is_empty() && self.mirror.cluster().revision == revision {
                 self.wait(&plan, &mut reconcile_timer).await;
             }
         }
     }
 
+    /// Follows the records until it is time to plan. Fails if they name another leader.
+    async fn observe(&mut self) -> Result<(), EndReason> {
+        self.collect_changes().await;
+        self.collect_burst().await;
+        self.check_new_needs().await?;
+        if self.mirror.cluster().leader.as_ref() != Some(&self.membership.machine.id) {
+            return Err(EndReason::Deposed);
+        }
+        Ok(())
+    }
+
+    /// Writes what the scheduler must find in the records: a new epoch, the steps of drains and reboots,
+    /// and the units that return to their machines. Returns whether the round must begin again.
+    async fn prepare(&mut self) -> Result<bool, EndReason> {
+        if let Some(epoch) = epoch::required(self.mirror.cluster(), self.leadership.epoch) {
+            if !self.advance(Stage::Abandon).await? {
+                Box::pin(self.begin_epoch(epoch)).await?;
+            }
+            return Ok(true);
+        }
+        if self.advance(Stage::Machines).await? {
+            return Ok(true);
+        }
+        self.check_unresponsive().await;
+        self.recall_units().await
+    }
+
+    /// Decides which unit belongs on which machine, and writes that with its events.
+    async fn schedule(&mut self) -> Result<Plan, EndReason> {
+        let plan = self.plan();
+        self.commit(&plan).await?;
+        self.condition_recorder
+            .record(
+                self.registry,
+                self.leadership,
+                self.mirror.cluster(),
+                &plan,
+                &self.planner,
+            )
+            .await;
+        self.event_trimmer
+            .update(self.mirror.event_records_written());
+        self.delete_expired_claims().await;
+        Ok(plan)
+    }
+
+    /// Takes the next steps of deployments, rollouts and other operations.
+    async fn advance_operations(&mut self) -> Result<(), EndReason> {
+        self.next_step = self.pace.deployments_wait_until(self.clock.now());
+        if self.next_step.is_none() {
+            self.advance(Stage::Sets).await?;
+        }
+        self.advance(Stage::Services).await?;
+        self.advance(Stage::Steps).await.map(drop)
+    }
+
+    /// Tells each machine what to check for its units.
+    async fn list_checks(&mut self) -> Result<(), EndReason> {
+        let lists = self
+            .check_lists
+            .individual(self.mirror.cluster(), self.clock.now());
+        self.write_checks(&lists).await
+    }
+
     /// Follows the records until the next plan is due.
     async fn collect_changes(&mut self) {
-        while self.next_plan.is_some_and(|due| self.clock.now() < due) {
+        while let Some(due) = self.pace.schedule_waits_until(self.clock.now()) {
             tokio::select! {
                 changes = self.mirror.changed() => self.changes.merge(changes),
-                () = self.clock.sleep_until(self.next_plan) => {}
+                () = self.clock.sleep_until(Some(due)) => {}
             }
         }
     }
@@ -193,7 +200,7 @@ impl Leader<'_> {
             .check_lists
             .shared(self.mirror.cluster(), self.clock.now());
         self.write_checks(&lists).await?;
-        let deadline = self.clock.now() + CHECK_PATIENCE;
+        let deadline = self.clock.now() + check_lists::PATIENCE;
         while !lists.is_empty() && check_lists::are_results_missing(self.mirror.cluster()) {
             tokio::select! {
                 changes = self.mirror.changed() => self.changes.merge(changes),
@@ -268,9 +275,8 @@ impl Leader<'_> {
         let started = Instant::now();
         let cluster = self.mirror.cluster();
         let plan = self.planner.plan(cluster, &self.changes, &context);
-        let machines = u32::try_from(cluster.machines.len()).unwrap_or(u32::MAX);
-        let interval = PLAN_INTERVAL_PER_MACHINE * machines;
-        self.next_plan = (interval >= MIN_PLAN_INTERVAL).then(|| context.now + interval);
+        self.pace
+            .schedule_planned(context.now, cluster.machines.len());
         let had_mass_failure = self.status.borrow().mass_failure;
         change_log::log_mass_failure(had_mass_failure, plan.mass_failure);
         self.status
@@ -332,8 +338,8 @@ impl Leader<'_> {
             .plan(stage, cluster, &self.changes, &context, can_lose_machine);
         self.next_step = self.next_step.into_iter().chain(plan.replan_at).min();
         if stage == Stage::Sets {
-            let pause = MAX_DEPLOYMENT_PAUSE.min(started.elapsed() * DEPLOYMENT_PAUSE_FACTOR);
-            self.deployments_due = (pause >= MIN_PLAN_INTERVAL).then(|| self.clock.now() + pause);
+            self.pace
+                .deployments_planned(self.clock.now(), started.elapsed());
         }
         let mut written = 0;
         for write in &plan.writes {

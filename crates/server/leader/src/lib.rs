@@ -18,6 +18,7 @@ mod end_reason;
 mod epoch;
 mod event_trimmer;
 mod leader;
+mod pace;
 mod status;
 
 use std::sync::Arc;

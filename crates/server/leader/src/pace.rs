@@ -1,0 +1,54 @@
+//! Keeps the leader's plans apart, so that many changes share one.
+
+use std::time::Duration;
+
+/// Some work of each plan grows with the number of machines, and so does the number of changes. Plans
+/// are therefore this far apart for each machine, and the changes in between share one.
+const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
+
+/// Shorter intervals are below the resolution of the timer.
+const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
+
+/// Each look at a deployment judges all its units in progress. The next look follows after this many times
+/// its duration, so that a large deployment advances in batches, and not with the state of each unit.
+const DEPLOYMENT_PAUSE_FACTOR: u32 = 20;
+const MAX_DEPLOYMENT_PAUSE: Duration = Duration::from_millis(250);
+
+/// The earliest times of the next plans, by the leader's clock.
+#[derive(Default)]
+pub(crate) struct Pace {
+    schedule: Duration,
+    deployments: Duration,
+}
+
+impl Pace {
+    /// Until when the scheduler's next plan waits; none if it is due.
+    pub(crate) fn schedule_waits_until(&self, now: Duration) -> Option<Duration> {
+        (now < self.schedule).then_some(self.schedule)
+    }
+
+    /// Until when the next look at the deployments waits; none if it is due.
+    pub(crate) fn deployments_wait_until(&self, now: Duration) -> Option<Duration> {
+        (now < self.deployments).then_some(self.deployments)
+    }
+
+    pub(crate) fn schedule_planned(&mut self, now: Duration, machines: usize) {
+        let machines = u32::try_from(machines).unwrap_or(u32::MAX);
+        self.schedule = after(now, PLAN_INTERVAL_PER_MACHINE * machines);
+    }
+
+    pub(crate) fn deployments_planned(&mut self, now: Duration, took: Duration) {
+        self.deployments = after(
+            now,
+            MAX_DEPLOYMENT_PAUSE.min(took * DEPLOYMENT_PAUSE_FACTOR),
+        );
+    }
+}
+
+fn after(now: Duration, pause: Duration) -> Duration {
+    if pause < MIN_PLAN_INTERVAL {
+        now
+    } else {
+        now + pause
+    }
+}

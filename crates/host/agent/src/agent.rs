@@ -91,7 +91,7 @@ impl Agent {
         // start the guard first, because the new drop-ins release the units from the timers of an
         // earlier release
         fence.check_guard().await;
-        if files.write_drop_ins()? {
+        if files.adopt()? {
             systemd.reload().await?;
         }
         Box::pin(files.recover_data(&*systemd)).await?;

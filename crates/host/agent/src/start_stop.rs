@@ -263,8 +263,8 @@ impl StartStop {
         let names = &version.spec.names;
         tracing::info!(unit = %names.record, "starting unit");
         self.agent.counters.starts.fetch_add(1, Relaxed);
-        if let Err(error) = self.agent.files.note_containers(version, true) {
-            tracing::warn!(unit = %names.record, error = %with_causes(&error), "cannot note the unit's containers");
+        if let Err(error) = self.agent.files.before_start(version) {
+            tracing::warn!(unit = %names.record, error = %with_causes(&error), "cannot prepare the unit's files for its start");
         }
         let requested_at = SystemTime::now();
         let start = if in_memory.contains(&names.systemd) {

@@ -4,28 +4,22 @@
 //! file appears and removed after the file has gone. A file without a receipt therefore never belongs
 //! to fleetd, even after a power failure. When a file is replaced, the receipt is replaced after it: if
 //! that is interrupted, the file is written again.
+//!
+//! What a feature adds to a unit file is in `hooks`.
 
-mod addresses;
-mod container_units;
-mod credentials;
 mod drop_in;
 mod error;
 pub(crate) mod exec;
-pub(crate) mod fence;
-mod health;
 mod history;
+mod hooks;
 mod launch_marks;
-mod names;
 mod own_services;
-mod ports;
 mod provisional;
 mod quadlets;
 mod receipts;
 #[cfg(test)]
 mod tests;
-mod tree_drop_in;
 mod trees;
-mod volumes;
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -38,10 +32,11 @@ use dns::NameFiles;
 use model::spec::UnitNames;
 use unitfile::{Hash, UnitFile, UnitName};
 
-pub(crate) use credentials::{Credential, Credentials};
 pub use error::FileError;
 pub(crate) use error::OrFileError;
 pub use history::UnitHistory;
+use hooks::HOOKS;
+pub(crate) use hooks::credentials::{Credential, Credentials};
 use parking_lot::Mutex;
 pub(crate) use provisional::ProvisionalUnits;
 use quadlets::read_stored_text;
@@ -115,6 +110,27 @@ impl Default for Directories {
     }
 }
 
+/// All that is written for one version of a unit.
+pub(crate) struct Contents<'a> {
+    pub(crate) version: &'a Version,
+    pub(crate) credentials: &'a Credentials,
+    pub(crate) generated: Option<&'a Generated>,
+}
+
+impl Contents<'_> {
+    pub(crate) fn unit(&self) -> &UnitName {
+        &self.version.spec.names.record
+    }
+}
+
+/// What podman makes of a Quadlet.
+pub(crate) struct Generated {
+    /// The text that systemd reads in place of the stored one.
+    pub(crate) service: String,
+    /// The login of its registries.
+    pub(crate) login: Option<Vec<u8>>,
+}
+
 /// The unit files that fleetd has written on this machine.
 #[derive(Debug)]
 pub(crate) struct UnitFiles {
@@ -174,6 +190,11 @@ impl UnitFiles {
         &self.directories.receipts
     }
 
+    fn runtime_directory(&self) -> &Path {
+        let marks = &self.directories.marks;
+        marks.parent().unwrap_or(marks)
+    }
+
     /// Returns all units with a receipt. Ignores malformed receipts with a warning.
     pub(crate) fn scan(&self) -> Result<BTreeMap<UnitName, Found>, FileError> {
         let directory = &self.directories.receipts;
@@ -207,17 +228,9 @@ impl UnitFiles {
 
     /// Writes a unit's file. Fails if there is one that fleetd has not written. Returns whether
     /// a drop-in or an alias has changed, which systemd may not notice.
-    ///
-    /// The file of a fenced unit never exists without the drop-in that prevents its start.
-    pub(crate) fn write(&self, version: &Version) -> Result<bool, FileError> {
-        self.write_as(version, &version.file.to_string())
-    }
-
-    /// Like [`write`](Self::write), with the text that systemd is to read.
-    pub(crate) fn write_as(&self, version: &Version, text: &str) -> Result<bool, FileError> {
+    pub(crate) fn write(&self, contents: &Contents<'_>) -> Result<bool, FileError> {
         let _lock = self.unit_file_lock.lock();
-        let Version { hash, file, spec } = version;
-        let (name, hash) = (&spec.names.record, *hash);
+        let (name, Version { hash, file, .. }) = (contents.unit(), contents.version);
         let path = self.path(name);
         let mut is_changed = self.release_alias(name)?;
         let is_new = !self.is_managed(name);
@@ -225,28 +238,35 @@ impl UnitFiles {
             if path.symlink_metadata().is_ok() {
                 return Err(FileError::NotManaged(path));
             }
-            self.write_receipt(name, hash)?;
+            self.write_receipt(name, *hash)?;
             self.history.begin(name);
         }
-        let is_fenced = spec.requirements.fence;
-        is_changed |= is_fenced && self.write_fence(name, file)?;
-        is_changed |= self.write_addresses(name, &spec.requirements)?;
-        is_changed |= self.write_volumes(name, &spec.requirements)?;
-        is_changed |= self.install_tree(version)?;
-        is_changed |= self.write_ports(spec)?;
-        if !is_new {
-            self.forget_containers(name)?;
-            is_changed |= self.remove_repeated_command(name)?;
+        is_changed |= hooks::run(|hook| hook.before_write(self, contents))?;
+        match contents.generated {
+            Some(generated) => replace_file(&path, &generated.service)?,
+            None => replace_file(&path, &file.to_string())?,
         }
-        self.note_containers(version, self.marked_phase(name).is_launched())?;
-        replace_file(&path, text)?;
-        if !is_fenced {
-            self.remove_fence(name)?;
-        }
+        is_changed |= hooks::run(|hook| hook.after_write(self, contents))?;
         if !is_new {
-            self.write_receipt(name, hash)?;
+            self.write_receipt(name, *hash)?;
         }
         Ok(is_changed)
+    }
+
+    /// Tells the hooks that a unit is about to start.
+    pub(crate) fn before_start(&self, version: &Version) -> Result<(), FileError> {
+        HOOKS
+            .iter()
+            .try_for_each(|hook| hook.before_start(self, version))
+    }
+
+    /// Completes the files that an earlier agent has left. Returns whether systemd must reload them.
+    pub(crate) fn adopt(&self) -> Result<bool, FileError> {
+        let mut units = Vec::from_iter(self.scan()?.into_values());
+        units.sort_by_key(|found| !found.phase.is_launched());
+        let versions = units.iter().filter_map(|found| found.file.version());
+        let versions = Vec::from_iter(versions.map(Arc::as_ref));
+        hooks::run(|hook| hook.adopt(self, &versions))
     }
 
     /// Removes a unit's file and everything that belongs to it. Does nothing if fleetd has not
@@ -257,16 +277,8 @@ impl UnitFiles {
         }
         let _lock = self.unit_file_lock.lock();
         remove_file(&self.path(name))?;
-        self.remove_fence(name)?;
-        self.remove_addresses(name)?;
-        self.remove_volumes(name)?;
-        self.remove_names(name)?;
-        self.remove_credentials(name)?;
-        self.remove_tree(name)?;
-        self.remove_ports(name)?;
-        self.forget_containers(name)?;
+        HOOKS.iter().try_for_each(|hook| hook.remove(self, name))?;
         self.remove_marks(name)?;
-        self.remove_health_files(name)?;
         self.remove_receipt(name)?;
         self.history.end(name);
         Ok(())
@@ -307,10 +319,7 @@ impl UnitFiles {
             None => false,
             Some(text) if Hash::of(&text) == hash => {
                 let spec = &version.spec;
-                phase.is_launched()
-                    || !(self.lacks_credentials(spec)
-                        || self.trees.is_lacking(spec)
-                        || self.lacks_view(name))
+                phase.is_launched() || !HOOKS.iter().any(|hook| hook.is_lacking(self, spec))
             }
             Some(_) => {
                 tracing::warn!(path = %path.display(), "unit file was edited after fleetd had written it");

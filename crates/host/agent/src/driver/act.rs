@@ -13,7 +13,7 @@ use unitfile::{Hash, UnitName};
 use super::Driver;
 use crate::agent::Agent;
 use crate::failure::with_causes;
-use crate::file_batch::FileBatch;
+use crate::file_batch::{FileBatch, Removal};
 use crate::health::{log_health, restart_unhealthy};
 use crate::lookup::{Asker, fetch_files};
 use crate::start_stop::{StartStop, Stop, reload_unit};
@@ -88,7 +88,10 @@ impl Driver {
                     may_return,
                 }));
             }
-            Action::RemoveFile { is_referenced } => batch.removals.push((name, is_referenced)),
+            Action::RemoveFile { is_referenced } => batch.removals.push(Removal {
+                name,
+                is_referenced,
+            }),
             Action::WriteFile(version) => batch.writes.push(version),
             Action::KeepRunning { must_reload } => drop(batch.running.insert(name, must_reload)),
             Action::CheckFile => batch.checks.extend(version),

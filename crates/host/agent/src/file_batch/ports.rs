@@ -4,28 +4,59 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use agent_plan::{Failure, Outcome, Version};
-use model::ActiveState;
+use agent_plan::{Failure, Outcome};
 use model::requirements::Exposure;
+use model::{ActiveState, UnitSpec};
 use systemd::Systemd;
 use unitfile::UnitName;
 
+use super::FileBatch;
+use super::reload::Reload;
 use super::results::Results;
 use crate::Agent;
 use crate::blocking::run_blocking;
 use crate::failure::systemd_failure;
 use crate::unit_files::UnitFiles;
 
+pub(super) async fn prepare(
+    agent: &Agent,
+    batch: &FileBatch,
+    reload: &mut Reload,
+    results: &mut Results,
+) {
+    let specs = batch
+        .writes
+        .iter()
+        .chain(&batch.checks)
+        .map(|version| &version.spec);
+    let automatic = Vec::from_iter(specs.filter(|spec| {
+        !spec.requirements.auto_ports.is_empty() && !spec.names.record.is_template()
+    }));
+    reload.is_required |= replace_taken(
+        agent.systemd(),
+        &agent.files,
+        &automatic,
+        &batch.restarts,
+        results,
+    )
+    .await;
+    // an earlier batch may have ended between the change of a port and the reload
+    reload
+        .maybe_changed
+        .extend(automatic.iter().map(|spec| spec.names.record.clone()));
+    close_private(agent, batch, results).await;
+}
+
 /// Returns whether systemd must reload its files. The batch restarts the units in `restarts` afterwards.
-pub(super) async fn replace_taken(
+async fn replace_taken(
     systemd: &dyn Systemd,
     files: &UnitFiles,
-    versions: &[&Arc<Version>],
+    specs: &[&UnitSpec],
     restarts: &BTreeSet<UnitName>,
     results: &mut Results,
 ) -> bool {
     let mut must_reload = false;
-    for spec in versions.iter().map(|version| &version.spec) {
+    for spec in specs {
         let (name, in_systemd) = (&spec.names.record, &spec.names.systemd);
         if !results.continues(name) {
             continue;
@@ -53,7 +84,7 @@ pub(super) async fn replace_taken(
 
 /// Keeps units with private ports from starting until these are closed. In a closed network, any unit may
 /// have some.
-pub(super) async fn close_private(agent: &Agent, batch: &super::FileBatch, results: &mut Results) {
+async fn close_private(agent: &Agent, batch: &FileBatch, results: &mut Results) {
     let Err(error) = agent.close_ports().await else {
         return;
     };

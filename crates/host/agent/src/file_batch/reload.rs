@@ -13,32 +13,44 @@ use model::UnitSpec;
 use systemd::{Status, Systemd, SystemdError};
 use unitfile::UnitName;
 
-use crate::counters::Counters;
+use super::results::Results;
+use crate::Agent;
+use crate::failure::systemd_failure;
 use crate::templates::resolve_templates;
 use crate::unit_files::UnitFiles;
 
-/// The units of a batch that systemd may know in an earlier form.
-pub(super) struct Changes<'a> {
-    /// Their files were written. The list is sorted.
-    pub(super) written: Vec<UnitName>,
-    /// Their files were written or removed, or an earlier batch may have changed them.
-    pub(super) all: &'a [UnitName],
-    pub(super) new_links: &'a [PathBuf],
+/// The one reload of a batch. The earlier steps collect its reasons here.
+#[derive(Default)]
+pub(super) struct Reload {
+    /// A step has made a change that systemd cannot notice.
+    pub(super) is_required: bool,
+    pub(super) new_links: Vec<PathBuf>,
+    /// Units that an earlier batch may have changed without a reload.
+    pub(super) maybe_changed: Vec<UnitName>,
+    /// Units that must not go on if the reload fails, beside the changed ones.
+    pub(super) waiting: Vec<UnitName>,
 }
 
-/// Reloads systemd if `must_reload` is true or the changes need it. Returns whether it did.
-pub(super) async fn reload_if_needed(
-    systemd: &dyn Systemd,
-    counters: &Counters,
-    changes: Changes<'_>,
-    must_reload: bool,
-) -> Result<bool, SystemdError> {
-    if !must_reload && !needs_reload(systemd, changes).await? {
-        return Ok(false);
+impl Reload {
+    pub(super) async fn run_if_needed(self, agent: &Agent, results: &mut Results) {
+        let changed = [results.changed(), self.maybe_changed].concat();
+        let reload = async {
+            let systemd = agent.systemd();
+            if self.is_required || needs_reload(systemd, &changed, &self.new_links, results).await?
+            {
+                tracing::info!("reloading systemd");
+                agent.counters.reloads.fetch_add(1, Relaxed);
+                systemd.reload().await?;
+                agent.fence.reloaded();
+            }
+            Ok::<_, SystemdError>(())
+        };
+        if let Err(error) = reload.await {
+            for name in changed.iter().chain(&self.waiting) {
+                results.revoke(name, systemd_failure("reload", &error));
+            }
+        }
     }
-    tracing::info!("reloading systemd");
-    counters.reloads.fetch_add(1, Relaxed);
-    systemd.reload().await.map(|()| true)
 }
 
 /// Whether units whose drop-ins have changed need a reload. One that is not in memory reads them at its start.
@@ -65,23 +77,27 @@ pub(super) async fn may_miss_drop_ins(
     false
 }
 
-async fn needs_reload(systemd: &dyn Systemd, changes: Changes<'_>) -> Result<bool, SystemdError> {
-    let changed = resolve_templates(systemd, changes.all.to_vec()).await?;
+async fn needs_reload(
+    systemd: &dyn Systemd,
+    changed: &[UnitName],
+    new_links: &[PathBuf],
+    results: &Results,
+) -> Result<bool, SystemdError> {
+    let changed = resolve_templates(systemd, changed.to_vec()).await?;
     if changed.is_empty() {
         return Ok(false);
     }
     // usually no changed unit is in memory, and no further call is needed
     let in_memory = systemd.in_memory(&changed).await?;
     let has_earlier_text = |(name, status): (&UnitName, &Status)| {
-        let is_written = |name: &UnitName| changes.written.binary_search(name).is_ok();
         // systemd looks again for the missing file of a unit that is down
         let has_missed_file = status.load != "loaded" && status.is_up();
-        has_missed_file || (status.load != "not-found" && is_written(name))
+        has_missed_file || (status.load != "not-found" && results.is_written(name))
     };
     let names = Vec::from_iter(in_memory.keys().cloned());
     Ok(in_memory.iter().any(has_earlier_text)
         || !systemd.need_reload(&names).await?.is_empty()
-        || has_unnoticed_links(systemd, changes.new_links).await?)
+        || has_unnoticed_links(systemd, new_links).await?)
 }
 
 /// Whether a new link belongs to a unit in memory, which systemd does not notice.

@@ -5,26 +5,33 @@ use systemd::{Status, Systemd};
 use unitfile::UnitName;
 
 use super::results::Results;
+use crate::Agent;
 use crate::failure::{systemd_failure, with_causes};
 use crate::runs::RunObserver;
 use crate::templates::remove_template;
 use crate::unit_files::UnitFiles;
 
-/// Removes the files of units. `removals` has each unit with whether others refer to it.
-pub(super) async fn remove_files(
-    systemd: &dyn Systemd,
-    files: &UnitFiles,
-    runs: &RunObserver,
-    removals: &[(UnitName, bool)],
-    results: &mut Results,
-) {
+/// A unit whose file is to go.
+#[derive(Debug)]
+pub(crate) struct Removal {
+    pub(crate) name: UnitName,
+    /// Whether other units refer to it.
+    pub(crate) is_referenced: bool,
+}
+
+pub(super) async fn remove_files(agent: &Agent, removals: &[Removal], results: &mut Results) {
+    let (systemd, files, runs) = (agent.systemd(), &agent.files, &agent.runs);
     let mut report = |name: &UnitName, removed| match removed {
         Ok(()) => results.set_change(name, FileChange::Removed),
         Err(failure) => results.revoke(name, failure),
     };
-    let (templates, units): (Vec<_>, Vec<_>) =
-        removals.iter().partition(|(name, _)| name.is_template());
-    let names: Vec<UnitName> = units.into_iter().map(|(name, _)| name.clone()).collect();
+    let (templates, units): (Vec<_>, Vec<_>) = removals
+        .iter()
+        .partition(|removal| removal.name.is_template());
+    let names: Vec<UnitName> = units
+        .into_iter()
+        .map(|removal| removal.name.clone())
+        .collect();
     if !names.is_empty() {
         let status = systemd.status(&names).await;
         if status.is_ok() {
@@ -38,7 +45,11 @@ pub(super) async fn remove_files(
             report(name, removed);
         }
     }
-    for (template, is_referenced) in templates {
+    for Removal {
+        name: template,
+        is_referenced,
+    } in templates
+    {
         report(
             template,
             remove_template(systemd, files, template, *is_referenced).await,

@@ -13,13 +13,7 @@ use crate::Agent;
 use crate::blocking::run_blocking;
 use crate::credentials::read_credentials;
 use crate::failure::systemd_failure;
-use crate::unit_files::{Credentials, UnitFiles};
-
-/// What a machine writes for a Quadlet.
-struct Generated {
-    service: String,
-    login: Option<Vec<u8>>,
-}
+use crate::unit_files::{Contents, Credentials, Generated, UnitFiles};
 
 impl Agent {
     /// Returns whether systemd must reload its files, because it may not notice the changes.
@@ -44,13 +38,12 @@ impl Agent {
                 let credentials = credentials.get(&version.hash).unwrap_or(&none);
                 let credentials = credentials.as_ref().map_err(Failure::clone)?;
                 let name = &version.spec.names.record;
-                write_file(
-                    &files,
+                let contents = Contents {
                     version,
                     credentials,
-                    generated.get(name),
-                    running.contains_key(name),
-                )
+                    generated: generated.get(name),
+                };
+                write_file(&files, &contents, running.contains_key(name))
             };
             Vec::from_iter(accepted.iter().map(write))
         });
@@ -129,28 +122,15 @@ impl Agent {
 /// Returns whether the drop-ins of the unit have changed.
 fn write_file(
     files: &UnitFiles,
-    version: &Version,
-    credentials: &Credentials,
-    generated: Option<&Generated>,
+    contents: &Contents<'_>,
     keeps_running: bool,
 ) -> Result<bool, Failure> {
-    let name = &version.spec.names.record;
-    tracing::info!(unit = %name, hash = %version.hash, "writing unit file");
+    let name = contents.unit();
+    tracing::info!(unit = %name, hash = %contents.version.hash, "writing unit file");
     // remove the mark first: if this process ends before the unit is started, the next agent must
     // not take it for started
     if !keeps_running {
         files.remove_launch_mark(name)?;
     }
-    let mut is_changed = files.write_environment_files(&version.spec, credentials)?;
-    is_changed |= files.write_credentials(name, credentials)?;
-    is_changed |= files.write_login(
-        version,
-        generated.and_then(|generated| generated.login.as_deref()),
-    )?;
-    is_changed |= match generated {
-        Some(generated) => files.write_as(version, &generated.service)?,
-        None => files.write(version)?,
-    };
-    is_changed |= files.share_tmp_with_check(version)?;
-    Ok(files.write_names(version, credentials)? || is_changed)
+    Ok(files.write(contents)?)
 }

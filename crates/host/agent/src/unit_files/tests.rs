@@ -18,6 +18,16 @@ fn test_files() -> TestFiles {
     }
 }
 
+impl UnitFiles {
+    fn write_version(&self, version: &Version) -> Result<bool, FileError> {
+        self.write(&Contents {
+            version,
+            credentials: &Credentials::new(),
+            generated: None,
+        })
+    }
+}
+
 fn unit(name: &str) -> UnitName {
     UnitName::parse(name).unwrap()
 }
@@ -34,7 +44,7 @@ fn version(name: &UnitName, file: &UnitFile) -> Arc<Version> {
 fn written_file_is_found_again() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
-    files.write(&version(&web, &file)).unwrap();
+    files.write_version(&version(&web, &file)).unwrap();
     files.mark_launched(&web).unwrap();
     let expected = Found {
         file: FileState::Present(version(&web, &file)),
@@ -55,7 +65,7 @@ fn unmanaged_file_is_neither_overwritten_nor_removed() {
     let ssh = unit("ssh.service");
     fs::write(files.path(&ssh), "not fleet's").unwrap();
     let error = files
-        .write(&version(&ssh, &service("/bin/true")))
+        .write_version(&version(&ssh, &service("/bin/true")))
         .unwrap_err();
     let message = "ssh.service already exists and is not managed by fleet";
     assert!(error.to_string().ends_with(message), "{error}");
@@ -66,11 +76,29 @@ fn unmanaged_file_is_neither_overwritten_nor_removed() {
 }
 
 #[test]
+fn unmanaged_unit_gets_no_credentials() {
+    let TestFiles { files, _directory } = test_files();
+    let ssh = unit("ssh.service");
+    fs::write(files.path(&ssh), "not fleet's").unwrap();
+    let contents = Contents {
+        version: &version(&ssh, &service("/bin/true")),
+        credentials: &[("key".to_owned(), Credential::Cluster(vec![1]))].into(),
+        generated: None,
+    };
+    assert!(matches!(
+        files.write(&contents),
+        Err(FileError::NotManaged(_))
+    ));
+    assert!(!files.directories.credentials.exists());
+    assert_eq!(files.drop_in_texts(&ssh).count(), 0);
+}
+
+#[test]
 fn dangling_link_counts_as_an_unmanaged_file() {
     let TestFiles { files, _directory } = test_files();
     let web = unit("web.service");
     std::os::unix::fs::symlink("/nowhere", files.path(&web)).unwrap();
-    let written = files.write(&version(&web, &service("/bin/true")));
+    let written = files.write_version(&version(&web, &service("/bin/true")));
     assert!(matches!(written, Err(FileError::NotManaged(_))));
 }
 
@@ -78,7 +106,7 @@ fn dangling_link_counts_as_an_unmanaged_file() {
 fn edited_file_is_kept_while_its_unit_is_launched() {
     let TestFiles { files, _directory } = test_files();
     let (web, file) = (unit("web.service"), service("/bin/true"));
-    files.write(&version(&web, &file)).unwrap();
+    files.write_version(&version(&web, &file)).unwrap();
     fs::write(files.path(&web), "edited").unwrap();
     assert_eq!(files.scan().unwrap()[&web].file.present_hash(), None);
     files.mark_launched(&web).unwrap();
@@ -98,7 +126,7 @@ fn file_can_be_written_after_a_crash_that_left_only_its_receipt() {
         ..Found::default()
     };
     assert_eq!(files.scan().unwrap()[&web], expected);
-    files.write(&version(&web, &file)).unwrap();
+    files.write_version(&version(&web, &file)).unwrap();
     assert_eq!(
         files.scan().unwrap()[&web].file.present_hash(),
         Some(file.hash())
@@ -152,23 +180,27 @@ fn fenced_unit_is_never_without_its_drop_in() {
         .directories
         .units
         .join("db.service.d/zz-fleet-fence.conf");
-    assert!(files.write(&version(&db, &fenced)).unwrap());
+    assert!(files.write_version(&version(&db, &fenced)).unwrap());
     assert!(drop_in.exists() && !files.has_token(&db));
-    assert!(!files.write(&version(&db, &service("/bin/true"))).unwrap());
+    assert!(
+        !files
+            .write_version(&version(&db, &service("/bin/true")))
+            .unwrap()
+    );
     assert!(!drop_in.exists());
 
     // an earlier version of fleetd wrote it at the first start
-    files.write(&version(&db, &fenced)).unwrap();
+    files.write_version(&version(&db, &fenced)).unwrap();
     fs::remove_file(&drop_in).unwrap();
-    assert!(files.write_drop_ins().unwrap() && drop_in.exists());
-    assert!(!files.write_drop_ins().unwrap() && drop_in.exists());
+    assert!(files.adopt().unwrap() && drop_in.exists());
+    assert!(!files.adopt().unwrap() && drop_in.exists());
     files.remove(&db).unwrap();
     assert!(!drop_in.parent().unwrap().exists());
 
     // 1.0.0 leaves it behind when it removes the unit
     fs::create_dir(drop_in.parent().unwrap()).unwrap();
     fs::write(&drop_in, "").unwrap();
-    assert!(files.write_drop_ins().unwrap());
+    assert!(files.adopt().unwrap());
     assert!(!drop_in.parent().unwrap().exists());
 }
 
@@ -185,7 +217,7 @@ fn lost_receipts_are_restored_but_the_machines_own_files_stay_its_own() {
     ]
     .map(unit);
     for name in [&web, &edited, &started, &deleted] {
-        files.write(&version(name, &file)).unwrap();
+        files.write_version(&version(name, &file)).unwrap();
     }
     files.mark_launched(&started).unwrap();
     for name in [&edited, &started] {
@@ -216,8 +248,8 @@ fn started_units_of_an_earlier_version_are_found_without_their_receipts() {
         unit("other.service"),
         service("/bin/true"),
     );
-    files.write(&version(&web, &file)).unwrap();
-    files.write(&version(&other, &file)).unwrap();
+    files.write_version(&version(&web, &file)).unwrap();
+    files.write_version(&version(&other, &file)).unwrap();
     files.mark_launched(&web).unwrap();
     fs::remove_dir_all(files.directories.units.join(".fleet-units")).unwrap();
     let upgraded = UnitFiles::open(files.directories.clone(), true).unwrap();
@@ -237,9 +269,13 @@ fn started_units_of_an_earlier_version_are_found_without_their_receipts() {
 fn file_can_be_removed_while_its_receipt_is_missing() {
     let TestFiles { files, _directory } = test_files();
     let web = unit("web.service");
-    files.write(&version(&web, &service("/bin/true"))).unwrap();
+    files
+        .write_version(&version(&web, &service("/bin/true")))
+        .unwrap();
     fs::remove_dir_all(&files.directories.receipts).unwrap();
-    files.write(&version(&web, &service("/bin/false"))).unwrap();
+    files
+        .write_version(&version(&web, &service("/bin/false")))
+        .unwrap();
     fs::remove_dir_all(&files.directories.receipts).unwrap();
     files.remove(&web).unwrap();
     assert!(!files.path(&web).exists() && !files.is_managed(&web));

@@ -12,14 +12,27 @@ use model::UnitSpec;
 use model::requirements::{AUTO_PORT_RANGE, AutoPorts, Exposure, port_variable};
 use unitfile::{Hash, UnitFile, UnitName};
 
-use super::drop_in::DropIn;
-use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, read_stored_text, receipts};
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::DropIn;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{FileError, UnitFiles, read_stored_text, receipts};
 
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-ports.conf");
 
 /// Begins the line of the drop-in that has the name and the number of a port.
 const RECORD: &str = "X-Port=";
+
+pub(super) struct PortsHook;
+
+impl Hook for PortsHook {
+    fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        files.write_ports(&contents.version.spec)
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        files.remove_ports(unit).map(drop)
+    }
+}
 
 impl UnitFiles {
     /// Returns the ports that this machine has chosen for a unit.
@@ -49,7 +62,7 @@ impl UnitFiles {
     }
 
     /// Reads the choices of an earlier agent.
-    pub(super) fn load_ports<'a>(&self, units: impl IntoIterator<Item = &'a UnitName>) {
+    pub(crate) fn load_ports<'a>(&self, units: impl IntoIterator<Item = &'a UnitName>) {
         let read = |name: &UnitName| {
             let path = self.drop_in_path(name, DROP_IN);
             let text = fs::read_to_string(path).ok()?;
@@ -63,7 +76,7 @@ impl UnitFiles {
     }
 
     /// Chooses the ports that a unit lacks. Returns whether its drop-in has changed.
-    pub(super) fn write_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
+    fn write_ports(&self, spec: &UnitSpec) -> Result<bool, FileError> {
         let (unit, wanted) = (&spec.names.record, &spec.requirements.auto_ports);
         if wanted.is_empty() || unit.is_template() {
             return self.remove_ports(unit);
@@ -111,7 +124,7 @@ impl UnitFiles {
     }
 
     /// Frees the ports of a unit. Returns whether it had any.
-    pub(super) fn remove_ports(&self, unit: &UnitName) -> Result<bool, FileError> {
+    fn remove_ports(&self, unit: &UnitName) -> Result<bool, FileError> {
         let was_there = self.remove_drop_in(unit, DROP_IN)?;
         self.ports.lock().remove(unit);
         Ok(was_there)

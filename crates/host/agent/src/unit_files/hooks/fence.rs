@@ -6,54 +6,69 @@
 
 use std::fs;
 
+use agent_plan::Version;
 use fence_guard::{DROP_IN_NAME, GuardFiles, LEASE_SERVICE, Resource, SERVICE, TOKEN_NAME};
 use model::UnitSpec;
 use model::fence::{DEFAULT_STOP_TIMEOUT, max_stop_time, stop_timeout};
 use quadlet::{EngineCommand, Quadlet, engine_commands};
 use unitfile::{UnitFile, UnitName};
 
-use super::drop_in::{DropIn, remove_empty_directory};
-use super::error::OrFileError as _;
-use super::own_services::guard_service;
-use super::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::{DropIn, remove_empty_directory};
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::own_services::guard_service;
+use crate::unit_files::{FileError, UnitFiles, escape_specifiers, remove_file, write_if_changed};
 
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
 const TOKEN: DropIn = DropIn::Runtime(TOKEN_NAME);
 
-impl UnitFiles {
-    /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
-    pub(super) fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
-        self.write_drop_in(name, DROP_IN, &self.drop_in(name, file))
+pub(super) struct FenceHook;
+
+impl Hook for FenceHook {
+    fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        let Version { file, spec, .. } = contents.version;
+        Ok(spec.requirements.fence && files.write_fence(contents.unit(), file)?)
     }
 
-    /// Brings the drop-ins in line with the units that are there. Returns whether systemd must reload
-    /// its files.
-    ///
-    /// 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases.
-    /// The files about addresses and containers are gone after a reboot.
-    pub(crate) fn write_drop_ins(&self) -> Result<bool, FileError> {
-        let mut must_reload = false;
-        let mut fenced = Vec::new();
-        let mut units = Vec::from_iter(self.scan()?);
-        // of two units with one name for their containers, the one that was started gets it
-        units.sort_by_key(|(_, found)| !found.phase.is_launched());
-        for (name, found) in units {
-            if let Some(version) = found.file.version() {
-                let requirements = &version.spec.requirements;
-                must_reload |= requirements.fence && self.write_fence(&name, &version.file)?;
-                self.write_addresses(&name, requirements)?;
-                self.note_containers(version, false)?;
-                fenced.extend(requirements.fence.then_some(name));
+    fn after_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        if !contents.version.spec.requirements.fence {
+            self.remove(files, contents.unit())?;
+        }
+        Ok(false)
+    }
+
+    fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
+        // 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases
+        let (mut is_changed, mut fenced) = (false, Vec::new());
+        for Version { file, spec, .. } in versions {
+            if spec.requirements.fence {
+                is_changed |= files.write_fence(&spec.names.record, file)?;
+                fenced.push(&spec.names.record);
             }
         }
-        for name in self.units_with_fence_drop_in()? {
+        for unit in files.units_with_fence_drop_in()? {
             // keep the drop-in of a claimed unit, whatever has become of its unit file
-            if !fenced.contains(&name) && !self.has_token(&name) {
-                self.remove_fence(&name)?;
-                must_reload = true;
+            if !fenced.contains(&&unit) && !files.has_token(&unit) {
+                self.remove(files, &unit)?;
+                is_changed = true;
             }
         }
-        Ok(must_reload)
+        Ok(is_changed)
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        // an earlier version of fleetd had its drop-ins beside the token
+        files.remove_drop_in(unit, DropIn::Runtime(DROP_IN_NAME))?;
+        files.remove_token(unit)?;
+        remove_empty_directory(&files.drop_in_path(unit, TOKEN).with_file_name(""))?;
+        files.remove_drop_in(unit, DROP_IN).map(drop)
+    }
+}
+
+impl UnitFiles {
+    /// Binds a unit to the machine's lease. Returns whether systemd must reload its files.
+    fn write_fence(&self, name: &UnitName, file: &UnitFile) -> Result<bool, FileError> {
+        self.write_drop_in(name, DROP_IN, &self.drop_in(name, file))
     }
 
     fn units_with_fence_drop_in(&self) -> Result<Vec<UnitName>, FileError> {
@@ -77,15 +92,6 @@ impl UnitFiles {
         let environment = format!("FLEET_FENCING_TOKEN={token}\n");
         self.write_drop_in(name, TOKEN, &environment)?;
         self.write_fence(name, file)
-    }
-
-    /// Removes what binds a unit to the machine's lease.
-    pub(super) fn remove_fence(&self, name: &UnitName) -> Result<(), FileError> {
-        // an earlier version of fleetd had its drop-ins beside the token
-        self.remove_drop_in(name, DropIn::Runtime(DROP_IN_NAME))?;
-        self.remove_token(name)?;
-        remove_empty_directory(&self.drop_in_path(name, TOKEN).with_file_name(""))?;
-        self.remove_drop_in(name, DROP_IN).map(drop)
     }
 
     /// Whether the unit has a fencing token: this machine has claimed it since it booted, and has

@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use agent_plan::Version;
 use dns::{UnitView, View};
+use model::UnitSpec;
 use model::names::{
     RELAY_INTERFACE, RELAY_LINK_SERVICE, RESOLVED_LINK_SERVICE, RESOLVER_SERVICE, RESOLVER_SOCKET,
     are_mentioned_in, are_requested, resolver_is_mentioned_in,
@@ -19,10 +20,11 @@ use model::requirements::{RESOLVE_NAMES, SECTION};
 use quadlet::{Quadlet, starts_with_names};
 use unitfile::{UnitFile, UnitName, UnitType};
 
-use super::drop_in::DropIn;
-use super::error::OrFileError as _;
-use super::tree_drop_in::shares_mounts;
-use super::{Credentials, FileError, UnitFiles, escape_specifiers};
+use super::shipped_files::shares_mounts;
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::DropIn;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{Credentials, FileError, UnitFiles, escape_specifiers, remove_file};
 
 const DROP_IN_NAME: &str = "zz-fleet-names.conf";
 const DROP_IN: DropIn = DropIn::Lasting(DROP_IN_NAME);
@@ -34,13 +36,33 @@ const WITHOUT_RESOLVED: &str = "TemporaryFileSystem=/run/systemd/resolve:ro\n";
 /// For how long the instances of a version share one search of the machine's configuration.
 const SEARCH_VALIDITY: Duration = Duration::from_secs(2);
 
+pub(super) struct NamesHook;
+
+impl Hook for NamesHook {
+    fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        files.remove_repeated_command(contents.unit())
+    }
+
+    fn after_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        files.write_names(contents.version, contents.credentials)
+    }
+
+    fn is_lacking(&self, files: &UnitFiles, spec: &UnitSpec) -> bool {
+        files.lacks_view(&spec.names.record)
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        files.remove_names(unit).map(drop)
+    }
+}
+
 impl UnitFiles {
     /// Frees a name that is an alias of a name service. Returns whether it was one.
-    pub(super) fn release_alias(&self, name: &UnitName) -> Result<bool, FileError> {
+    pub(crate) fn release_alias(&self, name: &UnitName) -> Result<bool, FileError> {
         let path = self.directories.runtime_units.join(name.as_str());
         let is_alias = dns::is_alias(&path);
         if is_alias {
-            super::remove_file(&path)?;
+            remove_file(&path)?;
         }
         Ok(is_alias)
     }
@@ -122,7 +144,7 @@ impl UnitFiles {
 
     /// Removes the drop-in if it repeats the command of the present version, which the next must not run.
     /// Returns whether it has.
-    pub(super) fn remove_repeated_command(&self, name: &UnitName) -> Result<bool, FileError> {
+    fn remove_repeated_command(&self, name: &UnitName) -> Result<bool, FileError> {
         let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
         Ok(text.contains("\nExecStart=") && self.remove_drop_in(name, DROP_IN)?)
     }
@@ -146,7 +168,7 @@ impl UnitFiles {
     }
 
     /// Removes the drop-in. Returns whether there was one.
-    pub(super) fn remove_names(&self, name: &UnitName) -> Result<bool, FileError> {
+    fn remove_names(&self, name: &UnitName) -> Result<bool, FileError> {
         let had_names = self.remove_drop_in(name, DROP_IN)?;
         if let Some(files) = self.directories.names.as_ref().filter(|_| had_names) {
             let removed = files.remove_view(name);

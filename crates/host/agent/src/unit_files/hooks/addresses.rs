@@ -4,26 +4,45 @@
 //! Each unit has a drop-in that pulls in one `fleet-address@.service` for each of its addresses. These
 //! services stop when no unit needs them.
 
-use model::Requirements;
+use agent_plan::Version;
+use model::UnitSpec;
 use model::address::{ADDRESS_SERVICE, address_service};
 use unitfile::UnitName;
 
-use super::drop_in::DropIn;
-use super::own_services::address_template;
-use super::{FileError, UnitFiles, write_if_changed};
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::DropIn;
+use crate::unit_files::own_services::address_template;
+use crate::unit_files::{FileError, UnitFiles, write_if_changed};
 
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-address.conf");
 
+pub(super) struct AddressesHook;
+
+impl Hook for AddressesHook {
+    fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        files.write_addresses(&contents.version.spec)
+    }
+
+    fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
+        // a reboot removes the template, which systemd finds again without a reload
+        for version in versions {
+            files.write_addresses(&version.spec)?;
+        }
+        Ok(false)
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        files.remove_drop_in(unit, DROP_IN).map(drop)
+    }
+}
+
 impl UnitFiles {
     /// Binds a unit to its addresses. Returns whether systemd must reload its files.
-    pub(super) fn write_addresses(
-        &self,
-        name: &UnitName,
-        requirements: &Requirements,
-    ) -> Result<bool, FileError> {
+    fn write_addresses(&self, spec: &UnitSpec) -> Result<bool, FileError> {
+        let (name, requirements) = (&spec.names.record, &spec.requirements);
         let addresses = &requirements.addresses;
         if addresses.is_empty() || name.is_template() {
-            return self.remove_addresses(name);
+            return self.remove_drop_in(name, DROP_IN);
         }
         let template = self.directories.runtime_units.join(ADDRESS_SERVICE);
         write_if_changed(&template, &address_template(&self.directories).text)?;
@@ -42,10 +61,5 @@ impl UnitFiles {
              [Unit]\n{dependency}={services}\nAfter={services}\n"
         );
         self.write_drop_in(name, DROP_IN, &drop_in)
-    }
-
-    /// Removes what binds a unit to its addresses. Returns whether there was something.
-    pub(super) fn remove_addresses(&self, name: &UnitName) -> Result<bool, FileError> {
-        self.remove_drop_in(name, DROP_IN)
     }
 }

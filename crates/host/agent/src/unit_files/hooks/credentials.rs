@@ -16,9 +16,10 @@ use model::UnitSpec;
 use model::credentials::{EnvironmentFile, UsedCredential, credential_id};
 use unitfile::UnitName;
 
-use super::drop_in::DropIn;
-use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, escape_specifiers};
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::DropIn;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{FileError, UnitFiles, create_directory, escape_specifiers};
 
 /// The drop-in with the paths of the credentials.
 const DROP_IN: DropIn = DropIn::Runtime("zz-fleet-credentials.conf");
@@ -57,6 +58,39 @@ pub(crate) enum Credential {
     Machine(PathBuf),
 }
 
+pub(super) struct CredentialsHook;
+
+impl Hook for CredentialsHook {
+    fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        let Contents {
+            version,
+            credentials,
+            generated,
+        } = *contents;
+        let login = generated.and_then(|generated| generated.login.as_deref());
+        let mut is_changed = files.write_environment_files(&version.spec, credentials)?;
+        is_changed |= files.write_credentials(contents.unit(), credentials)?;
+        is_changed |= files.write_login(version, login)?;
+        Ok(is_changed)
+    }
+
+    fn is_lacking(&self, files: &UnitFiles, spec: &UnitSpec) -> bool {
+        let drop_in = || files.drop_in_path(&spec.names.record, DROP_IN);
+        let name = &spec.names.record;
+        let lacks_login = spec.requirements.is_quadlet
+            && files.drop_in_path(name, LOGIN_DROP_IN).exists()
+            && !files.credential_directory(name).join(LOGIN).exists();
+        lacks_login || (!spec.credentials.is_empty() && !drop_in().exists())
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        files.remove_credential_values(unit)?;
+        files.remove_drop_in(unit, LOGIN_DROP_IN)?;
+        files.remove_drop_in(unit, ENVIRONMENT_DROP_IN)?;
+        files.remove_drop_in(unit, DROP_IN).map(drop)
+    }
+}
+
 impl UnitFiles {
     /// Replaces the credentials of a unit. Returns whether its drop-in has changed.
     pub(crate) fn write_credentials(
@@ -92,11 +126,7 @@ impl UnitFiles {
 
     /// Gives podman's commands in a unit the login of registries, after the unit's credentials were
     /// written. Returns whether its drop-in has changed.
-    pub(crate) fn write_login(
-        &self,
-        version: &Version,
-        login: Option<&[u8]>,
-    ) -> Result<bool, FileError> {
+    fn write_login(&self, version: &Version, login: Option<&[u8]>) -> Result<bool, FileError> {
         let name = &version.spec.names.record;
         let mut variables = version.file.values("Service", "Environment");
         let has_own = variables.any(|variable| variable.contains("REGISTRY_AUTH_FILE="));
@@ -115,7 +145,7 @@ impl UnitFiles {
 
     /// Lets systemd read the credentials among a unit's environment files. Returns whether it must
     /// reload its files.
-    pub(crate) fn write_environment_files(
+    fn write_environment_files(
         &self,
         spec: &UnitSpec,
         credentials: &Credentials,
@@ -154,24 +184,6 @@ impl UnitFiles {
             }
         }
         values
-    }
-
-    /// Removes the credentials of a unit.
-    pub(super) fn remove_credentials(&self, name: &UnitName) -> Result<(), FileError> {
-        self.remove_credential_values(name)?;
-        self.remove_drop_in(name, LOGIN_DROP_IN)?;
-        self.remove_drop_in(name, ENVIRONMENT_DROP_IN)?;
-        self.remove_drop_in(name, DROP_IN).map(drop)
-    }
-
-    /// Whether a unit file names credentials that are not there, as after a reboot.
-    pub(super) fn lacks_credentials(&self, spec: &UnitSpec) -> bool {
-        let drop_in = || self.drop_in_path(&spec.names.record, DROP_IN);
-        let name = &spec.names.record;
-        let lacks_login = spec.requirements.is_quadlet
-            && self.drop_in_path(name, LOGIN_DROP_IN).exists()
-            && !self.credential_directory(name).join(LOGIN).exists();
-        lacks_login || (!spec.credentials.is_empty() && !drop_in().exists())
     }
 
     /// Returns where the machine has a credential of its own with this name, as `LoadCredential=`

@@ -9,16 +9,34 @@ use model::Health;
 use model::requirements::Probe;
 use unitfile::{Hash, UnitName};
 
-use super::drop_in::DropIn;
-use super::error::OrFileError as _;
-use super::{FileError, UnitFiles, create_directory, remove_file};
+use super::{Contents, Hook};
+use crate::unit_files::drop_in::DropIn;
+use crate::unit_files::error::OrFileError as _;
+use crate::unit_files::{FileError, UnitFiles, create_directory, remove_file};
 
 const DROP_IN: DropIn = DropIn::Lasting("zz-fleet-health.conf");
+
+pub(super) struct HealthHook;
+
+impl Hook for HealthHook {
+    fn after_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
+        files.share_tmp_with_check(contents.version)
+    }
+
+    fn remove(&self, files: &UnitFiles, unit: &UnitName) -> Result<(), FileError> {
+        files.remove_drop_in(unit, DROP_IN)?;
+        // an earlier agent may have been running a check
+        if let Some(service) = files.check_service_name(unit) {
+            files.remove_check_service(&service)?;
+        }
+        remove_file(&files.health_directory().join(unit.as_str()))
+    }
+}
 
 impl UnitFiles {
     /// Lets the command of a check share the `/tmp` of a unit with `DynamicUser=`. Since systemd 257, no
     /// other service can join the one that this option implies. Returns whether its drop-in has changed.
-    pub(crate) fn share_tmp_with_check(&self, version: &Version) -> Result<bool, FileError> {
+    fn share_tmp_with_check(&self, version: &Version) -> Result<bool, FileError> {
         let Version { file, spec, .. } = version;
         let check = spec.requirements.health_check.as_ref();
         let is_needed = check.is_some_and(|check| matches!(check.probe, Probe::Command(_)))
@@ -39,18 +57,9 @@ impl UnitFiles {
         fs::write(&path, text).or_file_error("write", &path)
     }
 
-    pub(super) fn marked_health(&self, name: &UnitName) -> Option<Health> {
+    pub(crate) fn marked_health(&self, name: &UnitName) -> Option<Health> {
         let text = fs::read(self.health_directory().join(name.as_str())).ok()?;
         serde_json::from_slice(&text).ok()
-    }
-
-    /// Removes the mark, the drop-in, and the service of a check that an earlier agent was running.
-    pub(super) fn remove_health_files(&self, name: &UnitName) -> Result<(), FileError> {
-        self.remove_drop_in(name, DROP_IN)?;
-        if let Some(service) = self.check_service_name(name) {
-            self.remove_check_service(&service)?;
-        }
-        remove_file(&self.health_directory().join(name.as_str()))
     }
 
     /// Returns the name of the service that runs the check of a unit; none if it is too long, or that of

@@ -140,7 +140,8 @@ options! {
 
     /// Port for the other members and for users of the cluster, after `fleetctl cluster init` or
     /// `join`. It accepts only TLS. Open it in the firewall. The UDP port with this number is for
-    /// [finding members](../guides/install.md#when-addresses-change).
+    /// [finding members](../guides/install.md#when-addresses-change). If the cluster has a network,
+    /// WireGuard takes that port, and members are found on the next one.
     cluster_port: u16 = port("7443"), V1_0, RESTART;
 
     /// The only address, beside 127.0.0.1, at which the TCP port `cluster_port` is open. It is also

@@ -91,12 +91,16 @@ fn rows() -> String {
             note,
         } = limit;
         let subject = subject.trim_start_matches("the ");
-        format!(
-            "| {subject} | {} {unit} | {note} |\n",
-            with_separators(*max)
-        )
+        format!("| {subject} | {} | {note} |\n", amount(*max, unit))
     };
     limits::ALL.iter().map(row).collect()
+}
+
+fn amount(number: usize, unit: &str) -> String {
+    let mut multiples = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")].into_iter();
+    let multiple = multiples.find(|(size, _)| unit == "bytes" && number.is_multiple_of(*size));
+    let (size, unit) = multiple.unwrap_or((1, unit));
+    format!("{} {unit}", with_separators(number / size))
 }
 
 fn with_separators(number: usize) -> String {

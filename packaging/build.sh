@@ -5,7 +5,7 @@
 #
 #   --programs DIR     directory with fleetd and fleetctl
 #   --output DIR       directory for the packages
-#   --docs DIR         the site and the manual pages, from "cargo xtask docs"
+#   --docs DIR         further files for /usr/share: the site, manual pages and notices
 #   --version VERSION  version of the packages, that of fleetctl by default
 #   --emulator COMMAND runs programs for another processor: fleetctl writes its own manual pages
 #   --uncompressed     neither compression nor symbols, which saves tests most of the time

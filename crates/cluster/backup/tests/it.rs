@@ -51,6 +51,9 @@ fn write(recipients: &[Recipient]) -> Vec<u8> {
 
 #[test]
 fn age_and_fleetctl_read_each_others_files_and_damage_is_found() {
+    if !testkit::host::has_programs(&["age", "age-keygen"]) {
+        return;
+    }
     let directory = tempfile::tempdir().unwrap();
     let directory = directory.path();
     let text = |command| String::from_utf8(shell(directory, command)).unwrap();

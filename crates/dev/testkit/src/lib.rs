@@ -5,12 +5,14 @@
 //! | [`Rng`] | random numbers that a seed repeats |
 //! | [`determinism`] | the same for the product's own random numbers, and simulated clocks |
 //! | [`fuzz`] | nearly valid inputs, with limits on time and memory |
+//! | [`host`] | skips a test that lacks root or a program |
 //! | [`in_own_process`] | a process for one test, which can then measure it |
 //! | [`scenario`] | tests as text files with their expected output |
 #![expect(clippy::unwrap_used, reason = "a panic fails the test")]
 
 pub mod determinism;
 pub mod fuzz;
+pub mod host;
 mod own_process;
 mod rng;
 pub mod scenario;

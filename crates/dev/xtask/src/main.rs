@@ -9,6 +9,7 @@ mod deps;
 mod docs;
 mod earlier_stories;
 mod lab;
+mod licenses;
 mod package;
 mod previous_release;
 mod sim;

@@ -2,22 +2,27 @@
 
 mod toolchain;
 
-use std::env;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::build::{Profile, run_in_workspace, target_dir};
 use crate::test::programs::cargo_test;
-use crate::{deps, docs};
+use crate::{deps, docs, licenses};
 
 /// The version of the C library from which on the programs run: that of RHEL 8 and Debian 10.
 const GLIBC: &str = "2.28";
 
 /// The Debian releases on which `--test` installs the package.
 const DEBIAN_RELEASES: [&str; 4] = ["bullseye", "bookworm", "trixie", "forky"];
+
+const MACOS: &str = "aarch64-apple-darwin";
+
+/// The file with the licenses of the libraries in the programs.
+const NOTICES: &str = "THIRD-PARTY-NOTICES";
 
 /// Options of `cargo xtask package`.
 #[derive(Args)]
@@ -28,6 +33,9 @@ pub(crate) struct Options {
     /// Processor of the packages [default: that of this machine]
     #[arg(long, conflicts_with = "test")]
     arch: Option<Arch>,
+    /// Build only fleetctl for macOS on arm64, with Apple's SDK in $SDKROOT
+    #[arg(long, exclusive = true)]
+    macos: bool,
     /// Omit the manual as HTML, for which mdBook would be compiled; its text and manual pages stay
     #[arg(long)]
     no_site: bool,
@@ -45,6 +53,7 @@ pub(crate) struct Options {
 pub(crate) const WITH_TESTS: Options = Options {
     programs: None,
     arch: None,
+    macos: false,
     no_site: false,
     version: None,
     test: true,
@@ -108,6 +117,11 @@ impl Arch {
 /// # Errors
 /// A required program is missing, or the build fails.
 pub(crate) fn run(options: &Options) -> Result<()> {
+    let output = target_dir().join("package");
+    if options.macos {
+        build_for_macos(&output)?;
+        return write_checksums(&output);
+    }
     let arch = options.arch.map_or_else(Arch::of_host, Ok)?;
     let emulator = arch.install_tools()?;
     let programs = match &options.programs {
@@ -115,23 +129,37 @@ pub(crate) fn run(options: &Options) -> Result<()> {
         None => build_programs(arch, Profile::Release)?.canonicalize(),
     };
     let programs = programs.context("the directory of the programs")?;
-    let output = target_dir().join("package");
     let mut script = build_script(&programs, &emulator, &output);
-    script.arg("--docs").arg(if options.no_site {
+    let shared = if options.no_site {
         docs::build_manual_pages()?
     } else {
         docs::build()?
-    });
+    };
+    write_notices(&shared.join("doc/flotilla"))?;
+    script.arg("--docs").arg(shared);
     if let Some(version) = &options.version {
         script.arg("--version").arg(version);
     }
     let formats = options.formats.iter().filter_map(Format::to_possible_value);
     script.args(formats.map(|format| format.get_name().to_owned()));
     run_in_workspace(&mut script)?;
-    println!("Packages are in {}", output.display());
+    write_checksums(&output)?;
     if options.test {
         test_deb(&programs)?;
     }
+    Ok(())
+}
+
+fn write_notices(directory: &Path) -> Result<()> {
+    fs::create_dir_all(directory)?;
+    fs::write(directory.join(NOTICES), licenses::notices()?).context("writing the notices")
+}
+
+/// Lists the packages of earlier runs too, such as those for another processor.
+fn write_checksums(output: &Path) -> Result<()> {
+    let script = r#"cd "$0" && sha256sum -- *.* >SHA256SUMS"#;
+    run_in_workspace(Command::new("sh").args(["-c", script]).arg(output))?;
+    println!("Packages are in {}", output.display());
     Ok(())
 }
 
@@ -176,14 +204,45 @@ fn build_programs(arch: Arch, profile: Profile) -> Result<PathBuf> {
     Ok(output.join(directory))
 }
 
+fn build_for_macos(output: &Path) -> Result<()> {
+    ensure!(
+        env::var_os("SDKROOT").is_some(),
+        "linking for macOS needs Apple's SDK; name its directory in SDKROOT"
+    );
+    deps::ensure(&[deps::PACKAGING])?;
+    let (mut build, profiles) = toolchain::cargo_for(MACOS)?;
+    run_in_workspace(build.args([
+        "zigbuild",
+        "--release",
+        "--package=fleetctl",
+        "--target",
+        MACOS,
+    ]))?;
+    let built = profiles.join("release");
+    write_notices(&built)?;
+    fs::create_dir_all(output)?;
+    let archive = concat!(
+        "fleetctl-",
+        env!("CARGO_PKG_VERSION"),
+        "-macos-arm64.tar.gz"
+    );
+    let mut tar = Command::new("tar");
+    tar.args(["--create", "--gzip", "--file"])
+        .arg(output.join(archive));
+    run_in_workspace(
+        tar.args(["LICENSE", "--directory"])
+            .arg(built)
+            .args(["fleetctl", NOTICES]),
+    )
+}
+
 /// Checks that fleetctl compiles for macOS; linking would need Apple's SDK.
 ///
 /// # Errors
 /// The toolchain cannot be installed, or the build fails.
 pub(crate) fn check_for_macos() -> Result<()> {
-    let target = "aarch64-apple-darwin";
-    let (mut build, _) = toolchain::cargo_for(target)?;
-    run_in_workspace(build.args(["check", "--package=fleetctl", "--target", target]))
+    let (mut build, _) = toolchain::cargo_for(MACOS)?;
+    run_in_workspace(build.args(["check", "--package=fleetctl", "--target", MACOS]))
 }
 
 /// Builds all packages for arm64 from unoptimized programs, and starts the programs of each package.

@@ -11,16 +11,16 @@ use std::time::Instant;
 use anyhow::{Result, ensure};
 use clap::Args;
 
-use self::crates::Inputs;
+use self::crates::{Inputs, Skips};
 use self::parts::Part;
 use crate::build::{cargo, run_in_workspace, target_dir};
 use crate::steps::{all_passed, both, step};
-use crate::{chaos, demo, deps, stories};
+use crate::{chaos, demo, deps, licenses, stories};
 
 /// Options of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only the lints and the tests that need neither machines nor root
+    /// Run only the lints and the tests that need no machines; install nothing, and skip what lacks a program
     #[arg(long, alias = "no-lab", conflicts_with = "all")]
     quick: bool,
     /// Run all checks, which takes hours, or only these parts; end with a table of the results
@@ -64,8 +64,11 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn run_main_checks(quick: bool) -> Result<()> {
     let start = Instant::now();
-    step("required packages", deps::ensure_tests)?;
+    if !quick {
+        step("required packages", deps::ensure_tests)?;
+    }
     step("format", check_format)?;
+    step("licenses", licenses::check)?;
     // machines use the host's /usr, which must not change while they run
     let install = || {
         if quick {
@@ -75,7 +78,12 @@ fn run_main_checks(quick: bool) -> Result<()> {
     };
     let build = || step("build and lints", || programs::build()?.without_warnings());
     let programs = both(install, build)?;
-    let tests = || step("tests", || crates::run(programs, Inputs::Fixed));
+    let skips = if quick {
+        Skips::Allowed
+    } else {
+        Skips::Forbidden
+    };
+    let tests = || step("tests", || crates::run(programs, Inputs::Fixed, skips));
     // at a low priority, it gets the processor time that the tests leave
     let simulation = || step("simulation", || simulate("debug", SEEDS));
     if quick {

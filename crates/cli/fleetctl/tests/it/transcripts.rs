@@ -79,6 +79,9 @@ fn transcripts_with_versions() -> Vec<(PathBuf, ApiVersion)> {
     let mut transcripts = Vec::new();
     for path in scenario::files("tests/cli", "txt") {
         let transcript = Transcript::parse(&std::fs::read_to_string(&path).unwrap());
+        if !transcript.can_be_played() {
+            continue;
+        }
         for version in transcript.versions() {
             transcripts.push((path.clone(), version));
         }

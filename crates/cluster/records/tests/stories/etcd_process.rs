@@ -11,7 +11,7 @@ use crate::fixtures::soon;
 use crate::proxy::Proxy;
 use crate::server::{PREFIX, REQUEST_TIMEOUT};
 
-const ETCD: &str = "/usr/bin/etcd";
+const ETCD: &str = "etcd";
 /// Runs a program until standard input is closed, so that even a killed test leaves no process
 /// behind.
 const RUN_UNTIL_STDIN_CLOSES: &str = r#""$0" "$@" & read -r end; kill -9 $!; wait $!"#;
@@ -39,14 +39,9 @@ impl Etcd {
         soon("etcd to come up", Box::pin(answered)).await;
     }
 
-    /// Starts etcd without waiting. `None` if it is not installed, which fails the test on CI.
+    /// Starts etcd without waiting. `None` if it is not installed.
     pub(crate) fn spawn(args: &[&str]) -> Option<Self> {
-        if !std::path::Path::new(ETCD).exists() {
-            assert!(
-                std::env::var("CI").is_err(),
-                "{ETCD} is missing: install etcd-server"
-            );
-            eprintln!("{ETCD} is missing: this test is skipped");
+        if !testkit::host::has_programs(&[ETCD, "etcdctl"]) {
             return None;
         }
         let args: Vec<String> = args.iter().map(ToString::to_string).collect();

@@ -26,13 +26,23 @@ pub(super) enum Inputs {
     New,
 }
 
+/// Whether a test that lacks root or a program may be skipped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Skips {
+    Allowed,
+    Forbidden,
+}
+
 /// Runs the test programs and the examples in doc comments.
 ///
 /// # Errors
 /// A test failed; the message names its program.
-pub(super) fn run(mut programs: Vec<TestProgram>, inputs: Inputs) -> Result<()> {
+pub(super) fn run(mut programs: Vec<TestProgram>, inputs: Inputs, skips: Skips) -> Result<()> {
     let threads = THREADS_PER_PROCESSOR * processors();
     let mut variables = vec![("RUST_TEST_THREADS", threads.to_string())];
+    if skips == Skips::Forbidden {
+        variables.push((testkit::host::NO_SKIPS, "1".to_owned()));
+    }
     if inputs == Inputs::New {
         let seed = random_seed()?;
         println!("PROPTEST_RNG_SEED={seed}");

@@ -1,17 +1,18 @@
 //! The parts of `cargo xtask test --all`. Each installs and builds what it needs.
 
 use std::fmt;
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use clap::ValueEnum;
 use integration::Version;
 
-use super::crates::{self, Inputs};
+use super::crates::{self, Inputs, Skips};
 use super::{SEEDS, check_format, programs, run_demo_and_chaos, simulate};
-use crate::build::cargo;
+use crate::build::{cargo, run_in_workspace};
 use crate::steps::all_passed;
 use crate::stories::{self, Story};
-use crate::{chaos, deps, earlier_stories, package, previous_release};
+use crate::{chaos, deps, earlier_stories, licenses, package, previous_release};
 
 /// Duration of each run of random faults.
 const CHAOS_MINUTES: u64 = 5;
@@ -41,7 +42,7 @@ const SYSTEMD_STORIES: [&str; 11] = [
 /// A part of all checks. The parts run in this order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(super) enum Part {
-    /// The format and clippy
+    /// The format, clippy, the licenses of dependencies, and the workflows
     Lints,
     /// The tests of the crates, with new random inputs
     Crates,
@@ -111,9 +112,11 @@ impl Part {
         match self {
             Part::Lints => all_passed([
                 check_format(),
+                licenses::check(),
+                check_workflows(),
                 programs::build()?.without_warnings().map(drop),
             ]),
-            Part::Crates => crates::run(programs::build()?.programs, Inputs::New),
+            Part::Crates => crates::run(programs::build()?.programs, Inputs::New, Skips::Forbidden),
             Part::Demo => {
                 deps::ensure(&[deps::SHOP])?;
                 programs::build()?;
@@ -194,6 +197,11 @@ impl Part {
             everyday: None,
         })
     }
+}
+
+fn check_workflows() -> Result<()> {
+    let tools = integration::conda_environment("actionlint", &["actionlint"])?;
+    run_in_workspace(&mut Command::new(tools.join("bin/actionlint")))
 }
 
 impl fmt::Display for Part {

@@ -218,7 +218,10 @@ impl<'a> Walk<'a> {
 fn every_key_is_converted_noted_or_refused() {
     #[expect(clippy::disallowed_methods, reason = "the schema is the test's input")]
     let text = std::fs::read_to_string(Path::new(env!("CARGO_TARGET_TMPDIR")).join(SCHEMA));
-    let text = text.expect("`cargo xtask deps` installs the schema");
+    if !testkit::host::has("the schema from \"cargo xtask deps\"", text.is_ok()) {
+        return;
+    }
+    let text = text.expect("the schema is there");
     let root: Value = serde_json::from_str(&text).expect("the schema is JSON");
     let mut walk = Walk {
         root: &root,

@@ -35,7 +35,7 @@ async fn only_root_can_open_the_store_socket() {
         .unwrap();
 
     UnixStream::connect(&socket).await.unwrap();
-    if nix::unistd::geteuid().is_root() {
+    if testkit::host::has("root", nix::unistd::geteuid().is_root()) {
         assert!(
             nobody_passes("-S", &socket),
             "the directory must be readable"
@@ -48,6 +48,9 @@ async fn only_root_can_open_the_store_socket() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn with_recipients_new_and_earlier_backups_are_encrypted() {
+    if !testkit::host::has_programs(&["age", "age-keygen"]) {
+        return;
+    }
     let dir = tempfile::tempdir().unwrap();
     let shell = |script: &str| {
         let mut command = Command::new("sh");

@@ -3,6 +3,7 @@
 //! ```text
 //! # what the transcript shows
 //! server v1 v2                                 API versions of the servers to play it on
+//! needs curl age                               programs without which it is skipped
 //! machine 1f8dd964aaaa 10.99.0.11 region=us    adds a machine
 //! other-cluster machine 1f8d... 10.99.0.11     adds a machine to a second cluster: API v1 at other.sock
 //! lost-machine {"machineID":"...", ...}        adds a lost machine, as API v2 returns it
@@ -71,6 +72,15 @@ impl Transcript {
                 _ => ApiVersion::V2,
             })
             .collect()
+    }
+
+    /// Whether this computer has the programs that the transcript names after `needs`.
+    pub(crate) fn can_be_played(&self) -> bool {
+        let lists = self
+            .script
+            .iter()
+            .filter_map(|(line, _)| line.strip_prefix("needs "));
+        testkit::host::has_programs(&Vec::from_iter(lists.flat_map(str::split_whitespace)))
     }
 
     /// Plays the transcript. Returns it with the actual output.
@@ -177,7 +187,7 @@ impl TestEnvironment {
             "$" if arguments == "requests" => return self.take_requests(),
             "$" if arguments == "requests >/dev/null" => drop(self.take_requests()),
             "$" => return self.run(arguments),
-            "" | "#" | "server" => {}
+            "" | "#" | "server" | "needs" => {}
             _ => panic!("unknown directive in a transcript: {line}"),
         }
         String::new()

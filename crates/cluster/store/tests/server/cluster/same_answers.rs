@@ -21,6 +21,9 @@ const REQUESTS: usize = 50;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_requests_get_the_same_answers_as_from_etcd() {
+    if !testkit::host::has_programs(&["etcd"]) {
+        return;
+    }
     let first: u64 = env_number("STORE_ANSWERS_SEED").unwrap_or(0);
     let count = env_number("STORE_ANSWERS_SEEDS").unwrap_or(3);
     let mut pair = Pair::start().await;

@@ -83,7 +83,7 @@ pub(crate) async fn follow(
             let needs_backup = deployment
                 .steps
                 .iter()
-                .any(|it| matches!(it.task, DataTask::BackUp(_)));
+                .any(|step| matches!(step.task, DataTask::BackUp(_)));
             if needs_backup && !data_steps().await? {
                 return Ok(false);
             }
@@ -179,7 +179,7 @@ pub(crate) fn credentials(deployment: &Deployment, action: CredentialAction) -> 
 async fn report_credentials(client: &Client, deployment: &Deployment, succeeded: bool) {
     let changed = deployment.credentials.iter();
     let mut changed = changed
-        .filter(|it| it.action != CredentialAction::Unchanged)
+        .filter(|credential| credential.action != CredentialAction::Unchanged)
         .peekable();
     if changed.peek().is_none() {
         return;
@@ -190,7 +190,7 @@ async fn report_credentials(client: &Client, deployment: &Deployment, succeeded:
     };
     for credential in changed {
         let name = &credential.name;
-        let found = latest.binary_search_by(|it| it.name.cmp(name)).ok();
+        let found = latest.binary_search_by(|stored| stored.name.cmp(name)).ok();
         let is_set = credential.action == CredentialAction::Set;
         match found.map(|index| &latest[index]) {
             Some(latest) if is_set && latest.version == credential.version => {

@@ -24,9 +24,14 @@ pub(crate) async fn settled(
     loop {
         let mut front = client.front().await?;
         front.domains.retain(&is_selected);
-        let orders = front.machines.iter().any(|it| it.problem.is_empty())
+        let orders = front
+            .machines
+            .iter()
+            .any(|machine| machine.problem.is_empty())
             && front.domains.iter().any(DomainStatus::awaits_certificate);
-        if !(orders || front.machines.iter().any(|it| it.changing)) || Instant::now() > deadline {
+        if !(orders || front.machines.iter().any(|machine| machine.changing))
+            || Instant::now() > deadline
+        {
             output::set_status_line("");
             return Ok(front);
         }
@@ -85,7 +90,9 @@ pub(crate) async fn announce(client: &Client, set: &str, has_domains: bool) {
 /// Describes the domains of a unit.
 pub(crate) async fn describe(client: &Client, unit: &str) -> String {
     let mut front = client.front().await.unwrap_or_default();
-    front.domains.retain(|it| it.units.contains_key(unit));
+    front
+        .domains
+        .retain(|domain| domain.units.contains_key(unit));
     let lines = front.domains.iter().map(|domain| {
         format!(
             "Domain {}: {} units ready; certificate: {}\n",
@@ -105,6 +112,6 @@ pub(crate) fn problem_lines(front: &FrontStatus) -> String {
     let problems = front.problems(|id| short_id(id).to_owned());
     problems
         .iter()
-        .map(|it| warnings::line(&WarningKind::ClusterProblem.says(it)))
+        .map(|problem| warnings::line(&WarningKind::ClusterProblem.says(problem)))
         .collect()
 }

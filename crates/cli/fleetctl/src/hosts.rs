@@ -50,7 +50,10 @@ impl Host {
             let host = async { Host::inspect(RootShell::open(name, previous).await?).await }
                 .await
                 .with_context(|| format!("{name}: logging in failed"))?;
-            if let Some(twin) = hosts.iter().find(|it| it.machine_id == host.machine_id) {
+            if let Some(twin) = hosts
+                .iter()
+                .find(|other| other.machine_id == host.machine_id)
+            {
                 bail!(
                     "{twin} and {host} have the same machine ID. If they are two machines, {NEW_ID}"
                 );
@@ -87,7 +90,7 @@ impl Host {
         Ok(Host {
             shell,
             machine_id,
-            version: Some(version).filter(|it| !it.is_empty()),
+            version: Some(version).filter(|version| !version.is_empty()),
             kinds: Vec::from_iter(kinds.split(' ').filter_map(Kind::named)),
             processor: Processor::parse(&processor),
             caddy: Program::Caddy.supply(&caddy),
@@ -154,7 +157,7 @@ pub(crate) fn remember(hosts: &[Host]) {
     all.extend(
         hosts
             .iter()
-            .map(|it| (it.machine_id.clone(), it.to_string())),
+            .map(|host| (host.machine_id.clone(), host.to_string())),
     );
     // without the file, the user must name the logins again
     _ = std::fs::write(

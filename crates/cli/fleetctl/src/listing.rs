@@ -42,7 +42,7 @@ impl<'a, Row> Listing<'a, Row> {
     /// If `fields` is empty or names an unknown column. The first lines are those of fleet 1.0.
     pub(crate) fn select(self, fields: &str) -> anyhow::Result<Self> {
         let names = self.columns.iter().map(|(name, _)| *name);
-        let all = Vec::from_iter(names.filter(|it| *it != DEPRECATED)).join(", ");
+        let all = Vec::from_iter(names.filter(|name| *name != DEPRECATED)).join(", ");
         ensure!(
             !fields.is_empty(),
             "Must define output format\nFields: {all}"
@@ -85,7 +85,7 @@ impl<'a, Row> Listing<'a, Row> {
         });
         let header = self.header();
         terminal_table::print(
-            &Vec::from_iter(header.iter().map(|it| &**it)),
+            &Vec::from_iter(header.iter().map(|title| &**title)),
             rows.collect(),
         );
     }

@@ -79,16 +79,16 @@ impl Machines {
     }
 
     pub(crate) fn loss_of(&self, id: &str) -> Option<&LostMachine> {
-        self.lost.iter().find(|it| it.machine_id == id)
+        self.lost.iter().find(|lost| lost.machine_id == id)
     }
 
     /// Finds a live machine, or explains why there is none.
     pub(crate) fn live(&self, text: &str) -> anyhow::Result<MachineRef> {
-        if let Some(machine) = select(self.all.iter().filter(|it| it.live), text)? {
+        if let Some(machine) = select(self.all.iter().filter(|machine| machine.live), text)? {
             return Ok(machine);
         }
         let lost = self.lost(text).ok().flatten();
-        let Some(lost) = lost.and_then(|it| self.loss_of(&it.id)) else {
+        let Some(lost) = lost.and_then(|machine| self.loss_of(&machine.id)) else {
             bail!("no live machine matches {text:?}; see \"fleetctl list-machines\"");
         };
         let name = format::machine_id(&lost.machine_id, false);
@@ -101,7 +101,10 @@ impl Machines {
     /// Finds a live machine, or else one that is off, lost or cordoned.
     pub(crate) fn known(&self, text: &str) -> anyhow::Result<MachineRef> {
         for is_live in [true, false] {
-            if let Some(machine) = select(self.all.iter().filter(|it| it.live == is_live), text)? {
+            if let Some(machine) = select(
+                self.all.iter().filter(|machine| machine.live == is_live),
+                text,
+            )? {
                 return Ok(machine);
             }
         }
@@ -109,7 +112,7 @@ impl Machines {
     }
 
     pub(crate) fn lost(&self, text: &str) -> anyhow::Result<Option<MachineRef>> {
-        let is_lost = |it: &&MachineSummary| self.loss_of(&it.machine_id).is_some();
+        let is_lost = |machine: &&MachineSummary| self.loss_of(&machine.machine_id).is_some();
         select(self.all.iter().filter(is_lost), text)
     }
 
@@ -118,7 +121,8 @@ impl Machines {
         let Some((key, value)) = text.split_once('=') else {
             return Ok(vec![find(self, text)?]);
         };
-        let has_it = |it: &&MachineSummary| it.metadata.get(key).is_some_and(|has| has == value);
+        let has_it =
+            |machine: &&MachineSummary| machine.metadata.get(key).is_some_and(|has| has == value);
         let matching = Vec::from_iter(self.all.iter().filter(has_it).map(MachineRef::from));
         ensure!(!matching.is_empty(), "no machine has metadata {text}");
         Ok(matching)
@@ -152,7 +156,7 @@ pub(crate) async fn select_all(
         machines.extend(found.unwrap_or_default());
     }
     let mut seen = BTreeSet::new();
-    machines.retain(|it| seen.insert(it.id.clone()));
+    machines.retain(|machine| seen.insert(machine.id.clone()));
     Ok(Selection { machines, complete })
 }
 

@@ -117,8 +117,8 @@ fn fail(error: &anyhow::Error) -> ExitCode {
     };
     let mut causes = error
         .chain()
-        .filter_map(|it| it.downcast_ref::<ClientError>());
-    let is_outage = causes.any(|it| it.code() == Some(503));
+        .filter_map(|cause| cause.downcast_ref::<ClientError>());
+    let is_outage = causes.any(|cause| cause.code() == Some(503));
     if is_outage && std::io::stderr().is_terminal() {
         output::eprint(&format!("{message}; \"fleetctl cluster status\" says why"));
     } else {

@@ -51,12 +51,12 @@ pub(crate) async fn warn_if_only_outside(client: &Client, names: impl Iterator<I
     let exists = |name: &str| {
         units
             .iter()
-            .any(|it| it.name == name || model::glob::matches(name, &it.name))
+            .any(|unit| unit.name == name || model::glob::matches(name, &unit.name))
     };
     for plain in names
-        .filter(|it| !exists(it))
-        .map(|it| namespace.plain(it))
-        .filter(|it| exists(it))
+        .filter(|name| !exists(name))
+        .map(|name| namespace.plain(name))
+        .filter(|name| exists(name))
     {
         warn(&WarningKind::OutsideNamespace.says(format!("{plain} exists only outside of the namespace {namespace}, which {variable} selects; add --namespace default or --namespace {namespace}")));
     }

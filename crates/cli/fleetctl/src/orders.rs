@@ -31,7 +31,7 @@ pub(crate) async fn give_order(
     let context = || format!("Unable to {verb} units");
     let opened = client.watch_units(names).await;
     let (statuses, mut watch) = opened.with_context(context)?;
-    let names = statuses.iter().map(|it| it.name.clone()).collect();
+    let names = statuses.iter().map(|status| status.name.clone()).collect();
     let response = match client.order(verb, names).await {
         Err(error) if error.is_unsupported() && verb != Verb::Reload => {
             return earlier_release::orders::carry_out(client, verb, &statuses, blocking).await;

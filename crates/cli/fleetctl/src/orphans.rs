@@ -15,7 +15,7 @@ pub(crate) async fn find(client: &Client, is_selected: impl Fn(&str) -> bool) ->
     // a server without API v2 does not list orphans
     let orphans = client.orphans().await.ok()?;
     let mut machines_by_unit: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for orphan in orphans.iter().filter(|it| is_selected(&it.name)) {
+    for orphan in orphans.iter().filter(|orphan| is_selected(&orphan.name)) {
         let machines = machines_by_unit.entry(&orphan.name).or_default();
         machines.push(format::machine_id(&orphan.machine_id, false));
     }

@@ -18,7 +18,7 @@ pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String 
     let found = find(client, &[unit.to_owned()]).await;
     found
         .iter()
-        .map(|it| warnings::line(&warning(it, full)))
+        .map(|overridden| warnings::line(&warning(overridden, full)))
         .collect()
 }
 
@@ -29,7 +29,7 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     }
     let named = units.iter().filter(|_| units.len() <= MAX_SELECTED);
     let mut found = find(client, &Vec::from_iter(named.map(ToString::to_string))).await;
-    found.retain(|it| units.contains(it.unit.as_str()));
+    found.retain(|overridden| units.contains(overridden.unit.as_str()));
     for overridden in found.iter().take(MAX_NAMED) {
         warnings::warn(&warning(overridden, false));
     }

@@ -43,7 +43,10 @@ pub(crate) async fn checked_names(
     for argument in &arguments {
         require_unit(client, argument).await?;
     }
-    Ok(arguments.into_iter().map(|it| it.name).collect())
+    Ok(arguments
+        .into_iter()
+        .map(|argument| argument.name)
+        .collect())
 }
 
 /// Fails if a unit does not exist, unless the argument is a template or a pattern.

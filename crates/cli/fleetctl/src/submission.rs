@@ -87,8 +87,8 @@ impl<'a> Submission<'a> {
             && !planned.has_ended()
             && let Ok(mut latest) = self.client.deployment(&planned.set, planned.number).await
         {
-            let changed = BTreeSet::from_iter(planned.units.iter().map(|it| &it.name));
-            latest.units.retain(|it| changed.contains(&it.name));
+            let changed = BTreeSet::from_iter(planned.units.iter().map(|unit| &unit.name));
+            latest.units.retain(|unit| changed.contains(&unit.name));
             latest.unchanged = planned.unchanged;
             *planned = latest;
         }
@@ -134,7 +134,7 @@ async fn start_skipped(
     let (statuses, mut watch) = client.watch_units(units.to_vec()).await?;
     let launched = statuses
         .into_iter()
-        .filter(|it| it.desired_state == DesiredState::Launched);
+        .filter(|status| status.desired_state == DesiredState::Launched);
     let changes = Vec::from_iter(launched.map(UnitChange::start_again));
     let refused = send_changes(client, Goal::Started, &changes).await?.refused;
     if blocking.no_block || !refused.is_empty() {

@@ -35,15 +35,15 @@ impl UnitArgument {
     /// Derives name and path from an argument. The suffix `.service` is optional.
     pub(crate) fn new(namespace: &NamespaceChoice, text: &str) -> Self {
         let path = PathBuf::from(with_suffix(text));
-        let file_name = path.file_name().and_then(|it| it.to_str());
-        let prefixed = file_name.filter(|it| namespace.plain(it) != *it);
+        let file_name = path.file_name().and_then(|name| name.to_str());
+        let prefixed = file_name.filter(|name| namespace.plain(name) != *name);
         UnitArgument {
             text: text.to_owned(),
             namespace: namespace.clone(),
             name: namespace.qualify(&whole_name(text)),
             path: prefixed.map_or_else(
                 || path.clone(),
-                |it| path.with_file_name(namespace.plain(it)),
+                |name| path.with_file_name(namespace.plain(name)),
             ),
         }
     }

@@ -127,7 +127,10 @@ impl UnitChange {
 
 /// Whether a service runs that the cluster has only loaded.
 fn is_activated_service(status: &UnitStatus) -> bool {
-    let is_up = status.states.iter().any(|it| it.active_state().is_up());
+    let is_up = status
+        .states
+        .iter()
+        .any(|state| state.active_state().is_up());
     status.desired_state == DesiredState::Loaded && is_up && !status.job
 }
 
@@ -171,7 +174,11 @@ pub(crate) async fn wait_for_changes(
     if goal == Goal::Submitted {
         return Ok(failed);
     }
-    let in_rollout: HashSet<&str> = sent.rollouts.iter().map(|it| it.name.as_str()).collect();
+    let in_rollout: HashSet<&str> = sent
+        .rollouts
+        .iter()
+        .map(|change| change.name.as_str())
+        .collect();
     let (global, single): (Vec<&UnitChange>, Vec<&UnitChange>) = changes
         .iter()
         .filter(|change| !failed.contains(change.name()) && !change.is_template())
@@ -193,7 +200,10 @@ pub(crate) async fn wait_for_changes(
     }
     // a rollout does not tell the machines that skip a global unit from those that run it
     let mut global_updates = Vec::new();
-    for change in changes.iter().filter(|it| it.global && !it.is_template()) {
+    for change in changes
+        .iter()
+        .filter(|change| change.global && !change.is_template())
+    {
         if goal == Goal::Started && in_rollout.contains(change.name()) {
             wait.omit_success_of(change.name());
             global_updates.push(change.name().to_owned());
@@ -273,7 +283,10 @@ pub(crate) async fn send_changes(
     }
     let request = PutUnits {
         units: changes.iter().map(|change| change.request(goal)).collect(),
-        set: changes.first().map(|it| it.set.clone()).unwrap_or_default(),
+        set: changes
+            .first()
+            .map(|change| change.set.clone())
+            .unwrap_or_default(),
         rollout,
         start: changes.iter().any(|change| change.start_again),
     };
@@ -291,7 +304,10 @@ pub(crate) async fn send_changes(
 /// several requests, and would update those of the first ones.
 async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow::Result<()> {
     let mut sizes: BTreeMap<UnitName, usize> = BTreeMap::new();
-    for unit in updates.iter().flat_map(|it| UnitName::parse(it.name())) {
+    for unit in updates
+        .iter()
+        .flat_map(|change| UnitName::parse(change.name()))
+    {
         *sizes.entry(Rollout::service(&unit)).or_default() += 1;
     }
     // the template is a target, too
@@ -309,10 +325,10 @@ async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow:
 
 fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
     // fleet 1.0 prints nothing for a launched unit that waits for a machine
-    let is_pending = |it: &UnitChange| it.start_again && it.before.waits_for_machine();
+    let is_pending = |change: &UnitChange| change.start_again && change.before.waits_for_machine();
     for change in changes
         .iter()
-        .filter(|it| it.needs_request(goal) && !is_pending(it))
+        .filter(|change| change.needs_request(goal) && !is_pending(change))
     {
         let (name, command) = (change.name(), goal.command());
         output::print(&format!("Triggered {kind} {name} {command}"));

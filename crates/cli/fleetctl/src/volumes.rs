@@ -20,7 +20,7 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
     let listed = client.volumes(with_sizes).await;
     let mut listed = listed.context("Unable to list the volumes")?;
     if let Some(namespace) = client.namespace().get() {
-        listed.volumes.retain(|it| it.is_in(namespace));
+        listed.volumes.retain(|volume| volume.is_in(namespace));
     }
     Ok(listed)
 }
@@ -32,7 +32,7 @@ pub(crate) async fn for_remark(client: &Client) -> Vec<Volume> {
 
 async fn in_use(client: &Client) -> Vec<Volume> {
     let mut volumes = for_remark(client).await;
-    volumes.retain(|it| it.state == VolumeState::InUse);
+    volumes.retain(|volume| volume.state == VolumeState::InUse);
     volumes
 }
 
@@ -110,7 +110,7 @@ pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &s
     for volume in in_use(client)
         .await
         .iter()
-        .filter(|it| it.stays_behind() && !it.sticky)
+        .filter(|volume| volume.stays_behind() && !volume.sticky)
     {
         if let Some(unit) = volume
             .units
@@ -125,7 +125,7 @@ pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &s
 /// The volumes whose latest data is on one machine only, apart from those of units that stay there.
 pub(crate) async fn only_copies(client: &Client) -> Vec<Volume> {
     let mut volumes = for_remark(client).await;
-    volumes.retain(|it| it.is_only_copy() && !(it.sticky && it.stays_behind()));
+    volumes.retain(|volume| volume.is_only_copy() && !(volume.sticky && volume.stays_behind()));
     volumes
 }
 

@@ -59,7 +59,10 @@ pub(crate) async fn statuses(
 ) -> BTreeMap<String, UnitStatus> {
     let units: Vec<String> = units.map(str::to_owned).collect();
     let found = client.statuses_of(&units).await.unwrap_or_default();
-    found.into_iter().map(|it| (it.name.clone(), it)).collect()
+    found
+        .into_iter()
+        .map(|status| (status.name.clone(), status))
+        .collect()
 }
 
 /// The time for the rules of `outcome`.

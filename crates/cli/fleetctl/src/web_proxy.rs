@@ -105,7 +105,7 @@ impl Proxy {
     async fn route(&self, request: Request, user: User) -> Result<Response, Refusal> {
         let cookie = cookie_prefix(check_site(&request)?);
         let cookies = header_text(&request, header::COOKIE).split("; ");
-        let mut sessions = cookies.filter_map(|it| it.strip_prefix(&cookie));
+        let mut sessions = cookies.filter_map(|pair| pair.strip_prefix(&cookie));
         let is_admitted = sessions.any(|session| self.sessions().admits(session, user));
         if let Some(link) = request.uri().path().strip_prefix(LINK) {
             let mut response = text(StatusCode::SEE_OTHER, String::new());

@@ -52,13 +52,13 @@ impl Converter<'_> {
                 let in_home = format!("{}/{below}", self.project.variable("HOME")?);
                 [&in_home, below]
                     .iter()
-                    .all(|it| self.project.entry(it) == Entry::Nothing)
+                    .all(|path| self.project.entry(path) == Entry::Nothing)
                     .then_some(below)
             }
             None => source.starts_with('.').then_some(source),
         };
         path.map(normalize)
-            .filter(|path| path != "." && path.split('/').all(|it| it != ".."))
+            .filter(|path| path != "." && path.split('/').all(|part| part != ".."))
     }
 
     /// Returns the source for `Volume=`.
@@ -70,8 +70,11 @@ impl Converter<'_> {
         unit: &mut Unit,
     ) -> String {
         let source = &mount.source;
-        let build = self.services.get(name).and_then(|it| it.get("build"));
-        if source == "." && build.is_some_and(|it| build_context(it) == ".") {
+        let build = self
+            .services
+            .get(name)
+            .and_then(|service| service.get("build"));
+        if source == "." && build.is_some_and(|build| build_context(build) == ".") {
             return format!("./build/{}", self.own_name(name));
         }
         let Some(path) = self.project_path(source) else {
@@ -134,14 +137,14 @@ impl Converter<'_> {
         let is_empty = |path: &str| self.project.entry(path) == Entry::Nothing;
         is_empty(path)
             && (readers.len() + writers.len() > 1
-                || writers.iter().any(|it| self.replicas(it) > 1)
+                || writers.iter().any(|writer| self.replicas(writer) > 1)
                 || !around.iter().all(|(path, _)| is_empty(path)))
     }
 
     /// The mounted paths that contain a path, including itself.
     fn mounts_around(&self, path: &str) -> impl Iterator<Item = (&String, &Users)> {
         let around = std::path::Path::new(path).ancestors();
-        around.filter_map(|it| self.project_paths.get_key_value(it.to_str()?))
+        around.filter_map(|ancestor| self.project_paths.get_key_value(ancestor.to_str()?))
     }
 
     /// Mounts the volumes that stand for directories within `path`. Returns their paths below it.
@@ -159,16 +162,19 @@ impl Converter<'_> {
             .range(prefix.clone()..)
             .map(|(path, _)| path);
         let shared = below
-            .take_while(|it| it.starts_with(&prefix))
-            .filter(|it| self.is_shared_data(it));
-        let shared = Vec::from_iter(shared.map(|it| it[prefix.len()..].to_owned()));
+            .take_while(|inner| inner.starts_with(&prefix))
+            .filter(|inner| self.is_shared_data(inner));
+        let shared = Vec::from_iter(shared.map(|inner| inner[prefix.len()..].to_owned()));
         for inner in &shared {
             let target = format!("{}/{inner}", mount.target.trim_end_matches('/'));
-            let own = self.services.get(name).and_then(|it| it.get("volumes"));
+            let own = self
+                .services
+                .get(name)
+                .and_then(|service| service.get("volumes"));
             if own
                 .into_iter()
                 .flat_map(Node::children)
-                .any(|it| Mount::of(it).target == target)
+                .any(|volume| Mount::of(volume).target == target)
             {
                 continue;
             }
@@ -212,8 +218,8 @@ impl Converter<'_> {
             );
         }
         let shares = |users: &Users| {
-            users.writers.iter().any(|it| it != name)
-                || (is_changed && users.readers.iter().any(|it| it != name))
+            users.writers.iter().any(|writer| writer != name)
+                || (is_changed && users.readers.iter().any(|reader| reader != name))
         };
         if is_directory && self.mounts_around(path).any(|(_, mount)| shares(mount)) {
             self.note(item, format!("the containers that mount {source} do not see each other's changes; use a volume if they must"));
@@ -222,8 +228,8 @@ impl Converter<'_> {
         let first = self
             .project_paths
             .get(path)
-            .and_then(|it| it.writers.first());
-        let copy = if is_changed && first.is_some_and(|it| it != name) {
+            .and_then(|users| users.writers.first());
+        let copy = if is_changed && first.is_some_and(|writer| writer != name) {
             format!("copies/{}/{path}", self.own_name(name))
         } else {
             path.to_owned()

@@ -25,7 +25,7 @@ pub(crate) const CLOSE: char = '\u{e001}';
 /// The names of the variables that a text has kept.
 pub(crate) fn kept_in(text: &str) -> impl Iterator<Item = &str> {
     let parts = text.split(OPEN).skip(1);
-    parts.filter_map(|it| Some(it.split_once(CLOSE)?.0))
+    parts.filter_map(|part| Some(part.split_once(CLOSE)?.0))
 }
 
 /// The caller's environment, and below it the file `.env`.
@@ -76,7 +76,7 @@ impl<'a> Variables<'a> {
         let value = self
             .spend(0)
             .then(|| self.project.variable(name).or_else(own))?;
-        value.filter(|it| self.spend(it.len()))
+        value.filter(|value| self.spend(value.len()))
     }
 
     /// Counts bytes, and returns whether the limit allows them.
@@ -118,7 +118,7 @@ impl<'a> Variables<'a> {
             Value::Null => {}
             Value::List(items) => items
                 .iter_mut()
-                .for_each(|it| self.interpolate(it, path, problems)),
+                .for_each(|item| self.interpolate(item, path, problems)),
             Value::Map(entries) => entries.iter_mut().for_each(|(key, child)| {
                 self.interpolate(child, &[path, &[key.as_str()]].concat(), problems)
             }),
@@ -132,9 +132,14 @@ impl<'a> Variables<'a> {
                 *text = expansion.text;
                 expansion
                     .problems
-                    .extend(expansion.unset.iter().map(|it| not_set(it)));
+                    .extend(expansion.unset.iter().map(|name| not_set(name)));
                 node.has_secret |= expansion.has_secret;
-                problems.extend(expansion.problems.into_iter().map(|it| node.problem(it)));
+                problems.extend(
+                    expansion
+                        .problems
+                        .into_iter()
+                        .map(|message| node.problem(message)),
+                );
             }
         }
     }
@@ -171,7 +176,7 @@ impl<'a> Variables<'a> {
         let name = name_at(inner);
         let (operation, mut value) = (&inner[name.len()..], self.get(name));
         if operation.starts_with(':') {
-            value = value.filter(|it| !it.is_empty());
+            value = value.filter(|value| !value.is_empty());
         }
         if result.keeps_secrets && is_secret(name) && value.as_deref().is_some_and(is_word) {
             value = Some(format!("{OPEN}{name}{CLOSE}"));
@@ -196,7 +201,7 @@ impl<'a> Variables<'a> {
 
     /// Reads a file in the syntax of `.env`. podman would keep its quotes and comments.
     pub(crate) fn read_file(&mut self, path: &str) -> Result<BTreeMap<String, String>, String> {
-        self.check_limit().map_err(|it| it.message)?;
+        self.check_limit().map_err(|problem| problem.message)?;
         let text = self.project.read(path);
         let text = text.map_err(|error| {
             format!("cannot read {path}: {error}; correct that, and convert again")
@@ -250,7 +255,7 @@ impl<'a> Variables<'a> {
             expansion
         };
         let start = text.trim_start_matches([' ', '\t']);
-        let Some(quote) = start.chars().next().filter(|it| ['"', '\''].contains(it)) else {
+        let Some(quote) = start.chars().next().filter(|c| ['"', '\''].contains(c)) else {
             let (line, rest) = text.split_once('\n')?;
             return Some((expanded(line.split(" #").next()?.trim()), rest));
         };
@@ -291,13 +296,13 @@ fn is_word(value: &str) -> bool {
     !value.is_empty()
         && value
             .chars()
-            .all(|it| it.is_ascii_graphic() && !"\"'\\".contains(it))
+            .all(|c| c.is_ascii_graphic() && !"\"'\\".contains(c))
 }
 
 fn name_at(text: &str) -> &str {
-    let is_part = |it: char| it.is_ascii_alphanumeric() || it == '_';
-    let name = &text[..text.find(|it| !is_part(it)).unwrap_or(text.len())];
-    if name.starts_with(|it: char| it.is_ascii_digit()) {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let name = &text[..text.find(|c| !is_part(c)).unwrap_or(text.len())];
+    if name.starts_with(|c: char| c.is_ascii_digit()) {
         ""
     } else {
         name

@@ -74,7 +74,7 @@ pub(crate) fn load_outcome_jobs(
         if !job
             .file
             .section(requirements::SECTION)
-            .any(|it| option_is(&it.name, Property::Places))
+            .any(|option| option_is(&option.name, Property::Places))
         {
             let global = with_options(&job.file, vec![fleet_option("Global", "yes")]);
             job.file = global.map_err(|error| (job.name.clone(), error))?;
@@ -88,27 +88,27 @@ pub(crate) fn load_outcome_jobs(
 pub(crate) fn manual_jobs(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<UnitName> {
     let quadlets = units
         .values()
-        .filter(|it| QuadletName::of(&it.file).is_some());
+        .filter(|unit| QuadletName::of(&unit.file).is_some());
     if !quadlets
         .clone()
-        .any(|it| quadlet::has_own_install(&it.file))
+        .any(|unit| quadlet::has_own_install(&unit.file))
     {
         return Vec::new();
     }
     let specs = units.values().map(DesiredUnit::spec);
-    let named = BTreeSet::from_iter(specs.flat_map(|it| [it.starts, it.after].concat()));
+    let named = BTreeSet::from_iter(specs.flat_map(|spec| [spec.starts, spec.after].concat()));
     let is_manual = |unit: &&DesiredUnit| {
         // an instance exists because `Instances=` or a link asks for it
         unit.kind().is_job()
             && !unit.name.as_str().contains('@')
-            && QuadletName::of(&unit.file).is_some_and(|it| it.kind >= QuadletKind::Container)
+            && QuadletName::of(&unit.file).is_some_and(|name| name.kind >= QuadletKind::Container)
             && !unit.file.has_section("Install")
             && unit.started_by.is_none()
             && !named.contains(&unit.name)
     };
     quadlets
         .filter(is_manual)
-        .map(|it| it.name.clone())
+        .map(|unit| unit.name.clone())
         .collect()
 }
 
@@ -126,7 +126,7 @@ pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     };
     let (first, second) = (activating.requirements(), activated.requirements());
     let is_beside =
-        |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|it| it.name == peer.name);
+        |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|other| other.name == peer.name);
     let mut anchors = first.peers.iter().filter(|peer| !peer.is_pattern());
     let has_common_anchor = anchors.any(|peer| is_beside(&second, peer));
     let is_elsewhere_decided =
@@ -148,7 +148,7 @@ fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<
     // the leader chooses the machine, which must suit both
     if leader.requirements().machine_id.is_none() {
         let of_follower = follower.file.section(requirements::SECTION);
-        let choices = of_follower.filter(|it| option_is(&it.name, Property::Selects));
+        let choices = of_follower.filter(|option| option_is(&option.name, Property::Selects));
         options.push((leader.name.clone(), choices.cloned().collect()));
     }
     options

@@ -78,12 +78,15 @@ impl<'a> Boundary<'a> {
         for used in others
             .iter()
             .flat_map(Tenant::uses)
-            .filter(|it| it.usage > Usage::Names)
+            .filter(|used| used.usage > Usage::Names)
         {
             index.entry(used.resource).or_default().push(used);
         }
-        let has_namespaces = own.iter().chain(&others).any(|it| it.namespace.is_some());
-        let claimed = BTreeSet::from_iter(own.iter().flat_map(|it| it.footprint.claims()));
+        let has_namespaces = own
+            .iter()
+            .chain(&others)
+            .any(|tenant| tenant.namespace.is_some());
+        let claimed = BTreeSet::from_iter(own.iter().flat_map(|tenant| tenant.footprint.claims()));
         let mut findings = BTreeSet::new();
         for used in own.iter().flat_map(Tenant::uses) {
             // the unit that claims it gets the finding
@@ -145,11 +148,11 @@ impl<'a> Boundary<'a> {
                 && !self.units.contains_key(&unit.name)
         });
         let mut others = Vec::from_iter(
-            others.filter_map(|it| Some(Tenant::new(&it.name, self.stored(&it.name)?))),
+            others.filter_map(|unit| Some(Tenant::new(&unit.name, self.stored(&unit.name)?))),
         );
         let own = self.units.iter().filter(|_| !others.is_empty());
         let mut own = Vec::from_iter(own.map(|(name, file)| Tenant::new(name, file)));
-        if own.iter().all(|it| it.namespace.is_none()) {
+        if own.iter().all(|tenant| tenant.namespace.is_none()) {
             return (own, others);
         }
         share_networks(&mut own);
@@ -164,7 +167,10 @@ impl<'a> Boundary<'a> {
         unit.footprint
             .add_mentions(&model::expanded(unit.name, unit.file));
         let used = used_credentials(unit.file);
-        for value in used.iter().filter_map(|it| self.credentials.get(&it.name)) {
+        for value in used
+            .iter()
+            .filter_map(|credential| self.credentials.get(&credential.name))
+        {
             let text = String::from_utf8_lossy(value);
             unit.footprint.add_peers(&text);
             if QuadletName::of(unit.file).is_none() {
@@ -229,7 +235,7 @@ impl<'a> Boundary<'a> {
                     .requirements()
                     .ports
                     .iter()
-                    .any(|it| it.number == *number) =>
+                    .any(|port| port.number == *number) =>
             {
                 return None;
             }
@@ -304,7 +310,7 @@ impl<'a> Boundary<'a> {
             .cluster
             .units
             .get(other.unit.name)
-            .is_some_and(|it| it.desired != DesiredState::Inactive);
+            .is_some_and(|unit| unit.desired != DesiredState::Inactive);
         own.is_certain()
             && other.is_certain()
             && is_placed
@@ -313,9 +319,10 @@ impl<'a> Boundary<'a> {
 
     fn judge_reference(&self, own: Use<'_>, other: Use<'_>) -> Option<Overlap> {
         let (name, namespace) = (own.unit.name, own.unit.namespace.as_ref()?);
-        let is_explicit = |it: &Namespace| own.resource.to_string().contains(&it.prefixed(""));
+        let is_explicit =
+            |namespace: &Namespace| own.resource.to_string().contains(&namespace.prefixed(""));
         let is_network =
-            QuadletName::of(other.unit.file).is_some_and(|it| it.kind == QuadletKind::Network);
+            QuadletName::of(other.unit.file).is_some_and(|name| name.kind == QuadletKind::Network);
         if is_network || other.unit.namespace.as_ref().is_some_and(is_explicit) {
             return None;
         }
@@ -325,7 +332,7 @@ impl<'a> Boundary<'a> {
             "uses"
         };
         let copy = namespace.prefixed(other.unit.written_name());
-        let has_copy = self.units.keys().any(|it| it.as_str() == copy);
+        let has_copy = self.units.keys().any(|name| name.as_str() == copy);
         let (what, remedy) = match other.resource {
             // usually the name of its program or its database
             Resource::Host { .. } if copy == name.as_str() => return None,
@@ -355,9 +362,9 @@ impl<'a> Boundary<'a> {
             .cluster
             .units
             .get(other.unit.name)
-            .and_then(|it| it.set.as_ref());
+            .and_then(|unit| unit.set.as_ref());
         let set = set
-            .map(|it| format!(" of the set {it:?}"))
+            .map(|set| format!(" of the set {set:?}"))
             .unwrap_or_default();
         format!(
             "{} and {}{set} both have {}",
@@ -383,7 +390,8 @@ impl<'a> Boundary<'a> {
 
     fn must_share_machine(&self, unit: &Tenant<'_>, other: &Tenant<'_>) -> bool {
         let (own, machine) = (unit.requirements(), self.cluster.targets.get(other.name));
-        let is_there = |id: &String| machine.is_some_and(|it| it.as_str().starts_with(id));
+        let is_there =
+            |id: &String| machine.is_some_and(|machine| machine.as_str().starts_with(id));
         let is_anywhere = |requirements: &Requirements| {
             requirements.global
                 && requirements.selector.metadata.is_empty()

@@ -30,14 +30,17 @@ impl KnownCredentials {
     /// Takes the latest version of each credential. No value is compared yet.
     pub fn new(latest: Vec<Credential>) -> Self {
         KnownCredentials {
-            latest: latest.into_iter().map(|it| (it.name.clone(), it)).collect(),
+            latest: latest
+                .into_iter()
+                .map(|credential| (credential.name.clone(), credential))
+                .collect(),
             versions: None,
         }
     }
 
     /// The latest version of each credential.
     pub fn present(&self) -> Vec<DeployedCredential> {
-        let unchanged = |it| deployed(it, CredentialAction::Unchanged);
+        let unchanged = |credential| deployed(credential, CredentialAction::Unchanged);
         self.latest.values().map(unchanged).collect()
     }
 
@@ -93,9 +96,9 @@ impl KnownCredentials {
     pub(crate) fn returning_values(&self, request: &Request) -> Option<Warning> {
         let used = request.units.values();
         let used = used.flat_map(|unit| used_credentials(&unit.file));
-        let used = used.filter_map(|it| Some((it.name, it.version?)));
+        let used = used.filter_map(|credential| Some((credential.name, credential.version?)));
         let own = request.credentials.iter();
-        let own = own.map(|it| (it.name.clone(), it.version.clone()));
+        let own = own.map(|credential| (credential.name.clone(), credential.version.clone()));
         let returning = used.chain(own).filter_map(|(name, version)| {
             let latest = self.latest.get(&name)?;
             (latest.version != version).then_some(latest.name.as_str())
@@ -109,9 +112,15 @@ impl KnownCredentials {
         request: &Request,
         action: CredentialAction,
     ) -> Vec<DeployedCredential> {
-        let requested: BTreeSet<&String> = request.credentials.iter().map(|it| &it.name).collect();
+        let requested: BTreeSet<&String> = request
+            .credentials
+            .iter()
+            .map(|credential| &credential.name)
+            .collect();
         let others = self.latest.values();
-        let others = others.filter(|it| it.set == *request.set && !requested.contains(&it.name));
+        let others = others.filter(|credential| {
+            credential.set == *request.set && !requested.contains(&credential.name)
+        });
         others.map(|latest| deployed(latest, action)).collect()
     }
 
@@ -131,7 +140,10 @@ impl KnownCredentials {
                 Some(versions) => versions.get(name),
                 // The result must not depend on the value. Every user can list the sizes.
                 None => {
-                    let same_size = self.latest.get(name).filter(|it| it.size == size);
+                    let same_size = self
+                        .latest
+                        .get(name)
+                        .filter(|credential| credential.size == size);
                     uncompared.extend(same_size.map(|_| name.clone()));
                     same_size.map(|latest| &latest.version)
                 }
@@ -145,11 +157,17 @@ impl KnownCredentials {
             });
             request.own_credentials.push(name.clone());
         }
-        let latest = self.latest.values().map(|it| (&it.name, &it.version));
-        let own = request.credentials.iter().map(|it| (&it.name, &it.version));
+        let latest = self
+            .latest
+            .values()
+            .map(|credential| (&credential.name, &credential.version));
+        let own = request
+            .credentials
+            .iter()
+            .map(|credential| (&credential.name, &credential.version));
         let versions = latest
             .chain(own)
-            .map(|(name, it)| (name.clone(), it.clone()));
+            .map(|(name, version)| (name.clone(), version.clone()));
         let versions: BTreeMap<String, String> = versions.collect();
         let missing = directory.used_credentials().into_iter();
         let missing = missing.filter(|name| !versions.contains_key(name));
@@ -196,22 +214,34 @@ impl KnownCredentials {
 
     /// Checks that systemd can pass to each unit of the request and of the cluster what it will use.
     fn check_sizes(&self, request: &Request, cluster: &Cluster) -> Vec<String> {
-        let latest = self.latest.values().map(|it| (&it.name, it.size));
-        let requested = request.credentials.iter().map(|it| (&it.name, it.size));
+        let latest = self
+            .latest
+            .values()
+            .map(|credential| (&credential.name, credential.size));
+        let requested = request
+            .credentials
+            .iter()
+            .map(|credential| (&credential.name, credential.size));
         let sizes: BTreeMap<&String, u64> = latest.chain(requested).collect();
         let size = |name: &String| {
             let size = sizes.get(name).copied().unwrap_or(0);
             usize::try_from(size).unwrap_or(usize::MAX)
         };
-        let mut actions = request.credentials.iter().map(|it| it.action);
+        let mut actions = request
+            .credentials
+            .iter()
+            .map(|credential| credential.action);
         let has_new_values = actions.any(|action| action == CredentialAction::Set);
         let stored = cluster.units.values().filter(|_| has_new_values);
-        let stored = stored.filter_map(|it| Some((&it.name, &cluster.files.get(&it.hash)?.file)));
+        let stored =
+            stored.filter_map(|unit| Some((&unit.name, &cluster.files.get(&unit.hash)?.file)));
         let requested = request.units.iter().map(|(name, unit)| (name, &unit.file));
         let files: BTreeMap<_, _> = stored.chain(requested).collect();
         let mut errors = files.into_iter().filter_map(|(unit, file)| {
             let used = used_credentials(file);
-            let used = used.iter().map(|it| (it.name.as_str(), size(&it.name)));
+            let used = used
+                .iter()
+                .map(|credential| (credential.name.as_str(), size(&credential.name)));
             check_credentials(unit.as_str(), used).err()
         });
         Vec::from_iter(errors.next().map(|error| error.to_string()))

@@ -36,12 +36,18 @@ pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning
         );
     }
     let volumes = |unit: &UnitName| {
-        let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
-        let kept =
-            volumes.filter(|it| it.mode != volume::VolumeMode::Scratch && !unit.is_template());
-        kept.into_iter().flat_map(|it| &it.names)
+        let volumes =
+            present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref());
+        let kept = volumes
+            .filter(|volumes| volumes.mode != volume::VolumeMode::Scratch && !unit.is_template());
+        kept.into_iter().flat_map(|volumes| &volumes.names)
     };
-    let restored = BTreeSet::from_iter(request.restores.iter().flat_map(|it| volumes(&it.unit)));
+    let restored = BTreeSet::from_iter(
+        request
+            .restores
+            .iter()
+            .flat_map(|restore| volumes(&restore.unit)),
+    );
     let all = BTreeSet::from_iter(request.units.keys().flat_map(volumes));
     let warning = |name| {
         WarningKind::NoBackup.says(format!(
@@ -78,7 +84,7 @@ fn describe_restores(request: &Request, cluster: &Cluster) -> Option<Vec<Warning
 
 /// Warns of each `VolumeSize=` that a machine cannot provide.
 pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
-    let units = plan.content.units.iter().filter(|it| it.is_present());
+    let units = plan.content.units.iter().filter(|unit| unit.is_present());
     let all = units.filter_map(|unit| {
         Some(volume::shortfalls_of(
             cluster,
@@ -87,7 +93,8 @@ pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
         ))
     });
     Vec::from_iter(BTreeSet::from_iter(
-        all.flatten().map(|it| WarningKind::VolumeSize.says(it)),
+        all.flatten()
+            .map(|shortfall| WarningKind::VolumeSize.says(shortfall)),
     ))
 }
 
@@ -107,7 +114,7 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
         wanted.extend(requirements.volume_names().iter().cloned());
         let service = name.template().unwrap_or_else(|| name.clone());
         let is_known = present(cluster, name)
-            .is_some_and(|it| it.local_volumes() == requirements.local_volumes());
+            .is_some_and(|stored| stored.local_volumes() == requirements.local_volumes());
         let can_move = !requirements.sticky
             && requirements.machine_id.is_none()
             && requirements.peers.is_empty();
@@ -139,8 +146,8 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
     let changing = content
         .units
         .iter()
-        .filter(|it| it.action != Action::Unchanged);
-    warnings.extend(changing.flat_map(|it| given_up(&it.name, &wanted, cluster)));
+        .filter(|unit| unit.action != Action::Unchanged);
+    warnings.extend(changing.flat_map(|unit| given_up(&unit.name, &wanted, cluster)));
     warnings.into_iter().collect()
 }
 
@@ -200,13 +207,13 @@ fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
 
 /// The volumes of a unit that no unit of the directory has any more, as after a new name.
 fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<Warning> {
-    let volumes = present(cluster, unit).and_then(|it| it.volumes.as_deref());
-    let volumes =
-        volumes.filter(|it| it.mode != volume::VolumeMode::Scratch && !unit.is_template());
-    let names = volumes.iter().flat_map(|it| &it.names);
-    let unwanted = names.filter(|name| !wanted.iter().any(|it| name.is_within(it)));
+    let volumes = present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref());
+    let volumes = volumes
+        .filter(|volumes| volumes.mode != volume::VolumeMode::Scratch && !unit.is_template());
+    let names = volumes.iter().flat_map(|volumes| &volumes.names);
+    let unwanted = names.filter(|name| !wanted.iter().any(|outer| name.is_within(outer)));
     let warning = |name: &VolumeName| {
-        let holder = cluster.volumes.managed(name).map(|it| &it.machine);
+        let holder = cluster.volumes.managed(name).map(|record| &record.machine);
         let machine = holder.or(cluster.targets.get(unit))?.short();
         Some(WarningKind::DataLeftBehind.says(format!(
             "the data of {unit} in {} stays on machine {machine}, and no unit of the set will use it",
@@ -221,8 +228,8 @@ fn directories(name: &VolumeName, unit: &UnitName, cluster: &Cluster) -> String 
     let file = cluster
         .units
         .get(unit)
-        .and_then(|it| cluster.files.get(&it.hash));
-    let quadlet = file.and_then(|it| Quadlet::of(&it.file));
+        .and_then(|unit| cluster.files.get(&unit.hash));
+    let quadlet = file.and_then(|record| Quadlet::of(&record.file));
     let mounts = quadlet
         .iter()
         .filter(|_| name.to_string().starts_with(DATA_DIRECTORY))

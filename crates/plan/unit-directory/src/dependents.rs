@@ -12,20 +12,22 @@ use unitfile::{Hash, UnitName};
 /// Returns a warning for each launched unit of any set that the removal of another one takes down.
 pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
     let planned = &plan.content.units;
-    let removed = planned.iter().filter(|it| it.action.is_removal());
-    let removed = BTreeSet::from_iter(removed.map(|it| it.name.as_str()));
+    let removed = planned.iter().filter(|unit| unit.action.is_removal());
+    let removed = BTreeSet::from_iter(removed.map(|unit| unit.name.as_str()));
     if removed.is_empty() {
         return Vec::new();
     }
-    let staying = planned.iter().filter(|it| !it.action.is_removal());
+    let staying = planned.iter().filter(|unit| !unit.action.is_removal());
     let others = cluster.units.values();
-    let others = others.filter(|it| plan.content.unit(it.name.as_str()).is_none());
-    let units = staying.map(|it| (&it.name, it.hash, it.state));
-    let units = units.chain(others.map(|it| (&it.name, it.hash, it.desired)));
+    let others = others.filter(|unit| plan.content.unit(unit.name.as_str()).is_none());
+    let units = staying.map(|unit| (&unit.name, unit.hash, unit.state));
+    let units = units.chain(others.map(|unit| (&unit.name, unit.hash, unit.desired)));
     let warning = |(name, hash, _): (&UnitName, Hash, _)| {
         let stored = || cluster.files.get(&hash).map(|record| &record.file);
         let mut needed = ties(name, plan.files.get(&hash).or_else(stored)?).into_iter();
-        let lost = needed.find(|it| removed.contains(it.name.as_str()))?.name;
+        let lost = needed
+            .find(|dependency| removed.contains(dependency.name.as_str()))?
+            .name;
         Some(WarningKind::LostDependency.says(format!(
             "{name} needs {lost}, and stops when that is removed"
         )))
@@ -39,13 +41,14 @@ pub(crate) fn removed_networks(plan: &Plan) -> impl Iterator<Item = String> {
     let is_removed = |name: &str| {
         plan.content
             .unit(name)
-            .is_some_and(|it| it.action.is_removal())
+            .is_some_and(|unit| unit.action.is_removal())
     };
-    let staying = plan.content.units.iter().filter(|it| it.is_present());
+    let staying = plan.content.units.iter().filter(|unit| unit.is_present());
     staying.filter_map(move |unit| {
         let mut uses = Quadlet::of(plan.files.get(&unit.hash)?)?.uses().into_iter();
-        let lost = uses
-            .find(|it| it.name.kind == QuadletKind::Network && is_removed(it.service.as_str()))?;
+        let lost = uses.find(|used| {
+            used.name.kind == QuadletKind::Network && is_removed(used.service.as_str())
+        })?;
         Some(format!(
             "{} joins {}, which the directory no longer has",
             unit.name, lost.name

@@ -51,7 +51,7 @@ impl Description<'_> {
         progress: impl Fn(&DeployedUnit) -> Progress,
     ) -> v2::Deployment {
         let mut predecessors: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
-        for unit in self.content.units.iter().filter(|it| !it.is_present()) {
+        for unit in self.content.units.iter().filter(|unit| !unit.is_present()) {
             if let Some(group) = unit.group {
                 let names = predecessors.entry(group).or_default();
                 names.push(unit.name.as_str());
@@ -110,7 +110,7 @@ impl Description<'_> {
             action: unit.action.into(),
             stage: self.content.stage_of(unit).into(),
             hash: unit.hash.to_string(),
-            previous_hash: before.map_or_else(String::new, |it| it.hash.to_string()),
+            previous_hash: before.map_or_else(String::new, |before| before.hash.to_string()),
             desired_state: unit.desired().into(),
             machine_id: machine.map_or_else(String::new, ToString::to_string),
             global: self.file(unit.hash).is_some_and(is_global),

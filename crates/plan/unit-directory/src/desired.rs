@@ -78,7 +78,7 @@ pub fn desired_units(
     for job in manual_jobs(&units) {
         units
             .entry(job)
-            .and_modify(|it| it.state = DesiredState::Loaded);
+            .and_modify(|unit| unit.state = DesiredState::Loaded);
     }
     Ok(units)
 }
@@ -93,7 +93,8 @@ pub(crate) fn count_size(
     file: &UnitFile,
 ) -> Result<(), DesiredUnitError> {
     let options = file.options().iter();
-    let sizes = options.map(|it| PER_OPTION + it.section.len() + it.name.len() + it.value.len());
+    let sizes = options
+        .map(|option| PER_OPTION + option.section.len() + option.name.len() + option.value.len());
     *size += sizes.sum::<usize>();
     let name = name.clone();
     let checked = DIRECTORY.check(*size);

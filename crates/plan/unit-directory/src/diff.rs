@@ -24,12 +24,12 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
     let [old, new] = &sides;
     let names: BTreeSet<&UnitName> = old.units.keys().chain(new.units.keys()).copied().collect();
     let units = names.into_iter().filter_map(|name| {
-        let hashes = sides.each_ref().map(|it| it.units.get(name).copied());
+        let hashes = sides.each_ref().map(|side| side.units.get(name).copied());
         let is_plain = sides.iter().all(|side| side.follows_template(name));
         if hashes[0] == hashes[1] || (is_plain && hashes.iter().all(Option::is_some)) {
             return None;
         }
-        let [from, to] = hashes.map(|it| it.map_or_else(String::new, |hash| hash.to_string()));
+        let [from, to] = hashes.map(|side| side.map_or_else(String::new, |hash| hash.to_string()));
         let lines = (!is_plain).then(|| hunks(&old.text(name), &new.text(name)));
         Some(Difference {
             name: name.to_string(),
@@ -42,7 +42,9 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
     });
     let (old, new) = (old.credentials(from), new.credentials(to));
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
-    let credentials = names.into_iter().filter(|it| old.get(*it) != new.get(*it));
+    let credentials = names
+        .into_iter()
+        .filter(|name| old.get(*name) != new.get(*name));
     let credentials = credentials.map(|name| Difference {
         name: name.clone(),
         from: old.get(name).cloned().unwrap_or_default(),
@@ -64,7 +66,8 @@ impl<'a> Side<'a> {
     fn new(cluster: &'a Cluster, content: &'a Content) -> Self {
         let members = content.units.iter();
         let members = members.filter(|unit| unit.is_present() && !unit.outside);
-        let units: BTreeMap<&UnitName, Hash> = members.map(|it| (&it.name, it.hash)).collect();
+        let units: BTreeMap<&UnitName, Hash> =
+            members.map(|unit| (&unit.name, unit.hash)).collect();
         let templates = units.iter().filter(|(name, _)| name.is_template());
         let instance_versions = templates.filter_map(|(name, hash)| {
             Some((*name, instance_file(&cluster.files.get(hash)?.file).hash()))
@@ -103,10 +106,10 @@ impl<'a> Side<'a> {
     fn credentials(&self, content: &Content) -> BTreeMap<String, String> {
         let files = self.units.keys().filter_map(|name| self.file(name));
         let used = files.flat_map(used_credentials);
-        let used = used.filter_map(|it| Some((it.name, it.version?)));
+        let used = used.filter_map(|credential| Some((credential.name, credential.version?)));
         let own = content.credentials.iter();
-        let own = own.filter(|it| it.action != CredentialAction::Delete);
-        used.chain(own.map(|it| (it.name.clone(), it.version.clone())))
+        let own = own.filter(|credential| credential.action != CredentialAction::Delete);
+        used.chain(own.map(|credential| (credential.name.clone(), credential.version.clone())))
             .collect()
     }
 }

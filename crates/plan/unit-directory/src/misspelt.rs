@@ -28,11 +28,12 @@ pub(crate) fn misspelt_order(
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         let values = ["After", "Before"]
             .into_iter()
-            .flat_map(|it| unit.file.values("Unit", it));
+            .flat_map(|option| unit.file.values("Unit", option));
         let names = values.flat_map(str::split_whitespace);
         let names = names.flat_map(|name| UnitName::parse(&expand_specifiers(name, &unit.name)));
-        unknown
-            .extend(names.filter(|it| !units.contains_key(it) && !cluster.units.contains_key(it)));
+        unknown.extend(
+            names.filter(|name| !units.contains_key(name) && !cluster.units.contains_key(name)),
+        );
     }
     let warning = |name: &UnitName| {
         let is_similar = |other: &&UnitName| {
@@ -61,7 +62,7 @@ pub(crate) fn unknown_names(
             .file
             .options()
             .iter()
-            .flat_map(|it| mentioned_labels(&it.value))
+            .flat_map(|option| mentioned_labels(&option.value))
         {
             let label = cluster_name(Namespace::of(&unit.file).as_ref(), &label);
             mentioned.entry(label).or_insert(&unit.name);
@@ -70,15 +71,21 @@ pub(crate) fn unknown_names(
     if mentioned.is_empty() {
         return Vec::new();
     }
-    let stays = |name: &&UnitName| content.unit(name.as_str()).is_none_or(|it| it.is_present());
+    let stays = |name: &&UnitName| {
+        content
+            .unit(name.as_str())
+            .is_none_or(|unit| unit.is_present())
+    };
     let names = units.keys().chain(cluster.units.keys().filter(stays));
     let known: BTreeSet<String> = names.filter_map(label_of).collect();
     mentioned.retain(|label, _| !known.contains(label));
     let warning = |(label, unit): (&String, &&UnitName)| {
-        let distances = known.iter().map(|it| (strsim::osa_distance(it, label), it));
+        let distances = known
+            .iter()
+            .map(|candidate| (strsim::osa_distance(candidate, label), candidate));
         let similar = distances
             .min()
-            .filter(|(distance, it)| *distance <= MAX_DISTANCE.min(it.len() / 2));
+            .filter(|(distance, candidate)| *distance <= MAX_DISTANCE.min(candidate.len() / 2));
         let hint = similar.map_or_else(String::new, |(_, similar)| {
             format!("; did you mean {similar}.{DOMAIN}?")
         });

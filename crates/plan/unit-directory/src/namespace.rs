@@ -126,7 +126,7 @@ impl Scope {
         let aliases = aliases.flat_map(str::split_whitespace);
         self.units.extend(aliases.map(str::to_owned));
         if file.is_enabled("Service", "DynamicUser") {
-            let named = ["User", "Group"].map(|it| file.values("Service", it).last());
+            let named = ["User", "Group"].map(|option| file.values("Service", option).last());
             let default = named[0].is_none().then(|| name.prefix());
             let users = named.into_iter().chain([default]).flatten();
             self.users.extend(users.map(str::to_owned));
@@ -177,7 +177,7 @@ impl Scope {
             let variable = format!("FLEET_NAMESPACE={namespace}");
             options.push(added("Service", "Environment", variable));
             let hidden = directories::to_hide(file).into_iter();
-            options.extend(hidden.map(|it| added("Service", "InaccessiblePaths", it)));
+            options.extend(hidden.map(|path| added("Service", "InaccessiblePaths", path)));
         }
         options.push(added(SECTION, NAMESPACE, namespace.to_string()));
         Ok(UnitFile::from_options(options)?)
@@ -223,9 +223,9 @@ impl Scope {
         }
         // the instance may be the name of another unit: `BindsTo=%i.service`
         let is_own_for_instance = || {
-            let names = self.units.iter().flat_map(|it| UnitName::parse(it));
-            let mut instances = names.filter(|it| it.prefix() == unit.prefix());
-            instances.any(|it| self.has_unit(&expand_specifiers(word, &it)))
+            let names = self.units.iter().flat_map(|name| UnitName::parse(name));
+            let mut instances = names.filter(|name| name.prefix() == unit.prefix());
+            instances.any(|instance| self.has_unit(&expand_specifiers(word, &instance)))
         };
         let is_own = self.has_unit(word) || (word.contains("%i") && is_own_for_instance());
         self.if_own(is_own, word)
@@ -237,13 +237,17 @@ impl Scope {
         let template = template.map(|((prefix, _), (_, suffix))| format!("{prefix}@.{suffix}"));
         let is_pattern = word.contains(['*', '?', '[']);
         self.units.contains(word)
-            || template.is_some_and(|it| self.units.contains(&it))
-            || (is_pattern && self.units.iter().any(|it| glob::matches(word, it)))
+            || template.is_some_and(|template| self.units.contains(&template))
+            || (is_pattern && self.units.iter().any(|unit| glob::matches(word, unit)))
     }
 
     /// Adds the prefix to a name, unless the name begins with that of the unit, which has it.
     fn own(&self, name: &str) -> String {
-        if name.is_empty() || ["%n", "%N", "%p"].iter().any(|it| name.starts_with(it)) {
+        if name.is_empty()
+            || ["%n", "%N", "%p"]
+                .iter()
+                .any(|specifier| name.starts_with(specifier))
+        {
             name.to_owned()
         } else {
             self.namespace.prefixed(name)

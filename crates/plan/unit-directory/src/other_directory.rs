@@ -12,7 +12,7 @@ use model::text::shell_word;
 pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<Warning> {
     let latest = cluster.sets.get(&plan.set)?.latest()?;
     let (earlier, present) = (&latest.directory, &plan.deployment.directory);
-    let has = |action| plan.content.units.iter().any(|it| it.action == action);
+    let has = |action| plan.content.units.iter().any(|unit| unit.action == action);
     let is_update = has(Action::Unchanged) && !has(Action::Remove) && !has(Action::Keep);
     let is_other = !earlier.is_empty() && !present.is_empty() && earlier != present;
     (plan.effect == Effect::Record && is_other && !is_update).then(|| {

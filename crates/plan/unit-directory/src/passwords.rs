@@ -17,28 +17,28 @@ pub(crate) fn locked_out_clients(plan: &Plan) -> Vec<Warning> {
     let changed = content
         .credentials
         .iter()
-        .filter(|it| it.action == CredentialAction::Set);
-    let changed = BTreeSet::from_iter(changed.map(|it| it.name.as_str()));
+        .filter(|credential| credential.action == CredentialAction::Set);
+    let changed = BTreeSet::from_iter(changed.map(|credential| credential.name.as_str()));
     let file_of = |name: &UnitName| plan.files.get(&content.unit(name.as_str())?.hash);
     let restarted = content
         .units
         .iter()
-        .filter(|it| it.action == Action::Restart);
-    let users = BTreeSet::from_iter(restarted.map(|it| &it.name).filter(|name| {
+        .filter(|unit| unit.action == Action::Restart);
+    let users = BTreeSet::from_iter(restarted.map(|unit| &unit.name).filter(|name| {
         file_of(name).is_some_and(|file| {
             !Kind::of(name, file).is_job()
                 && used_credentials(file)
                     .iter()
-                    .any(|it| changed.contains(it.name.as_str()))
+                    .any(|credential| changed.contains(credential.name.as_str()))
         })
     }));
     let warnings = users.iter().filter_map(|&client| {
         UpdatePolicy::servers(client, file_of(client)?).is_empty().then_some(())?;
         let earlier = reachable([client], |name| {
-            let after = file_of(name).into_iter().flat_map(|it| UnitSpec::new(name, it).after);
-            after.filter_map(|it| Some(&content.unit(it.as_str())?.name))
+            let after = file_of(name).into_iter().flat_map(|file| UnitSpec::new(name, file).after);
+            after.filter_map(|earlier| Some(&content.unit(earlier.as_str())?.name))
         });
-        let server = earlier.intersection(&users).find(|it| **it != client && it.instance().is_none())?;
+        let server = earlier.intersection(&users).find(|unit| **unit != client && unit.instance().is_none())?;
         Some(WarningKind::NewPassword.says(format!(
             "{} keeps its old credentials for a while after {server} has new ones; if it cannot log in with those, add LogsInTo={server} to its [X-Fleet] section",
             Rollout::service(client)

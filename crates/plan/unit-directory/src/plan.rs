@@ -67,7 +67,7 @@ impl Plan {
         check_compose(directory)?;
         let uncompared = credentials.add_to(&mut request, directory)?;
         let desired = desired_units(directory).map_err(Refusal::of_all)?;
-        request.units = optional_instances(directory).map_err(|it| Refusal::of_all([it]))?;
+        request.units = optional_instances(directory).map_err(|error| Refusal::of_all([error]))?;
         for (name, unit) in &desired {
             let (file, state) = (Arc::new(unit.file.clone()), Some(unit.state));
             let unit = deployment_plan::DesiredUnit { file, state };
@@ -141,9 +141,11 @@ impl Plan {
             request.credentials.extend(later);
         }
         let set = cluster.sets.get(&request.set);
-        let target = set.zip(request.undoes).and_then(|(set, it)| set.get(it));
+        let target = set
+            .zip(request.undoes)
+            .and_then(|(set, number)| set.get(number));
         let unproved = target
-            .filter(|it| it.phase != Phase::Succeeded)
+            .filter(|deployment| deployment.phase != Phase::Succeeded)
             .map(|deployment| {
                 WarningKind::UnprovedDeployment.says(format!(
                     "deployment {} has not succeeded",
@@ -157,7 +159,7 @@ impl Plan {
             units: request
                 .units
                 .iter()
-                .map(|(name, it)| (name, &*it.file))
+                .map(|(name, unit)| (name, &*unit.file))
                 .collect(),
             set: Some(&request.set),
             credentials: &BTreeMap::new(),
@@ -289,7 +291,7 @@ mod tests {
         }]);
         let by_name =
             |version: Option<&str>| version.map(|version| ("key".to_owned(), version.to_owned()));
-        credentials.versions = version.map(|it| by_name(it).into_iter().collect());
+        credentials.versions = version.map(|version| by_name(version).into_iter().collect());
         let directory = &mut UnitDirectory::from_request(&request.files)?;
         let (origin, cluster) = (Origin::default(), &Cluster::default());
         let plan = Plan::apply("shop", directory, &request, origin, cluster, &credentials)?;
@@ -383,7 +385,7 @@ mod tests {
             let db = format!("{lines}\n[X-Fleet]\nQuadlet=db.container\n");
             let plan = plan(&[("job.service", job), ("db.service", &db)], None).unwrap();
             let mut units = plan.deployment.units.into_iter();
-            let job = units.find(|it| it.name == "job.service").unwrap();
+            let job = units.find(|unit| unit.name == "job.service").unwrap();
             job.desired_state == model::DesiredState::Launched
         };
         assert!(!is_run("[Install]\nWantedBy=default.target"));

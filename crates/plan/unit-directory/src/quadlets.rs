@@ -132,7 +132,7 @@ impl Member {
         let problems = self
             .problems
             .iter()
-            .filter(move |it| it.severity == severity);
+            .filter(move |problem| problem.severity == severity);
         problems.map(move |problem| {
             let mut lines = lines.iter().filter(|_| !problem.about.is_empty());
             let line = lines.find(|source| {
@@ -141,7 +141,7 @@ impl Member {
             FileProblem {
                 path: self.path.display().to_string(),
                 line: line
-                    .map(|it| it.line)
+                    .map(|source| source.line)
                     .filter(|line| {
                         self.parts
                             .first()

@@ -17,7 +17,12 @@ impl Refusal {
 
     /// Creates a refusal for these errors, with their causes.
     pub fn of_all<E: Error + 'static>(errors: impl IntoIterator<Item = E>) -> Self {
-        Refusal(errors.into_iter().map(|it| error_chain(&it)).collect())
+        Refusal(
+            errors
+                .into_iter()
+                .map(|error| error_chain(&error))
+                .collect(),
+        )
     }
 }
 

@@ -27,7 +27,7 @@ impl From<SourceFile> for DirectoryFile {
             base64,
             link: file
                 .link_target
-                .map_or_else(String::new, |it| it.to_string()),
+                .map_or_else(String::new, |target| target.to_string()),
         }
     }
 }
@@ -53,9 +53,9 @@ fn count_options(file: &SourceFile) -> usize {
         return 0;
     }
     let text = unitfile::decode_lossy(&file.content);
-    let lines = text.lines().filter(|it| it.contains('='));
+    let lines = text.lines().filter(|line| line.contains('='));
     lines
-        .filter(|it| !it.trim_start().starts_with(['#', ';']))
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
         .count()
 }
 

@@ -111,7 +111,9 @@ impl ServiceHistory {
             return Err(UndoError::NotConfirmed(name.clone()));
         }
         let present = self.credentials.iter();
-        let present = BTreeMap::from_iter(present.map(|it| (it.name.clone(), it.version.clone())));
+        let present = BTreeMap::from_iter(
+            present.map(|credential| (credential.name.clone(), credential.version.clone())),
+        );
         let mut returning = BTreeSet::new();
         for (_, file) in &mut undo.files {
             for used in used_credentials(file) {
@@ -119,7 +121,9 @@ impl ServiceHistory {
                     None if request.keep_credentials => {
                         return Err(UndoError::NoCredential(used.name));
                     }
-                    Some((name, version)) if used.version.is_some_and(|it| it != *version) => {
+                    Some((name, version))
+                        if used.version.is_some_and(|in_use| in_use != *version) =>
+                    {
                         returning.insert(name.as_str());
                     }
                     _ => {}
@@ -181,7 +185,7 @@ impl ServiceHistory {
             let mut units = latest
                 .units
                 .iter()
-                .filter(|it| is_undone_with(name, &it.name));
+                .filter(|unit| is_undone_with(name, &unit.name));
             !latest.failures.is_empty()
                 && (!latest.has_ended() || latest.ended >= since)
                 && units.any(|unit| {

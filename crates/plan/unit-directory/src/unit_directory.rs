@@ -101,7 +101,7 @@ impl UnitDirectory {
             let name =
                 name.map_err(|error| Refusal::new(format!("{}: {error}", path.display())))?;
             insert(&mut self.units, name, &path, source.file)
-                .map_err(|it| Refusal::of_all([it]))?;
+                .map_err(|error| Refusal::of_all([error]))?;
         }
         // `service.d` applies to all services, whatever their names
         let target = |name: &str| {
@@ -112,9 +112,13 @@ impl UnitDirectory {
             }
         };
         self.drop_ins = rename(self.drop_ins, target);
-        self.credentials = rename(self.credentials, |it| namespace.prefixed(it));
-        self.credential_paths = rename(self.credential_paths, |it| namespace.prefixed(it));
-        if let Some(name) = self.credentials.keys().find(|it| !is_credential_name(it)) {
+        self.credentials = rename(self.credentials, |name| namespace.prefixed(name));
+        self.credential_paths = rename(self.credential_paths, |name| namespace.prefixed(name));
+        if let Some(name) = self
+            .credentials
+            .keys()
+            .find(|name| !is_credential_name(name))
+        {
             return Err(Refusal::new(format!(
                 "the name of the credential {name} is too long"
             )));
@@ -140,7 +144,10 @@ impl UnitDirectory {
 
     /// The credentials that its units use.
     pub fn used_credentials(&self) -> BTreeSet<String> {
-        let with_drop_ins = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));
+        let with_drop_ins = self
+            .drop_ins
+            .keys()
+            .flat_map(|target| UnitName::parse(target));
         let names = self.units.keys().cloned().chain(with_drop_ins);
         // a drop-in may reset the list of a unit file
         let files = names.filter_map(|name| self.unit_file(&name).ok().flatten());
@@ -191,7 +198,10 @@ impl UnitDirectory {
 
     /// The instances that have a drop-in directory of their own.
     pub fn instances_with_drop_ins(&self) -> impl Iterator<Item = UnitName> {
-        let names = self.drop_ins.keys().flat_map(|it| UnitName::parse(it));
+        let names = self
+            .drop_ins
+            .keys()
+            .flat_map(|target| UnitName::parse(target));
         names.filter(|name| name.template().is_some())
     }
 
@@ -260,7 +270,9 @@ impl UnitDirectory {
 }
 
 fn rename<T>(map: BTreeMap<String, T>, name: impl Fn(&str) -> String) -> BTreeMap<String, T> {
-    map.into_iter().map(|(key, it)| (name(&key), it)).collect()
+    map.into_iter()
+        .map(|(key, value)| (name(&key), value))
+        .collect()
 }
 
 /// Adds a file, unless another one has the same name.
@@ -287,7 +299,7 @@ fn without_resets(options: impl Iterator<Item = UnitOption>) -> Vec<UnitOption> 
     let mut kept: Vec<UnitOption> = Vec::new();
     for option in options {
         if is_reset(&option) {
-            kept.retain(|it| it.section != SECTION || it.name != option.name);
+            kept.retain(|earlier| earlier.section != SECTION || earlier.name != option.name);
         } else {
             kept.push(option);
         }

@@ -21,7 +21,9 @@ pub(crate) fn outdated_instances(
     let mut warnings = BTreeMap::new();
     for unit in units.values().filter(|unit| !unit.name.is_template()) {
         for reference in unit.requirements().templates {
-            if let Some(instance) = reference.instance.filter(|it| !units.contains_key(it))
+            if let Some(instance) = reference
+                .instance
+                .filter(|instance| !units.contains_key(instance))
                 && let Some(template) = units.get(&reference.template)
                 && !template.requirements().is_job
                 && is_replaced(&template.name)

@@ -51,8 +51,11 @@ pub(crate) fn check_compose(directory: &UnitDirectory) -> Result<(), Refusal> {
 /// Refuses to prune a whole set if the step that should have produced its unit files has failed.
 pub(crate) fn check_pruning(directory: &UnitDirectory, content: &Content) -> Result<(), Refusal> {
     let mut credentials = content.credentials.iter();
-    let prunes = content.units.iter().any(|it| it.action == Action::Remove)
-        || credentials.any(|it| it.action == CredentialAction::Delete);
+    let prunes = content
+        .units
+        .iter()
+        .any(|unit| unit.action == Action::Remove)
+        || credentials.any(|credential| credential.action == CredentialAction::Delete);
     if !prunes || directory.units().next().is_some() {
         return Ok(());
     }
@@ -93,7 +96,7 @@ pub(crate) fn unused_files(
     for (unit, path) in sources {
         if content
             .unit(unit)
-            .is_some_and(|it| it.action == Action::Remove)
+            .is_some_and(|planned| planned.action == Action::Remove)
         {
             warnings.push(WarningKind::UnusedFile.says(format!(
                 "{unit} is removed: {} is not a unit file",

@@ -105,7 +105,7 @@ impl Variables {
             let name = without_export(name).unwrap_or(name).trim();
             let (value, doubt) = value_in_file(rest);
             self.insert(name, value).map_err(|error| (number, error))?;
-            warnings.extend(doubt.map(|it| (number, format!("{name}: {it}"))));
+            warnings.extend(doubt.map(|doubt| (number, format!("{name}: {doubt}"))));
         }
         Ok(warnings)
     }
@@ -149,7 +149,7 @@ impl Variables {
         let placeholders = find(file, &text);
         let values = placeholders
             .iter()
-            .filter_map(|(_, it)| self.0.get(&it.name));
+            .filter_map(|(_, placeholder)| self.0.get(&placeholder.name));
         let added = values.fold(0, |sum: usize, value| sum.saturating_add(value.len()));
         if added > MAX_GROWTH * UNIT_FILE.max {
             UNIT_FILE.check_of("the text of its variables", added)?;
@@ -166,14 +166,14 @@ impl Variables {
             let reason = position.alteration(value, &text[range.end..]);
             found
                 .altered
-                .extend(reason.map(|it| (placeholder.clone(), it)));
+                .extend(reason.map(|reason| (placeholder.clone(), reason)));
             position.advance(value);
             result.extend([before, value.as_str()]);
             copied = range.end;
             if matches!(file.kind, FileKind::Credential(_)) || is_secret(&placeholder.name) {
                 found
                     .unset
-                    .extend(Unset::of(value).map(|it| (placeholder.line, it)));
+                    .extend(Unset::of(value).map(|unset| (placeholder.line, unset)));
             }
             if value.trim().is_empty() {
                 found.empty.push(placeholder);
@@ -191,7 +191,11 @@ impl Variables {
 /// Returns the placeholders of a file.
 pub fn placeholders(file: &SourceFile) -> Vec<Placeholder> {
     let found = text_of(file).map(|text| find(file, &text));
-    found.into_iter().flatten().map(|(_, it)| it).collect()
+    found
+        .into_iter()
+        .flatten()
+        .map(|(_, placeholder)| placeholder)
+        .collect()
 }
 
 /// A credential that is not UTF-8 is no text. Other checks report such a unit file.
@@ -210,7 +214,7 @@ fn find(file: &SourceFile, text: &str) -> Vec<(Range<usize>, Placeholder)> {
         if !(has_comments && is_comment(content.trim_start())) {
             let starts = content.match_indices('{').map(|(start, _)| start);
             for (start, (name, length)) in
-                starts.filter_map(|it| Some((it, name_at(&content[it..])?)))
+                starts.filter_map(|start| Some((start, name_at(&content[start..])?)))
             {
                 let (path, name) = (file.path.clone(), name.to_owned());
                 let range = offset + start..offset + start + length;
@@ -306,7 +310,9 @@ mod tests {
         let mut file = SourceFile::new(path.into()).unwrap();
         file.content = content.to_vec();
         let missing = variables.substitute(&mut file).unwrap().missing;
-        let missing = missing.into_iter().map(|it| (it.line, it.name));
+        let missing = missing
+            .into_iter()
+            .map(|placeholder| (placeholder.line, placeholder.name));
         (file.content, missing.collect())
     }
 

@@ -69,7 +69,7 @@ impl Player {
         let below = self
             .files
             .keys()
-            .flat_map(|it| Path::new(it).strip_prefix(path));
+            .flat_map(|file| Path::new(file).strip_prefix(path));
         let names = below.filter_map(|rest| Some(rest.iter().next()?.to_str()?.to_owned()));
         let names = BTreeSet::from_iter(names);
         match self.files.get(path.to_str().unwrap()) {
@@ -96,12 +96,22 @@ impl Player {
         };
         let report = translate_quadlets(&mut files, &around);
         let mut output = String::new();
-        for it in &report.problems {
-            let kind = if it.error { "error" } else { "warning" };
-            writeln!(output, "{}:{}: {kind}: {}", it.path, it.line, it.message).unwrap();
+        for problem in &report.problems {
+            let kind = if problem.error { "error" } else { "warning" };
+            writeln!(
+                output,
+                "{}:{}: {kind}: {}",
+                problem.path, problem.line, problem.message
+            )
+            .unwrap();
         }
-        for it in &report.advice {
-            writeln!(output, "{}:{}: note: {}", it.path, it.line, it.message).unwrap();
+        for problem in &report.advice {
+            writeln!(
+                output,
+                "{}:{}: note: {}",
+                problem.path, problem.line, problem.message
+            )
+            .unwrap();
         }
         output.extend(report.notes.iter().flat_map(|note| [note, "\n"]));
         if !report.problems.iter().any(|problem| problem.error) {
@@ -132,8 +142,8 @@ impl Player {
         let text = as_source(&file).unwrap_or_default();
         let added = text
             .lines()
-            .filter_map(|it| Some(it.strip_prefix("#   ")?.split_once(' ')?.1));
-        let added = Vec::from_iter(added.filter(|it| !it.starts_with("QuadletUses=")));
+            .filter_map(|line| Some(line.strip_prefix("#   ")?.split_once(' ')?.1));
+        let added = Vec::from_iter(added.filter(|line| !line.starts_with("QuadletUses=")));
         let has_files = file.values("X-Fleet", "Files").next().is_some();
         let submitted = if has_files {
             with_files_version(&file, model::content::Digest::of(b""))
@@ -144,8 +154,8 @@ impl Player {
             return format!("{name} is refused: {error}\n");
         }
         let previous = self.present.remove(name);
-        let is_changed = previous.as_ref().is_none_or(|it| it.file != file);
-        let machine = previous.and_then(|it| it.machine);
+        let is_changed = previous.as_ref().is_none_or(|unit| unit.file != file);
+        let machine = previous.and_then(|unit| unit.machine);
         self.present
             .insert(name.clone(), PresentUnit { file, machine });
         let line = format!("{name:20} {}", added.join("; "));

@@ -103,7 +103,7 @@ impl Credentials {
             if stored_versions.is_none() {
                 stored_versions = Some(self.stored_versions().await?);
             }
-            let versions = stored_versions.as_ref().and_then(|it| it.get(name));
+            let versions = stored_versions.as_ref().and_then(|stored| stored.get(name));
             let versions = versions.map_or(&[][..], Vec::as_slice);
             let version = self.version_of(cipher, name, value, versions).await?;
             let changed = true;
@@ -276,7 +276,7 @@ impl Credentials {
             version: None,
         };
         let target = self.read_used(&target).await?.unwrap_or_default();
-        Ok(key.is_some_and(|it| it.author == FLEETD)
+        Ok(key.is_some_and(|key| key.author == FLEETD)
             || serde_json::from_slice::<BackupTarget>(&target).is_ok())
     }
 

@@ -29,7 +29,7 @@ pub(crate) async fn histories(
 ) -> Result<Vec<JobHistory>, ApiError> {
     let units = selection.clone();
     let jobs = api
-        .query(move |it| selected_jobs(it.cluster(), &units))
+        .query(move |snapshot| selected_jobs(snapshot.cluster(), &units))
         .await?;
     let mut logs = api
         .registry

@@ -17,7 +17,7 @@ impl Api {
             let list = handle.access_list.subscribe();
             let list = list.borrow();
             for (id, member) in &list.members {
-                addresses.extend(list.peer(id).map(|it| (it.address, id.clone())));
+                addresses.extend(list.peer(id).map(|peer| (peer.address, id.clone())));
                 addresses.extend(member.address.parse().ok().map(|ip| (ip, id.clone())));
             }
         }

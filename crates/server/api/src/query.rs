@@ -57,7 +57,7 @@ impl<P: Parameters> Query<P> {
 
     /// Returns the first value of a parameter, or `None` if that is empty.
     pub(crate) fn first(&self, name: impl Parameters) -> Option<&str> {
-        self.all(name).next().filter(|it| !it.is_empty())
+        self.all(name).next().filter(|value| !value.is_empty())
     }
 
     /// Whether a parameter is given, and is neither `0` nor `false`.
@@ -87,6 +87,6 @@ fn values(pairs: &[(String, String)], bits: u64) -> impl Iterator<Item = &str> +
 }
 
 fn is_among(name: &str, bits: u64) -> bool {
-    let position = param::NAMES.iter().position(|it| *it == name);
-    position.is_some_and(|it| bits & (1 << it) != 0)
+    let position = param::NAMES.iter().position(|known| *known == name);
+    position.is_some_and(|position| bits & (1 << position) != 0)
 }

@@ -42,11 +42,11 @@ impl Reach {
 
     /// Whether the caller reaches a unit, a set or a credential, or all that match a pattern.
     pub(crate) fn contains(&self, name: &str) -> bool {
-        !self.is_limited() || self.0.iter().any(|it| it.contains(name))
+        !self.is_limited() || self.0.iter().any(|namespace| namespace.contains(name))
     }
 
     pub(crate) fn contains_volume(&self, volume: &Volume) -> bool {
-        !self.is_limited() || self.0.iter().any(|it| volume.is_in(it))
+        !self.is_limited() || self.0.iter().any(|namespace| volume.is_in(namespace))
     }
 
     /// Refuses a name that the caller does not reach.
@@ -62,15 +62,16 @@ impl Reach {
         &self,
         names: impl IntoIterator<Item = impl AsRef<str>>,
     ) -> Result<(), ApiError> {
-        let mut given = names.into_iter().filter(|it| !it.as_ref().is_empty());
-        given.try_for_each(|it| self.check(it.as_ref()))
+        let mut given = names.into_iter().filter(|name| !name.as_ref().is_empty());
+        given.try_for_each(|name| self.check(name.as_ref()))
     }
 
     /// Refuses a unit that has only the name of a namespace: it would get the credentials and the
     /// directories of another.
     pub(crate) fn check_file(&self, name: &UnitName, file: &UnitFile) -> Result<(), ApiError> {
         self.check(name.as_str())?;
-        let is_inside = Namespace::of(file).is_some_and(|it| it.contains(name.as_str()));
+        let is_inside =
+            Namespace::of(file).is_some_and(|namespace| namespace.contains(name.as_str()));
         self.require(is_inside, format_args!("submit {name} with --namespace"))
     }
 
@@ -99,7 +100,7 @@ pub(crate) async fn admit(request: &mut Parts, limit: Option<Limit>) -> Result<(
         return reach.check(
             path.map_err(ApiError::bad_request)?
                 .get("name")
-                .map_or("", |it| it),
+                .map_or("", |name| name),
         );
     }
     reach.require(

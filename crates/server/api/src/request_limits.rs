@@ -94,7 +94,7 @@ fn body_bytes(request: &Request) -> usize {
 /// Counts a complete body until the client has read it.
 async fn hold(client: &ClientLimits, body: Body) -> Result<Body, (LimitReached, Body)> {
     // a body of known size is in memory already: collecting it cannot fail
-    let bytes = body.collect().await.map(|it| it.to_bytes());
+    let bytes = body.collect().await.map(|collected| collected.to_bytes());
     let bytes: Bytes = bytes.unwrap_or_default();
     match client.hold(bytes.clone()).await {
         Ok(bytes) => Ok(Body::from(bytes)),

@@ -401,7 +401,7 @@ mod tests {
             .into_iter()
             .filter(|(prefix, _)| *prefix != "/v1-alpha");
         let rows: BTreeSet<String> = documented_routes
-            .flat_map(|(prefix, routes)| routes.into_iter().map(move |it| row(prefix, &it)))
+            .flat_map(|(prefix, routes)| routes.into_iter().map(move |route| row(prefix, &route)))
             .collect();
         let pages = concat!(
             include_str!("../../../../docs/reference/api.md"),

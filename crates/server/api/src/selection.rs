@@ -37,7 +37,10 @@ impl Selection {
             return Err(ApiError::bad_request(message));
         }
         for text in units {
-            let qualified = selection.namespace.as_ref().map(|it| it.qualify(text));
+            let qualified = selection
+                .namespace
+                .as_ref()
+                .map(|namespace| namespace.qualify(text));
             let text = qualified.as_deref().unwrap_or(text);
             match (UnitName::parse(text), Pattern::parse(text)) {
                 (Ok(name), _) => selection.names.push(name),
@@ -61,12 +64,19 @@ impl Selection {
     pub(crate) fn has_unit(&self, unit: &UnitName) -> bool {
         (self.has_all_units() && is_in(self.namespace.as_ref(), unit.as_str()))
             || self.names.contains(unit)
-            || unit.template().is_some_and(|it| self.names.contains(&it))
-            || self.patterns.iter().any(|it| it.matches(unit.as_str()))
+            || unit
+                .template()
+                .is_some_and(|template| self.names.contains(&template))
+            || self
+                .patterns
+                .iter()
+                .any(|pattern| pattern.matches(unit.as_str()))
     }
 
     pub(crate) fn has_machine(&self, machine: &MachineId) -> bool {
-        self.machine.as_ref().is_none_or(|it| it == machine)
+        self.machine
+            .as_ref()
+            .is_none_or(|selected| selected == machine)
     }
 }
 
@@ -80,5 +90,5 @@ impl<P: Parameters> Query<P> {
 
 /// Whether a list of this namespace has a name. Without a namespace, it has all names.
 pub(crate) fn is_in(namespace: Option<&Namespace>, name: &str) -> bool {
-    namespace.is_none_or(|it| it.contains(name))
+    namespace.is_none_or(|namespace| namespace.contains(name))
 }

@@ -64,7 +64,10 @@ async fn find_version(
     for version in versions {
         let value = credentials.value(&cipher, name, &version).await?;
         if value.is_some_and(|value| token.matches(&value)) {
-            if latest.as_ref().is_some_and(|it| it.version == version) {
+            if latest
+                .as_ref()
+                .is_some_and(|latest| latest.version == version)
+            {
                 return Ok(Version::Latest);
             }
             found = Version::Other(version);
@@ -76,9 +79,14 @@ async fn find_version(
 /// The logins of the units, in the versions that they are to have and that their machines still run.
 fn logins_in_use(cluster: &Cluster) -> Vec<UsedCredential> {
     let desired = cluster.units.values().map(|unit| &unit.hash);
-    let states = cluster.unit_states.values().flat_map(|it| it.values());
-    let hashes = BTreeSet::from_iter(desired.chain(states.map(|it| &it.hash)));
-    let files = hashes.into_iter().filter_map(|it| cluster.files.get(it));
+    let states = cluster
+        .unit_states
+        .values()
+        .flat_map(|states| states.values());
+    let hashes = BTreeSet::from_iter(desired.chain(states.map(|state| &state.hash)));
+    let files = hashes
+        .into_iter()
+        .filter_map(|hash| cluster.files.get(hash));
     files
         .flat_map(|record| used_credentials(&record.file))
         .filter(|credential| gateway::is_login(&credential.name))

@@ -252,7 +252,8 @@ impl Api {
                 Ok(request) => request,
                 Err(error) => {
                     let refused = changes.iter();
-                    outcomes.extend(refused.map(|it| (it.index, Err(error.clone().into()))));
+                    outcomes
+                        .extend(refused.map(|change| (change.index, Err(error.clone().into()))));
                     continue;
                 }
             };
@@ -298,7 +299,7 @@ impl Api {
     ) -> Result<Vec<WriteOutcome>, ApiError> {
         let events = events
             .into_iter()
-            .filter_map(|it| Some((it.unit.clone()?, it)));
+            .filter_map(|event| Some((event.unit.clone()?, event)));
         let events = self.this_machine().ok().map(|(writer, _)| UnitEvents {
             writer,
             events: events.collect(),
@@ -340,7 +341,7 @@ impl Api {
         let records = boot_order::sorted(records, ranks);
         let events = records
             .iter()
-            .filter_map(|it| shutdown_event(it, snapshot, &mode.author));
+            .filter_map(|write| shutdown_event(write, snapshot, &mode.author));
         let outcomes = self.put_units(&records, events.collect()).await?;
         let written = changed
             .into_iter()

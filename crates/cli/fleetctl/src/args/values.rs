@@ -57,7 +57,7 @@ pub(crate) fn grace_period(text: &str) -> Result<Duration, String> {
 
 /// Parses the name of a warning, and offers the names for completion.
 pub(crate) fn warning() -> impl TypedValueParser<Value = WarningKind> {
-    let names = PossibleValuesParser::new(WarningKind::ALL.iter().map(|it| it.name()));
+    let names = PossibleValuesParser::new(WarningKind::ALL.iter().map(|kind| kind.name()));
     names.try_map(|name| WarningKind::named(&name).ok_or("unknown warning"))
 }
 

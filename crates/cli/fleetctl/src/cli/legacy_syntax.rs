@@ -137,7 +137,10 @@ impl<'a> Options<'a> {
             letter if letter.len() == 1 => return None,
             name => name.strip_prefix('-').unwrap_or(name),
         };
-        let has_alias = |arg: &Arg| arg.get_all_aliases().is_some_and(|it| it.contains(&name));
+        let has_alias = |arg: &Arg| {
+            arg.get_all_aliases()
+                .is_some_and(|aliases| aliases.contains(&name))
+        };
         let mut all = self.0.iter().copied();
         all.rfind(|arg| arg.get_long() == Some(name) || has_alias(arg))
     }
@@ -174,7 +177,7 @@ impl<'a> Options<'a> {
     /// True for `-m` and for `-Am`, which is `-A -m`; false for `-mx`, which is `-m x`.
     fn short_needs_value(&self, letters: &str) -> bool {
         let mut letters = letters.chars();
-        let short = |letter| self.0.iter().rfind(|it| it.get_short() == Some(letter));
+        let short = |letter| self.0.iter().rfind(|arg| arg.get_short() == Some(letter));
         let with_value =
             letters.find(|letter| short(*letter).is_some_and(|option| has_required_value(option)));
         with_value.is_some() && letters.next().is_none()

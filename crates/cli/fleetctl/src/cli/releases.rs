@@ -24,8 +24,9 @@ type Words = BTreeSet<String>;
 fn commands<'a>(path: &str, command: &'a Command) -> Vec<(String, &'a Command)> {
     let below = command
         .get_subcommands()
-        .filter(|it| it.get_name() != "help");
-    let below = below.flat_map(|it| commands(&format!("{path} {}", it.get_name()), it));
+        .filter(|subcommand| subcommand.get_name() != "help");
+    let below = below
+        .flat_map(|subcommand| commands(&format!("{path} {}", subcommand.get_name()), subcommand));
     below.chain([(path.to_owned(), command)]).collect()
 }
 
@@ -40,10 +41,10 @@ fn names(arg: &Arg) -> Vec<String> {
         .into_iter()
         .chain(arg.get_all_short_aliases().unwrap_or_default());
     let names = long
-        .map(|it| format!("--{it}"))
-        .chain(short.map(|it| format!("-{it}")));
+        .map(|name| format!("--{name}"))
+        .chain(short.map(|letter| format!("-{letter}")));
     names
-        .chain(arg.get_index().map(|it| format!("#{it}")))
+        .chain(arg.get_index().map(|index| format!("#{index}")))
         .collect()
 }
 
@@ -71,10 +72,10 @@ fn words(arg: &Arg) -> Words {
     let defaults = arg
         .get_default_values()
         .iter()
-        .filter(|it| !is_flag || **it != "false");
-    words.extend(defaults.map(|it| format!("default={}", it.display())));
+        .filter(|value| !is_flag || **value != "false");
+    words.extend(defaults.map(|value| format!("default={}", value.display())));
     let values = arg.get_possible_values().into_iter().filter(|_| !is_flag);
-    words.extend(values.map(|it| format!("={}", it.get_name())));
+    words.extend(values.map(|value| format!("={}", value.get_name())));
     words
 }
 
@@ -84,10 +85,12 @@ fn present() -> BTreeMap<String, Words> {
     definition.build();
     let mut lines = BTreeMap::new();
     for (path, command) in commands("fleetctl", &definition) {
-        for arg in command.get_arguments().filter(|it| it.get_id() != "help") {
+        for arg in command.get_arguments().filter(|arg| arg.get_id() != "help") {
             lines.insert(format!("{path} {}", names(arg)[0]), words(arg));
         }
-        let aliases = command.get_all_aliases().map(|it| format!("alias={it}"));
+        let aliases = command
+            .get_all_aliases()
+            .map(|alias| format!("alias={alias}"));
         let alone = (!command.is_subcommand_required_set()).then(|| "alone".to_owned());
         lines.insert(path, aliases.chain(alone).collect());
     }
@@ -103,13 +106,13 @@ fn breach(then: &Words, now: Option<&Words>) -> Option<String> {
     let Some(now) = now else {
         return Some("is missing".to_owned());
     };
-    let took_any_value = !then.iter().any(|it| it.starts_with('='));
+    let took_any_value = !then.iter().any(|word| word.starts_with('='));
     let restricts = |word: &&String| {
         *word == REQUIRED
             || word.starts_with("default=")
             || (took_any_value && word.starts_with('='))
     };
-    let lost = Vec::from_iter(then.difference(now).filter(|it| *it != REQUIRED));
+    let lost = Vec::from_iter(then.difference(now).filter(|word| *word != REQUIRED));
     let gained = Vec::from_iter(now.difference(then).filter(restricts));
     (lost.len() + gained.len() > 0).then(|| format!("has lost {lost:?} and gained {gained:?}"))
 }
@@ -120,14 +123,14 @@ fn every_released_command_and_option_keeps_its_meaning() {
     let (present, mut released, mut breaches) = (present(), BTreeMap::new(), Vec::new());
     for path in scenario::files(DIRECTORY, "txt")
         .into_iter()
-        .filter(|it| !it.ends_with(&own_file))
+        .filter(|path| !path.ends_with(&own_file))
     {
         for line in std::fs::read_to_string(&path).unwrap().lines() {
             let (subject, words) = line.split_once(':').unwrap();
             let then = words.split_whitespace().map(str::to_owned).collect();
             breaches.extend(
                 breach(&then, present.get(subject))
-                    .map(|it| format!("{}: {subject} {it}", path.display())),
+                    .map(|breach| format!("{}: {subject} {breach}", path.display())),
             );
             released.insert(subject.to_owned(), then);
         }
@@ -142,7 +145,7 @@ fn every_released_command_and_option_keeps_its_meaning() {
         if before != Some(&words) && !is_inherited {
             changes += &format!(
                 "{subject}:{}\n",
-                String::from_iter(words.iter().flat_map(|it| [" ", it]))
+                String::from_iter(words.iter().flat_map(|word| [" ", word]))
             );
         }
     }
@@ -159,12 +162,12 @@ fn no_option_of_a_command_hides_a_global_one() {
     let mut hiding = Vec::new();
     for (path, command) in definition
         .get_subcommands()
-        .flat_map(|it| commands(it.get_name(), it))
+        .flat_map(|command| commands(command.get_name(), command))
     {
         let own = command.get_arguments().flat_map(identifiers);
         hiding.extend(
-            own.filter(|it| global.contains(it))
-                .map(|it| format!("{path} {it}")),
+            own.filter(|identifier| global.contains(identifier))
+                .map(|identifier| format!("{path} {identifier}")),
         );
     }
     assert!(hiding.is_empty(), "{hiding:#?}");

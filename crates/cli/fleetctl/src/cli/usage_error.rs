@@ -160,7 +160,7 @@ fn invalid_option(error: &Error) -> String {
     let option_and_value = context(error, ContextKind::InvalidArg);
     let option = option_and_value.split([' ', '[', '=']).next();
     option
-        .filter(|it| !it.is_empty())
+        .filter(|option| !option.is_empty())
         .unwrap_or(&option_and_value)
         .to_owned()
 }

@@ -61,7 +61,7 @@ Examples:
 const ANY_SET: &str = "check";
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
-    let set = options.set.as_ref().map(|it| it.qualified(client));
+    let set = options.set.as_ref().map(|set| set.qualified(client));
     let mut is_clean = true;
     let mut unchecked = None;
     for (directory, mut files) in read_paths(options)? {
@@ -159,7 +159,7 @@ async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<
         names.retain(|name| {
             stored
                 .iter()
-                .all(|it| it.name != client.namespace().qualify(name))
+                .all(|unit| unit.name != client.namespace().qualify(name))
         });
     }
     names
@@ -173,8 +173,8 @@ async fn set_to_prune(
 ) -> Option<String> {
     request.prune = true;
     let sets = client.sets().await.ok()?.into_iter().map(|set| set.name);
-    let own = sets.filter(|it| client.namespace().contains(it));
-    for set in own.filter(|it| given.is_none_or(|given| given == it)) {
+    let own = sets.filter(|set| client.namespace().contains(set));
+    for set in own.filter(|set| given.is_none_or(|given| given == set)) {
         if preview(client, &set, &request).await.is_ok() {
             return Some(set);
         }
@@ -201,7 +201,7 @@ fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFil
         let mut files = read_named_files(directory, &paths, variables)?;
         if let Some(file) = files
             .iter()
-            .find(|it| !matches!(it.kind, FileKind::Unit(_)) && !is_quadlet_source(it))
+            .find(|file| !matches!(file.kind, FileKind::Unit(_)) && !is_quadlet_source(file))
         {
             let path = directory.join(&file.path);
             bail!("{}: not the name of a unit file", path.display());

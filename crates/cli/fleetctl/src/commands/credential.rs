@@ -134,7 +134,10 @@ async fn erases_value(client: &Client, name: &str, value: &[u8]) -> anyhow::Resu
     }
     let failed = || format!("Unable to set {name}");
     let existing = client.credentials().await.with_context(failed)?;
-    if !existing.iter().any(|it| it.name == name && it.size > 0) {
+    if !existing
+        .iter()
+        .any(|credential| credential.name == name && credential.size > 0)
+    {
         return Ok(false);
     }
     let compared = client.set_credential(name, value, true).await;
@@ -200,7 +203,7 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode>
         .credentials()
         .await
         .context("Unable to list the credentials")?;
-    credentials.retain(|it| client.namespace().contains(&it.name));
+    credentials.retain(|credential| client.namespace().contains(&credential.name));
     // scripts know the column as `SET`, which people take for the set of the credential
     let is_terminal = std::io::stdout().is_terminal();
     let time = if is_terminal { "CHANGED" } else { "SET" };

@@ -75,7 +75,7 @@ async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow:
     let failed = || format!("Unable to destroy set {set}");
     let sets = client.sets().await.with_context(failed)?;
     ensure!(
-        sets.iter().any(|it| it.name == set),
+        sets.iter().any(|existing| existing.name == set),
         "Set {set} does not exist; \"fleetctl list-sets\" lists the sets"
     );
     let nothing = ApplyRequest {

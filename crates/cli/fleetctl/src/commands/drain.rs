@@ -94,7 +94,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         }
         return Ok(exit_code(succeeded));
     }
-    let mut all = try_join_all(drains.iter().map(|it| it.wait(client, options.deadline)));
+    let mut all = try_join_all(
+        drains
+            .iter()
+            .map(|drain| drain.wait(client, options.deadline)),
+    );
     let outcomes = match timeout(options.deadline.unwrap_or(Duration::MAX), &mut all).await {
         Ok(outcomes) => outcomes,
         Err(_elapsed) => {
@@ -108,8 +112,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     for (drain, is_drained) in drains.iter().zip(outcomes) {
         let kept = only_copies
             .iter()
-            .filter(|it| it.machine_id == drain.machine.id);
-        let kept = Vec::from_iter(kept.map(|it| format!("{} ({})", it.name, it.units.join(", "))));
+            .filter(|volume| volume.machine_id == drain.machine.id);
+        let kept = Vec::from_iter(
+            kept.map(|volume| format!("{} ({})", volume.name, volume.units.join(", "))),
+        );
         if !is_drained {
             succeeded = false
         } else if kept.is_empty() {

@@ -134,7 +134,7 @@ fn query(
         client
             .namespace()
             .get()
-            .map(|it| ("namespace", it.to_string())),
+            .map(|namespace| ("namespace", namespace.to_string())),
     );
     for argument in &options.units_or_machines {
         // machine IDs may be given as lists show them: `1f8dd964...`

@@ -78,7 +78,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     };
     let context = || format!("Error running a command in {unit}");
     let started = client.exec(&unit, &machine, start).await;
-    if started.as_ref().is_err_and(|it| it.code() == Some(404))
+    if started
+        .as_ref()
+        .is_err_and(|error| error.code() == Some(404))
         && client.unit(&unit).await?.is_none()
     {
         return Err(unit_not_found(client, &unit).await);

@@ -65,7 +65,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             "Machine {} forgotten",
             format::machine_id(id, options.full)
         )];
-        if let Some(machine) = known.loss_of(id).filter(|it| it.retained_units > 0) {
+        if let Some(machine) = known.loss_of(id).filter(|lost| lost.retained_units > 0) {
             results.push(format!(
                 "rescheduling {}",
                 format::unit_count(machine.retained_units)

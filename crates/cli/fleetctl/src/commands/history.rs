@@ -111,12 +111,12 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
     let rollouts = client.rollouts(Some(service.as_str())).await?;
     let withdrawn = rollouts
         .iter()
-        .find_map(|it| withdrawn_row(it, &name, &versions));
+        .find_map(|rollout| withdrawn_row(rollout, &name, &versions));
     let outcome = table::title_if(withdrawn.is_some(), "OUTCOME");
     let header = ["VERSION", "SUBMITTED", "AUTHOR", outcome];
     let kept = versions
         .iter()
-        .map(|it| row(&it.hash, it.time, &it.author, "-"));
+        .map(|version| row(&version.hash, version.time, &version.author, "-"));
     output::print(&table::with_header(
         header,
         withdrawn.into_iter().chain(kept),

@@ -87,7 +87,7 @@ pub(crate) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         NewState::Launched => Some(DesiredState::Launched),
     };
     let planned = plan(&candidates, &existing, options.replace, new_state);
-    let row = |it: &PlannedImport| [it.name.clone(), it.action.clone()];
+    let row = |import: &PlannedImport| [import.name.clone(), import.action.clone()];
     output::print(&table::with_header(
         ["UNIT", "ACTION"],
         planned.iter().map(row),
@@ -220,7 +220,10 @@ async fn units_of_other_cluster(
 /// Names the units whose files systemd reads in another way than the lists of their options suggest.
 /// They are imported as they are, and mean what they have meant at the source.
 fn warn_of_misread_options(candidates: &[ImportCandidate]) {
-    for unit in candidates.iter().filter_map(|it| it.unit.as_ref().ok()) {
+    for unit in candidates
+        .iter()
+        .filter_map(|candidate| candidate.unit.as_ref().ok())
+    {
         if let Err(error) = unit.file.check_read_options() {
             warnings::warn(&WarningKind::UnitFile.says(format!("{}: {error}", unit.name)));
         }

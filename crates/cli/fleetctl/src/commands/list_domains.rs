@@ -26,10 +26,10 @@ pub(crate) struct Options {
 }
 
 const COLUMNS: [Column<DomainStatus>; 5] = [
-    ("url", |it, _| it.url.clone()),
-    ("set", |it, _| or_dash(&it.set)),
-    ("ready", |it, _| it.ready()),
-    ("certificate", |it, _| domains::certificate(it)),
+    ("url", |domain, _| domain.url.clone()),
+    ("set", |domain, _| or_dash(&domain.set)),
+    ("ready", |domain, _| domain.ready()),
+    ("certificate", |domain, _| domains::certificate(domain)),
     ("units", |domain, _| {
         or_dash(&model::text::names(&Vec::from_iter(
             domain.units.keys().map(String::as_str),
@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if let Some(namespace) = client.namespace().get() {
         front
             .domains
-            .retain(|it| it.units.keys().any(|unit| namespace.contains(unit)));
+            .retain(|domain| domain.units.keys().any(|unit| namespace.contains(unit)));
     }
     listing.print_objects(
         &front.domains,

@@ -101,10 +101,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         let other = machines
             .all
             .iter()
-            .find(|it| it.live && it.machine_id == duplicate.id);
+            .find(|machine| machine.live && machine.machine_id == duplicate.id);
         output::eprint(&describe_duplicate(
             &duplicate,
-            other.map(|it| &*it.primary_ip),
+            other.map(|machine| &*machine.primary_ip),
         ));
     }
     Ok(ExitCode::SUCCESS)
@@ -140,7 +140,8 @@ fn print(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
 /// Prints all machines for people, first those that need attention.
 async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyhow::Result<()> {
     for state in client.unit_states(None).await.map_err(explain_failure)? {
-        if let Ok(index) = rows.binary_search_by(|it| it.machine.machine_id.cmp(&state.machine_id))
+        if let Ok(index) =
+            rows.binary_search_by(|row| row.machine.machine_id.cmp(&state.machine_id))
         {
             rows[index].units += 1;
         }
@@ -163,7 +164,7 @@ async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyh
 impl Row {
     /// The loss of a machine that retains units.
     fn retaining(&self) -> Option<&LostMachine> {
-        self.lost.as_ref().filter(|it| it.retained_units > 0)
+        self.lost.as_ref().filter(|lost| lost.retained_units > 0)
     }
 }
 
@@ -176,7 +177,9 @@ fn state(row: &Row, usual: &str) -> String {
         (_, Some(cordon), _) => cordon_state(cordon, None),
         _ if machine.witness => "witness".to_owned(),
         _ if !machine.live => "off".to_owned(),
-        (.., unstable) => unstable.map_or_else(|| usual.to_owned(), |it| it.to_string()),
+        (.., unstable) => {
+            unstable.map_or_else(|| usual.to_owned(), |instability| instability.to_string())
+        }
     }
 }
 

@@ -35,16 +35,20 @@ const COLUMNS: [Column<Set>; 9] = [
     ("units", |set, _| set.units.to_string()),
     ("down", |set, _| set.down.to_string()),
     ("deployment", |set, _| {
-        latest(set, |it| it.number.to_string())
+        latest(set, |deployment| deployment.number.to_string())
     }),
-    ("outcome", |set, _| latest(set, |it| it.state.to_string())),
+    ("outcome", |set, _| {
+        latest(set, |deployment| deployment.state.to_string())
+    }),
     ("time", |set, _| {
-        latest(set, |it| timestamp::format_seconds(it.time))
+        latest(set, |deployment| timestamp::format_seconds(deployment.time))
     }),
-    ("author", |set, _| latest(set, |it| it.author.clone())),
+    ("author", |set, _| {
+        latest(set, |deployment| deployment.author.clone())
+    }),
     ("commit", |set, full| {
         if full {
-            latest(set, |it| it.commit.clone())
+            latest(set, |deployment| deployment.commit.clone())
         } else {
             latest(set, Deployment::short_commit)
         }

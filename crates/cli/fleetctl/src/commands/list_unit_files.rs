@@ -115,6 +115,6 @@ fn description(row: &Row) -> String {
     let mut all = row
         .file
         .iter()
-        .flat_map(|it| it.values("Unit", "Description"));
+        .flat_map(|file| file.values("Unit", "Description"));
     or_dash(all.next().unwrap_or_default())
 }

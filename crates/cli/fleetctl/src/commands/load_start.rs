@@ -173,7 +173,8 @@ mod tests {
                 },
                 file: FileAction::Keep,
             };
-            change(unit, Goal::Started).map(|it| (it.start_again, it.settle_time.is_some()))
+            change(unit, Goal::Started)
+                .map(|change| (change.start_again, change.settle_time.is_some()))
         };
         assert_eq!(change_of("active", false), None);
         assert_eq!(change_of("failed", false), Some((true, true)));

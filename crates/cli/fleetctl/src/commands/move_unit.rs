@@ -93,7 +93,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
                 let latest = until_operation_ends(client, operation, None, output::print).await?;
                 crate::problems::check_endpoints(client, std::slice::from_ref(&unit)).await;
                 return Ok(super::exit_code(
-                    latest.steps.iter().all(|it| it.progress == Progress::Done),
+                    latest
+                        .steps
+                        .iter()
+                        .all(|step| step.progress == Progress::Done),
                 ));
             }
             None => until_moved(client, &before.status, &machine.id).await?,

@@ -50,20 +50,20 @@ Examples:
   fleetctl operations --cancel 17";
 
 const COLUMNS: [Column<Operation>; 8] = [
-    ("number", |it, _| it.name()),
-    ("kind", |it, _| or_dash(&it.kind.to_string())),
+    ("number", |operation, _| operation.name()),
+    ("kind", |operation, _| or_dash(&operation.kind.to_string())),
     ("subject", |operation, full| match operation.kind.known() {
         Some(Kind::Drain) => format::machine_id(&operation.subject, full),
         _ => or_dash(&operation.subject),
     }),
-    ("state", |it, _| it.state.to_string()),
-    ("steps", |it, _| it.progress()),
+    ("state", |operation, _| operation.state.to_string()),
+    ("steps", |operation, _| operation.progress()),
     ("time", |operation, _| match operation.time {
         0 => or_dash(""),
         time => timestamp::format_seconds(time),
     }),
-    ("author", |it, _| or_dash(&it.author)),
-    ("detail", |it, _| or_dash(&it.detail())),
+    ("author", |operation, _| or_dash(&operation.author)),
+    ("detail", |operation, _| or_dash(&operation.detail())),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -77,7 +77,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .with_context(|| format!("Unable to find operation {name}"))?;
     let mut operation = Some(found)
-        .filter(|it| client.namespace().contains(&it.subject))
+        .filter(|operation| client.namespace().contains(&operation.subject))
         .with_context(|| format!("Operation {name} is outside of the namespace"))?;
     if options.cancel {
         client
@@ -85,7 +85,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             .await
             .with_context(|| format!("Unable to cancel operation {name}"))?;
     } else if !is_json && !operation.steps.is_empty() {
-        let rows = operation.steps.iter().map(|it| row(it, options.table.full));
+        let rows = operation
+            .steps
+            .iter()
+            .map(|step| row(step, options.table.full));
         output::print(&table::with_header(
             ["STEP", "UNIT", "MACHINE", "PROGRESS", "DETAIL"],
             rows,
@@ -135,7 +138,7 @@ async fn list(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
         .operations()
         .await
         .context("Error retrieving operations")?;
-    all.retain(|it| client.namespace().contains(&it.subject));
+    all.retain(|operation| client.namespace().contains(&operation.subject));
     listing.print_objects(&all, "No operations")?;
     Ok(ExitCode::SUCCESS)
 }

@@ -12,7 +12,7 @@ use terminal::{output, table};
 #[command(after_help = "Example:\n  fleetctl options HealthCheck")]
 pub(crate) struct Options {
     /// Name of an option [default: list all]
-    #[arg(value_parser = PossibleValuesParser::new(OPTIONS.iter().map(|it| it.name)))]
+    #[arg(value_parser = PossibleValuesParser::new(OPTIONS.iter().map(|option| option.name)))]
     #[arg(hide_possible_values = true)]
     option: Option<String>,
 }
@@ -20,7 +20,7 @@ pub(crate) struct Options {
 pub(crate) fn run(options: &Options) -> ExitCode {
     let row = |name: &str, text: &str| vec![name.to_owned(), text.replace('`', "")];
     let mut rows = match options.option.as_deref().and_then(option) {
-        None => Vec::from_iter(OPTIONS.iter().map(|it| row(it.name, it.help))),
+        None => Vec::from_iter(OPTIONS.iter().map(|option| row(option.name, option.help))),
         Some(option) => vec![
             row("Meaning:", option.help),
             row("Value:", option.syntax.expected),

@@ -51,7 +51,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut planned = client.deployment(set, promoted.number).await?;
     planned
         .units
-        .retain(|it| it.progress != Progress::Unchanged);
+        .retain(|unit| unit.progress != Progress::Unchanged);
     // the server may not have seen the promotion yet
     planned.canary = false;
     let succeeded = deployment::await_outcome(client, &planned, &options.blocking).await?;

@@ -39,7 +39,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         super::is_scheduled,
     )
     .await?;
-    let names: Vec<String> = arguments.into_iter().map(|it| it.name).collect();
+    let names: Vec<String> = arguments
+        .into_iter()
+        .map(|argument| argument.name)
+        .collect();
     if let Some(template) = names.iter().find(|name| is_template(name)) {
         suggest_instances("reload", template);
         bail!("Unable to reload unit {template}: a template does not run");

@@ -55,9 +55,14 @@ fn describe(resolution: &Resolution) -> String {
         resolution
             .addresses
             .iter()
-            .map(|it| format!("  address {it}")),
+            .map(|address| format!("  address {address}")),
     );
-    lines.extend(resolution.ports.iter().map(|it| format!("  port    {it}")));
+    lines.extend(
+        resolution
+            .ports
+            .iter()
+            .map(|port| format!("  port    {port}")),
+    );
     let mut text = model::escape::text(&lines.join("\n")).into_owned();
     if !resolution.units.is_empty() {
         let header = ["UNIT", "MACHINE", "LISTED", "REASON"];

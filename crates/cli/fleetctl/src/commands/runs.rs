@@ -36,16 +36,16 @@ Examples:
   fleetctl runs backup                         the last ten runs of backup.service, latest first";
 
 const COLUMNS: [Column<UnitRun>; 6] = [
-    ("unit", |it, _| it.unit.clone()),
+    ("unit", |row, _| row.unit.clone()),
     ("started", |row, full| {
         timestamp::format(row.run.started, full)
     }),
-    ("machine", |it, full| machine_id(&it.machine_id, full)),
+    ("machine", |row, full| machine_id(&row.machine_id, full)),
     ("duration", |row, _| {
         or_dash(&row.run.duration().map(duration).unwrap_or_default())
     }),
-    ("result", |it, _| it.run.result.as_str().to_owned()),
-    ("message", |it, _| or_dash(&it.run.message())),
+    ("result", |row, _| row.run.result.as_str().to_owned()),
+    ("message", |row, _| or_dash(&row.run.message())),
 ];
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
@@ -55,7 +55,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let runs = client.runs(&selected, if is_overview { 1 } else { MAX_RUNS });
     let mut runs = runs.await.context("Error retrieving runs")?;
     if is_overview {
-        runs.sort_by_key(|it| !it.run.result.is_failure());
+        runs.sort_by_key(|row| !row.run.result.is_failure());
     }
     let mut listing = Listing::new(&COLUMNS, &options.table);
     if options.table.output == OutputFormat::Json {
@@ -70,7 +70,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             "No runs of {subject}; runs are recorded for services with Type=oneshot or a timer"
         ));
     } else if listing.is_for_people() {
-        listing.show(&runs, |it| it.run.result.is_failure().then_some(Color::Red));
+        listing.show(&runs, |row| {
+            row.run.result.is_failure().then_some(Color::Red)
+        });
     } else {
         listing.print(&runs);
     }

@@ -64,7 +64,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     if let Err(ClientError::Api { code: 403, .. }) = scaled
         && let Ok(units) = client.unit_summaries().await
         && unit_directory::scale(&template, *count, &units)
-            .is_ok_and(|it| it.start.is_empty() && it.remove.is_empty())
+            .is_ok_and(|scaling| scaling.start.is_empty() && scaling.remove.is_empty())
     {
         output::eprint(&format!("{template} has {count} instances already"));
         return Ok(ExitCode::SUCCESS);
@@ -78,7 +78,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         Some(scaled) => (follow(client, &scaled, options).await?, scaled.instances),
         None => earlier_release::operations::scale(client, &template, *count, blocking).await?,
     };
-    if let Some(instances) = instances.filter(|it| it != count) {
+    if let Some(instances) = instances.filter(|instances| instances != count) {
         output::eprint(&format!(
             "{template} has Instances={instances}: the next \"fleetctl apply\" returns to this number"
         ));
@@ -100,7 +100,7 @@ async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::
     for step in operation
         .steps
         .iter()
-        .filter(|it| it.action != Action::Remove)
+        .filter(|step| step.action != Action::Remove)
     {
         let (unit, is_new) = (&step.unit, step.action == Action::Add);
         if step.progress == Progress::Refused {

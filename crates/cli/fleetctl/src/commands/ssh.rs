@@ -144,7 +144,7 @@ fn explain_neither(by_id: anyhow::Error, by_unit: anyhow::Error) -> anyhow::Erro
 
 async fn find_machine(client: &Client, text: &str) -> anyhow::Result<MachineRef> {
     let all = client.machine_summaries().await?;
-    let found = machines::select(all.iter().filter(|it| it.live), text)?;
+    let found = machines::select(all.iter().filter(|machine| machine.live), text)?;
     Ok(found.ok_or(NotFound("machine"))?)
 }
 

@@ -70,7 +70,10 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
             }
         };
         let mut units = find().await;
-        if units.as_ref().is_err_and(|it| !it.is::<ClientError>()) {
+        if units
+            .as_ref()
+            .is_err_and(|error| !error.is::<ClientError>())
+        {
             wait::until_created(client, &[UnitArgument::new(client.namespace(), &name)]).await;
             units = find().await;
         }

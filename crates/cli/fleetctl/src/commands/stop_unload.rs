@@ -67,9 +67,11 @@ pub(crate) async fn run(
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
         // the command has not stopped the units that the records have lost
-        let orphans =
-            orphans::find(client, |name| arguments.iter().any(|it| it.name == name)).await;
-        orphans.iter().for_each(|it| output::eprint(it));
+        let orphans = orphans::find(client, |name| {
+            arguments.iter().any(|argument| argument.name == name)
+        })
+        .await;
+        orphans.iter().for_each(|orphan| output::eprint(orphan));
         return Ok(exit_code(orphans.is_none()));
     };
     let any_refused = goal == Goal::Stopped && report_unstoppable(&units);
@@ -101,7 +103,8 @@ pub(crate) async fn run(
 fn runs_while_loaded(unit: &UnitStatus) -> bool {
     let is_loaded = unit.desired_state == DesiredState::Loaded;
     let mut states = unit.states.iter();
-    is_activated(unit) || unit.global && is_loaded && states.any(|it| it.active_state().is_up())
+    is_activated(unit)
+        || unit.global && is_loaded && states.any(|state| state.active_state().is_up())
 }
 
 /// The status of the units that the cluster has, and a watch on them. `None` if it has none.

@@ -94,7 +94,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 fn print_machines(load: &Load, name: impl Fn(&str) -> String) {
     let row = |machine: &MachineLoad| {
         let disk = machine.fullest_disk();
-        let free = disk.map(|it| format!("{} on {}", it.current.free_text(), it.path));
+        let free = disk.map(|disk| format!("{} on {}", disk.current.free_text(), disk.path));
         let is_short = disk.is_some_and(Disk::is_nearly_full);
         Row {
             cells: vec![
@@ -163,7 +163,7 @@ impl Order {
 
 fn pressure(figures: Figures) -> String {
     let pressure = figures.pressure;
-    pressure.map_or_else(String::new, |it| it.to_string())
+    pressure.map_or_else(String::new, |pressure| pressure.to_string())
 }
 
 fn warnings(load: &Load, name: impl Fn(&str) -> String) -> Vec<String> {

@@ -151,7 +151,7 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
                 Err(UndoError::NoSuchUnit) => {
                     return Err(unit_or_set_not_found(client, &argument).await);
                 }
-                planned => planned.map(|it| (it.described, Some(it.files)))?,
+                planned => planned.map(|plan| (plan.described, Some(plan.files)))?,
             }
         }
         Err(ClientError::Api { code: 404, .. }) => {

@@ -90,13 +90,13 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         simulation
             .moves
             .iter()
-            .any(|it| it.unit == unit && it.from == id)
+            .any(|moved| moved.unit == unit && moved.from == id)
     };
     crate::volumes::warn_of_local_data(client, moves).await;
     simulation
         .data_at_risk
         .iter()
-        .for_each(|it| crate::volumes::warn(it));
+        .for_each(|risk| crate::volumes::warn(risk));
     output::eprint(&crate::problems::lines(&simulation.problems));
     let mut pending = simulation.pending.keys();
     let any_newly_pending = pending.any(|unit| !simulation.already_pending.contains(unit));
@@ -128,7 +128,9 @@ async fn build_request(client: &Client, options: &Options) -> anyhow::Result<Sim
     }
     for text in &options.drain {
         let drained = machines.matching(text, live)?;
-        request.drain.extend(drained.into_iter().map(|it| it.id));
+        request
+            .drain
+            .extend(drained.into_iter().map(|machine| machine.id));
     }
     if options.add > 0 {
         request.like = live(&machines, &options.like)?.id;

@@ -48,7 +48,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         .await
         .with_context(|| format!("Error explaining unit {name}"))?;
     let Some(explanation) = found else {
-        let Some(description) = orphans::find(client, |it| it == name).await else {
+        let Some(description) = orphans::find(client, |orphan| orphan == name).await else {
             return Err(unit_not_found(client, &name).await);
         };
         output::print(&description);
@@ -75,7 +75,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
             if explanation
                 .requirements
                 .iter()
-                .any(|it| it.starts_with("Domain="))
+                .any(|requirement| requirement.starts_with("Domain="))
             {
                 text += &crate::domains::describe(client, &name).await;
             }
@@ -93,7 +93,7 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     if status
         .states
         .iter()
-        .any(|it| it.active_state() == model::ActiveState::Failed && it.restarts > 0)
+        .any(|state| state.active_state() == model::ActiveState::Failed && state.restarts > 0)
     {
         text += &format!(
             "systemd has given up restarting it (Restart=, StartLimitBurst=); \"fleetctl start {}\" tries again.\n",
@@ -275,8 +275,11 @@ pub(super) fn describe_address(address: &UnitAddress, status: &UnitStatus, full:
     } else {
         format!("Machine {}", format::machine_id(machine_id, full))
     };
-    let state = status.states.iter().find(|it| it.machine_id == *machine_id);
-    if state.is_some_and(|it| it.problem.is_empty() && it.active_state().is_up()) {
+    let state = status
+        .states
+        .iter()
+        .find(|state| state.machine_id == *machine_id);
+    if state.is_some_and(|state| state.problem.is_empty() && state.active_state().is_up()) {
         match tunnel {
             None => format!("{machine} has its address {address}.\n"),
             Some(tunnel) => format!(

@@ -16,7 +16,11 @@ pub(super) async fn follow(client: &Client, plan: &Deployment) -> Result<bool, C
     let mut printed = Vec::new();
     loop {
         for change in changes.next().await? {
-            let passed = change.steps.iter().take_while(|it| it.has_passed()).count();
+            let passed = change
+                .steps
+                .iter()
+                .take_while(|step| step.has_passed())
+                .count();
             for step in change.steps.iter().take(passed + 1) {
                 // the stream may skip the beginning of a step, and the leader's steps have no result
                 let result = step.task.backup().map(|_| step.describe());

@@ -36,7 +36,7 @@ fn commit_of_other_owner(directory: &Path) -> Option<String> {
 fn git(directory: &Path, arguments: &[&str]) -> Option<String> {
     let mut command = command!("git");
     // a relative GIT_DIR, as in a hook, is meant from the working directory of fleetctl
-    if let Some(path) = std::env::var_os("GIT_DIR").filter(|it| Path::new(it).is_relative()) {
+    if let Some(path) = std::env::var_os("GIT_DIR").filter(|path| Path::new(path).is_relative()) {
         let base = std::env::current_dir().ok()?;
         let tree = std::env::var_os("GIT_WORK_TREE").unwrap_or_default();
         command.env("GIT_DIR", base.join(path));

@@ -37,7 +37,9 @@ pub(super) fn summarize(deployment: &Deployment) -> String {
     let actions: Vec<String> = deployment.units.iter().map(action).collect();
     let count = |name: &str| actions.iter().filter(|action| *action == name).count();
     let counted = COUNTED.into_iter().filter(|name| count(name) > 0);
-    let mut parts: Vec<String> = counted.map(|it| format!("{} to {it}", count(it))).collect();
+    let mut parts: Vec<String> = counted
+        .map(|action| format!("{} to {action}", count(action)))
+        .collect();
     let unchanged = deployment.unchanged + count(Action::Keep.as_str()) as u64;
     parts.push(format!("{unchanged} unchanged"));
     parts.join(", ")
@@ -46,7 +48,7 @@ pub(super) fn summarize(deployment: &Deployment) -> String {
 /// Names the services in the order in which they change. Empty if all change at the same time.
 pub(super) fn format_order(deployment: &Deployment) -> String {
     let mut stages: BTreeMap<u64, BTreeSet<String>> = BTreeMap::new();
-    let is_change = |it: &&DeploymentUnit| it.action.known().is_some_and(Action::is_change);
+    let is_change = |unit: &&DeploymentUnit| unit.action.known().is_some_and(Action::is_change);
     for unit in deployment.units.iter().filter(is_change) {
         let services = stages.entry(unit.stage).or_default();
         services.insert(service_of(&unit.name));
@@ -54,7 +56,7 @@ pub(super) fn format_order(deployment: &Deployment) -> String {
     if stages.len() < 2 {
         return String::new();
     }
-    let stages = stages.values().map(|it| names(&Vec::from_iter(it)));
+    let stages = stages.values().map(|stage| names(&Vec::from_iter(stage)));
     format!("Order: {}", stages.collect::<Vec<_>>().join(", then "))
 }
 

@@ -135,5 +135,5 @@ async fn wait_until(
 /// API v1 has only the states of systemd for a global unit.
 fn is_down(status: &UnitStatus, watch: &UnitWatch) -> bool {
     let mut states = status.states.iter();
-    !states.any(|it| it.awaits_stop() || watch.is_polled() && it.active_state().is_up())
+    !states.any(|state| state.awaits_stop() || watch.is_polled() && state.active_state().is_up())
 }

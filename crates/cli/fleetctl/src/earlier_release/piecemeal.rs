@@ -64,14 +64,18 @@ impl<'a> Comparison<'a> {
     /// Finds the versions of the directory's values. Without `dry_run`, it stores them.
     async fn find_versions(&mut self, dry_run: bool) -> Result<(), ClientError> {
         let values = self.directory.credentials.iter();
-        let values: Vec<(&str, &[u8])> = values.map(|(name, it)| (&**name, &**it)).collect();
+        let values: Vec<(&str, &[u8])> = values.map(|(name, value)| (&**name, &**value)).collect();
         let changes = self
             .client
             .set_credentials(&values, self.set, dry_run)
             .await?;
         let names = values.iter().map(|(name, _)| (*name).to_owned());
         let versions = names.zip(changes.into_iter().map(|change| change.version));
-        self.credentials.versions = Some(versions.filter(|(_, it)| !it.is_empty()).collect());
+        self.credentials.versions = Some(
+            versions
+                .filter(|(_, version)| !version.is_empty())
+                .collect(),
+        );
         Ok(())
     }
 
@@ -121,7 +125,7 @@ impl<'a> Comparison<'a> {
             if unit.action.is_removal() {
                 removals.push(unit.name.clone());
             } else if unit.action.is_change() {
-                let file = plan.deployment.files.get(&unit.hash).map(|it| &**it);
+                let file = plan.deployment.files.get(&unit.hash).map(|file| &**file);
                 puts.push(Put {
                     name: unit.name.clone(),
                     file: file.filter(|_| unit.has_new_version()).cloned(),
@@ -178,7 +182,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
     let has_volumes = |unit: &model::Unit| {
         unit.requirements
             .iter()
-            .any(|it| it.managed_volumes().is_some())
+            .any(|requirements| requirements.managed_volumes().is_some())
     };
     if cluster.units.values().any(has_volumes) {
         // only a volume that has a holder is backed up
@@ -187,7 +191,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
             .await?
             .volumes
             .iter()
-            .filter(|it| it.is_managed())
+            .filter(|volume| volume.is_managed())
         {
             if let (Ok(name), Ok(holder)) = (volume.name.parse(), volume.machine_id.parse()) {
                 cluster.volumes.apply(VolumeChange::Volume(

@@ -54,7 +54,10 @@ pub(crate) async fn until_moved(
             return outcome.map_err(|problem| anyhow!(failure(&problem, &now.status)));
         }
         let waited = started.elapsed().as_secs();
-        if now.status.machine_id == to || now.stop_wait.is_some_and(|it| waited < it.limit_seconds)
+        if now.status.machine_id == to
+            || now
+                .stop_wait
+                .is_some_and(|wait| waited < wait.limit_seconds)
         {
             limit = waited + REASSIGNMENT_SECONDS;
         }
@@ -76,7 +79,7 @@ pub(crate) async fn until_drained(
     let (started, mut waits, mut succeeded) = (Instant::now(), BTreeMap::new(), true);
     loop {
         let mut drains = client.cordons().await?;
-        drains.retain(|_, it| it.drain.is_some());
+        drains.retain(|_, cordon| cordon.drain.is_some());
         let drained = drains.keys().map(String::as_str).chain([machine]).collect();
         for (unit, status) in statuses(client, units.iter().map(String::as_str)).await {
             match drain_outcome(&status, &drained).filter(|_| units.remove(&unit)) {
@@ -96,12 +99,12 @@ pub(crate) async fn until_drained(
                 status
                     .units
                     .into_iter()
-                    .map(|it| (it, "another client has ended the drain".to_owned())),
+                    .map(|unit| (unit, "another client has ended the drain".to_owned())),
             ),
             // before 1.3.0, no leader keeps the time
             Some(cordon)
                 if cordon.deadline.is_none()
-                    && deadline.is_some_and(|it| started.elapsed() >= it) =>
+                    && deadline.is_some_and(|deadline| started.elapsed() >= deadline) =>
             {
                 client
                     .cordon(
@@ -137,7 +140,7 @@ pub(crate) async fn until_drained(
                 );
             }
         }
-        if units.iter().all(|it| blocked.contains_key(it)) {
+        if units.iter().all(|unit| blocked.contains_key(unit)) {
             for unit in &units {
                 output::eprint(&format!("Unit {unit} was not moved: {}", blocked[unit]));
             }

@@ -34,9 +34,9 @@ pub(crate) fn adapt(
         request.directory.clear();
         request.variables = VariableNames::default();
     }
-    let mut texts = request.files.iter().flat_map(|it| &it.text);
+    let mut texts = request.files.iter().flat_map(|file| &file.text);
     Ok(request.backups.take() == Some(BackupPolicy::Require)
-        && texts.any(|it| it.contains(VOLUME_BACKUP)))
+        && texts.any(|text| text.contains(VOLUME_BACKUP)))
 }
 
 /// Makes the backups that are due before a deployment.

@@ -46,7 +46,11 @@ async fn history(
     let own = units.iter().find(|unit| unit.name == name.as_str());
     if let Some(set) = own.and_then(|unit| sets.iter().find(|set| set.name == unit.set)) {
         history.refused = set.refused;
-        if let Some(latest) = set.deployment.as_ref().filter(|it| !it.failures.is_empty()) {
+        if let Some(latest) = set
+            .deployment
+            .as_ref()
+            .filter(|deployment| !deployment.failures.is_empty())
+        {
             history.latest = Some(client.deployment(&set.name, latest.number).await?);
         }
         if let Some(number) = number {

@@ -62,10 +62,12 @@ impl<'a> Installation<'a> {
         has_front: bool,
     ) -> Installation<'a> {
         let lacking = host.lacking_programs(has_front);
-        let downloads = lacking.filter_map(|(it, _)| it.download_in(directory, &host.processor));
+        let downloads =
+            lacking.filter_map(|(program, _)| program.download_in(directory, &host.processor));
         Installation {
             host,
-            package: Some(package).filter(|it| host.version.as_ref() != Some(&it.version)),
+            package: Some(package)
+                .filter(|package| host.version.as_ref() != Some(&package.version)),
             downloads: downloads.collect(),
             gets_caddy: false,
         }
@@ -90,7 +92,7 @@ impl<'a> Installation<'a> {
             gets_caddy: false,
         };
         let lacking = host.lacking_programs(has_front);
-        let wanted = lacking.filter(|(it, _)| needs_package || *it != Program::Restic);
+        let wanted = lacking.filter(|(program, _)| needs_package || *program != Program::Restic);
         for source in plan.sources(wanted, packages.directory()).await {
             match source {
                 (_, Source::Download(download)) => plan.downloads.push(download),
@@ -132,9 +134,9 @@ impl<'a> Installation<'a> {
 
     /// Whether apt or dnf installs the machine's programs.
     fn uses_manager(&self) -> bool {
-        let kind = self.package.as_ref().map(|it| &it.kind);
+        let kind = self.package.as_ref().map(|package| &package.kind);
         kind.or(self.host.kinds.first())
-            .is_some_and(|it| it.has_manager())
+            .is_some_and(|kind| kind.has_manager())
     }
 
     /// Whether a running fleetd restarts.
@@ -193,7 +195,7 @@ impl Host {
         let all = [(Program::Caddy, self.caddy), (Program::Restic, self.restic)];
         let needed = all
             .into_iter()
-            .filter(move |(it, _)| has_front || *it != Program::Caddy);
+            .filter(move |(program, _)| has_front || *program != Program::Caddy);
         needed.filter(|(_, supply)| *supply != Supply::Good)
     }
 

@@ -97,7 +97,7 @@ impl PackageOptions {
             let entries = given
                 .read_dir()
                 .with_context(|| format!("cannot read {place}"))?;
-            entries.flatten().map(|it| it.path()).collect()
+            entries.flatten().map(|entry| entry.path()).collect()
         };
         for &kind in kinds {
             let suffix = kind.suffix(processor);
@@ -118,7 +118,7 @@ impl PackageOptions {
         }
         let wanted = kinds
             .iter()
-            .map(|it| format!("flotilla*{}", it.suffix(processor)));
+            .map(|kind| format!("flotilla*{}", kind.suffix(processor)));
         let wanted = Vec::from_iter(wanted).join(" or ");
         bail!("no {wanted} at \"{place}\"; name its directory with --package")
     }

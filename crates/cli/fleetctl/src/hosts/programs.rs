@@ -81,13 +81,15 @@ impl Program {
             let download = Download {
                 program: self,
                 path: entry.path(),
-                extension: EXTENSIONS.into_iter().find(|it| *it == extension)?,
+                extension: EXTENSIONS.into_iter().find(|known| *known == extension)?,
             };
             version
-                .is_none_or(|it| it >= self.earliest())
+                .is_none_or(|version| version >= self.earliest())
                 .then_some((version, download))
         });
-        found.max_by_key(|(version, _)| *version).map(|(_, it)| it)
+        found
+            .max_by_key(|(version, _)| *version)
+            .map(|(_, download)| download)
     }
 
     /// Says what is missing, and where to put it.

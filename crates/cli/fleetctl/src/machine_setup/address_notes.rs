@@ -35,11 +35,11 @@ pub(super) fn about_this_machine(response: &JoinResponse, conf: &FleetConf) -> O
 pub(super) fn about_member(given: &[Endpoint], response: &JoinResponse) -> Option<String> {
     let [given] = given else { return None };
     let given = ip_of(&given.host_and_port())?;
-    let mut addresses = response.members.iter().filter_map(|it| ip_of(it));
+    let mut addresses = response.members.iter().filter_map(|member| ip_of(member));
     let reached = addresses.next()?;
     if reached != given {
         addresses
-            .all(|it| it != given)
+            .all(|address| address != given)
             .then(|| behind_nat("The member", "there", given))
     } else {
         (!is_public(given) && addresses.any(is_public)).then(|| format!(

@@ -51,8 +51,8 @@ impl Layout {
     fn of_this_machine() -> Layout {
         let existing = Path::new(Self::USUAL.bin)
             .ancestors()
-            .find(|it| it.exists());
-        match existing.map(|it| access(it, AccessFlags::W_OK)) {
+            .find(|directory| directory.exists());
+        match existing.map(|directory| access(directory, AccessFlags::W_OK)) {
             Some(Err(Errno::EROFS)) => Self::READ_ONLY_USR,
             _ => Self::USUAL,
         }

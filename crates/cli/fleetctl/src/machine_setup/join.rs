@@ -145,7 +145,7 @@ async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> boo
     };
     status()
         .await
-        .is_ok_and(|it| !it.writable && it.members.iter().any(is_member))
+        .is_ok_and(|status| !status.writable && status.members.iter().any(is_member))
 }
 
 /// The addresses of the command line, and then the others. A name stays a name, because its address may
@@ -169,7 +169,7 @@ fn names(members: &[Endpoint]) -> String {
 /// The addresses of this machine, without one that it has from an earlier membership.
 fn own_addresses() -> Vec<std::net::IpAddr> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
-    let outside = all.filter(|it| it.interface_name != model::network::INTERFACE);
+    let outside = all.filter(|interface| interface.interface_name != model::network::INTERFACE);
     let addresses = outside.filter_map(|interface| {
         let ipv4 = interface
             .address?
@@ -217,7 +217,9 @@ async fn request_identity(
     );
     let own = address_notes::about_this_machine(&response, conf);
     let other = address_notes::about_member(members, &response);
-    own.iter().chain(&other).for_each(|it| output::eprint(it));
+    own.iter()
+        .chain(&other)
+        .for_each(|note| output::eprint(note));
     let identity = MachineIdentity {
         ca: response.ca,
         certificate: response.certificate,
@@ -285,7 +287,7 @@ fn explain(error: ClientError, members: &[Endpoint]) -> anyhow::Error {
             }
             _ if source
                 .get_ref()
-                .is_some_and(|it| it.is::<HandshakeTimeout>()) =>
+                .is_some_and(|cause| cause.is::<HandshakeTimeout>()) =>
             {
                 anyhow!("cannot reach {member}: {source}")
             }

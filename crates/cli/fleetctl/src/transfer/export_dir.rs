@@ -75,10 +75,12 @@ pub(crate) fn check_destination(directory: &Path) -> Result<Vec<PathBuf>> {
     let entries = fs::read_dir(directory).with_context(|| format!("cannot read {directory:?}"))?;
     let (staged, others): (Vec<_>, _) = entries
         .flatten()
-        .map(|it| it.path())
-        .partition(|it| is_staged(it));
-    let is_unfinished =
-        !staged.is_empty() || others.iter().all(|it| it.ends_with(export_files::FILES));
+        .map(|entry| entry.path())
+        .partition(|path| is_staged(path));
+    let is_unfinished = !staged.is_empty()
+        || others
+            .iter()
+            .all(|path| path.ends_with(export_files::FILES));
     ensure!(
         read_manifest(directory)?.is_some() || is_unfinished,
         "{directory:?} is not empty and does not contain an export; use a new directory"
@@ -99,7 +101,7 @@ pub(crate) fn read(directory: &Path) -> Result<Vec<ImportCandidate>> {
         );
     };
     let candidates = manifest.units.into_iter().map(|entry| ImportCandidate {
-        unit: read_unit(directory, &entry).map_err(|it| format!("{it:#}")),
+        unit: read_unit(directory, &entry).map_err(|error| format!("{error:#}")),
         name: entry.name,
     });
     Ok(candidates.collect())

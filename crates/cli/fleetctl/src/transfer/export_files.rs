@@ -32,7 +32,9 @@ pub(crate) async fn write(
     for digest in manifests(unit) {
         let directory = directory_of(export, digest);
         let is_present = if image_files(unit) == Some(digest) {
-            present.read_image(&directory).is_ok_and(|it| it == digest)
+            present
+                .read_image(&directory)
+                .is_ok_and(|found| found == digest)
         } else {
             present.has_version(&directory, unit)
         };
@@ -64,7 +66,9 @@ pub(super) fn remove_others(export: &Path, units: &[TransferredUnit]) -> io::Res
         return Ok(());
     }
     let manifests = units.iter().flat_map(|unit| manifests(&unit.file));
-    let needed: BTreeSet<PathBuf> = manifests.map(|it| directory_of(export, it)).collect();
+    let needed: BTreeSet<PathBuf> = manifests
+        .map(|manifest| directory_of(export, manifest))
+        .collect();
     for entry in fs::read_dir(&parent)? {
         let path = entry?.path();
         if path.is_dir() && !needed.contains(&path) {
@@ -82,7 +86,7 @@ pub(crate) fn read(export: &Path, candidates: &mut [ImportCandidate]) -> LocalTr
             .unit
             .as_ref()
             .ok()
-            .and_then(|it| image_files(&it.file))
+            .and_then(|unit| image_files(&unit.file))
             && let Err(error) = trees.read_image(&directory_of(export, digest))
         {
             candidate.unit = Err(format!("{error:#}"));

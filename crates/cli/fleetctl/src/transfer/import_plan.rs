@@ -48,7 +48,8 @@ pub(crate) fn plan(
             .as_ref()
             .map_err(String::clone)
             .and_then(|unit| decide(unit, current, replace, new_state));
-        let (effect, action) = decided.unwrap_or_else(|it| (Effect::Skip, format!("skip: {it}")));
+        let (effect, action) =
+            decided.unwrap_or_else(|reason| (Effect::Skip, format!("skip: {reason}")));
         plan.push(PlannedImport {
             name: candidate.name.clone(),
             effect,
@@ -81,8 +82,8 @@ fn decide(
             ..v1::Unit::default()
         })
     };
-    let stored = current.and_then(|it| ImportCandidate::new(it).unit.ok());
-    if let Some(stored) = stored.filter(|it| it.file.hash() == unit.file.hash()) {
+    let stored = current.and_then(|current| ImportCandidate::new(current).unit.ok());
+    if let Some(stored) = stored.filter(|stored| stored.file.hash() == unit.file.hash()) {
         return Ok(match stored.desired_state {
             present if present == state => (Effect::None, "no change".to_owned()),
             _ if replace => (change(Vec::new()), format!("set desired state to {state}")),

@@ -79,7 +79,11 @@ pub(crate) async fn resolve_former_names(
     client: &Client,
     arguments: Vec<UnitArgument>,
 ) -> Vec<UnitArgument> {
-    warn_if_only_outside(client, arguments.iter().map(|it| it.name.as_str())).await;
+    warn_if_only_outside(
+        client,
+        arguments.iter().map(|argument| argument.name.as_str()),
+    )
+    .await;
     let mut resolved = Vec::with_capacity(arguments.len());
     for argument in arguments {
         resolved.push(prefer_existing(client, argument).await);

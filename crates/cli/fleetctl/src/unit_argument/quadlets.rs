@@ -37,8 +37,9 @@ pub(crate) async fn with_members(
     mut arguments: Vec<UnitArgument>,
     is_start: bool,
 ) -> Result<Vec<UnitArgument>, ClientError> {
-    let may_be_pod =
-        |it: &&UnitArgument| it.name.ends_with("-pod.service") || it.text.ends_with(".pod");
+    let may_be_pod = |argument: &&UnitArgument| {
+        argument.name.ends_with("-pod.service") || argument.text.ends_with(".pod")
+    };
     let pods = Vec::from_iter(arguments.iter().filter(may_be_pod).cloned());
     if pods.is_empty() {
         return Ok(arguments);
@@ -53,7 +54,7 @@ pub(crate) async fn with_members(
 fn add(arguments: &mut Vec<UnitArgument>, beside: &UnitArgument, unit: &UnitName) {
     if arguments
         .iter()
-        .all(|it| it.namespace.plain(&it.name) != unit.as_str())
+        .all(|argument| argument.namespace.plain(&argument.name) != unit.as_str())
     {
         arguments.push(beside.for_sibling(unit.as_str()));
     }

@@ -35,7 +35,7 @@ pub(crate) async fn follow_replacements(
     let (mut files, mut statuses, mut results) = (Vec::new(), Vec::new(), BTreeMap::new());
     for unit in units {
         files.push(client::from_options(&unit.options)?);
-        results.extend(unit.result.map(|it| (unit.before.name.clone(), it)));
+        results.extend(unit.result.map(|result| (unit.before.name.clone(), result)));
         statuses.push(unit.before);
     }
     complete(
@@ -56,7 +56,10 @@ async fn complete(
 ) -> anyhow::Result<bool> {
     let mut is_complete = true;
     for (desired, changes) in by_state {
-        let names = changes.iter().map(|it| it.name().to_owned()).collect();
+        let names = changes
+            .iter()
+            .map(|change| change.name().to_owned())
+            .collect();
         let watch = UnitWatch::open(client.clone(), names).await?;
         let (goal, mut sent) = (Goal::from(desired), Sent::default());
         match &mut results {

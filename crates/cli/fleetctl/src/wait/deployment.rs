@@ -174,7 +174,7 @@ impl<'a> FollowedDeployment<'a> {
         let mut changed: Vec<services::Change<'a>> = Vec::new();
         for unit in &change.units {
             if let Some((planned, known)) = self.units.get_mut(unit.name.as_str())
-                && let Some(progress) = unit.progress.known().filter(|it| *it != *known)
+                && let Some(progress) = unit.progress.known().filter(|progress| *progress != *known)
                 // an updated instance is reported as in progress again during the last check of its service
                 && (*known, progress) != (Progress::Done, Progress::InProgress)
             {
@@ -183,7 +183,9 @@ impl<'a> FollowedDeployment<'a> {
             }
         }
         let with = |selected: &'static [Progress]| {
-            let units = changed.iter().filter(move |(_, it)| selected.contains(it));
+            let units = changed
+                .iter()
+                .filter(move |(_, progress)| selected.contains(progress));
             units.map(|(unit, _)| *unit)
         };
         let begun = with(&BEGUN);
@@ -197,7 +199,7 @@ impl<'a> FollowedDeployment<'a> {
                 if !restored.insert(service.clone()) {
                     continue;
                 }
-                let units = self.units.keys().filter(|it| service_of(it) == service);
+                let units = self.units.keys().filter(|unit| service_of(unit) == service);
                 let units = Vec::from_iter(units.map(ToString::to_string));
                 super::restored::describe(self.client, &service, &units).await
             } else {
@@ -236,7 +238,10 @@ impl<'a> FollowedDeployment<'a> {
                 self.once(format!("Unit {} inactive", unit.name), output::print);
             }
         }
-        for unit in units.iter().filter(|it| it.global && needs_machine(it)) {
+        for unit in units
+            .iter()
+            .filter(|unit| unit.global && needs_machine(unit))
+        {
             if !is_update(unit) {
                 self.print_result(triggered(unit));
             }
@@ -340,7 +345,10 @@ impl<'a> FollowedDeployment<'a> {
 
     /// The latest stage that has begun.
     fn latest_stage(&self) -> u64 {
-        let begun = self.units.values().filter(|(_, it)| BEGUN.contains(it));
+        let begun = self
+            .units
+            .values()
+            .filter(|(_, progress)| BEGUN.contains(progress));
         begun.map(|(unit, _)| unit.stage).max().unwrap_or_default()
     }
 

@@ -40,7 +40,7 @@ impl Held {
         open: &BTreeMap<String, TrackedUnit>,
     ) -> bool {
         if now() >= self.asked_at + INTERVAL {
-            self.candidates.retain(|it| open.contains_key(it));
+            self.candidates.retain(|unit| open.contains_key(unit));
             let awaited = tokio::time::timeout(INTERVAL, self.ask(client))
                 .await
                 .unwrap_or_default();

@@ -232,7 +232,7 @@ fn report_end(operation: &Operation) {
     let waiting = operation
         .steps
         .iter()
-        .find(|it| it.progress == Progress::Waiting);
+        .find(|step| step.progress == Progress::Waiting);
     let verb = waiting.and_then(|step| match step.action.known()? {
         Action::Remove => Some("removed"),
         Action::Move | Action::Evict => Some("moved"),
@@ -258,7 +258,7 @@ fn report_end(operation: &Operation) {
                 Some(Action::Move | Action::Evict | Action::Add | Action::Start)
             )
     });
-    let begun = Vec::from_iter(begun.map(|it| it.unit.as_str()));
+    let begun = Vec::from_iter(begun.map(|step| step.unit.as_str()));
     if !begun.is_empty() {
         output::eprint(&format!(
             "Already under way, and not taken back: {}",
@@ -268,6 +268,9 @@ fn report_end(operation: &Operation) {
 }
 
 fn units_with(operation: &Operation, progress: Progress) -> Vec<&str> {
-    let steps = operation.steps.iter().filter(|it| it.progress == progress);
+    let steps = operation
+        .steps
+        .iter()
+        .filter(|step| step.progress == progress);
     steps.map(|step| step.unit.as_str()).collect()
 }

@@ -25,7 +25,7 @@ pub(super) async fn describe(client: &Client, service: &str, units: &[String]) -
         if down
             .states
             .iter()
-            .any(|it| it.hash == down.hash && it.activity() == Activity::Failed)
+            .any(|state| state.hash == down.hash && state.activity() == Activity::Failed)
         {
             break;
         }
@@ -41,5 +41,5 @@ fn is_down(status: &UnitStatus) -> bool {
     status.desired_state == DesiredState::Launched
         && !status.job
         && !status.skipped
-        && (status.states.is_empty() || states.any(|it| !it.activity().is_success()))
+        && (status.states.is_empty() || states.any(|state| !state.activity().is_success()))
 }

@@ -117,7 +117,7 @@ impl FollowedRollouts {
                 Some(verb),
             ) => {
                 // a unit of another service has ended the whole request
-                if rollout.units.iter().all(|it| it.name != unit) {
+                if rollout.units.iter().all(|target| target.name != unit) {
                     return;
                 }
                 let machine = addresses.machine_in_message(&machine_id);
@@ -186,7 +186,7 @@ impl FollowedRollouts {
         let state = if self.is_loaded { "loaded" } else { "launched" };
         let on_place = place
             .as_ref()
-            .map_or(String::new(), |it| format!(" on {it}"));
+            .map_or(String::new(), |place| format!(" on {place}"));
         super::print_success(
             self.verb,
             unit,
@@ -222,7 +222,7 @@ impl FollowedRollouts {
             let mut units = self
                 .services
                 .values()
-                .flat_map(|it| it.remaining.iter().chain(&it.updated));
+                .flat_map(|service| service.remaining.iter().chain(&service.updated));
             let example = units.next().map_or("UNIT", String::as_str);
             output::eprint(&format!(
                 "Still waiting for the rollout of {services}; \"fleetctl why {example}\" names the reason"

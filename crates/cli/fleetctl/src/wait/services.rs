@@ -23,7 +23,10 @@ pub(super) fn lines<'a>(
         let service = by_service.entry(service_of(&change.0.name));
         service.or_default().push(change);
     }
-    let width = by_service.keys().map(|it| it.chars().count()).max();
+    let width = by_service
+        .keys()
+        .map(|service| service.chars().count())
+        .max();
     let width = width.unwrap_or_default();
     let mut services = Vec::from_iter(by_service);
     services.sort_by_key(|(_, changes)| {
@@ -51,9 +54,14 @@ fn describe_units(changes: &[Change<'_>], machines: &BTreeMap<&str, String>) -> 
     // a new instance beside updated ones is part of the update
     let (model, _) = changes
         .iter()
-        .min_by_key(|(it, _)| it.action == Action::Add)?;
+        .min_by_key(|(unit, _)| unit.action == Action::Add)?;
     let (ongoing, finished) = verbs(model);
-    let count = |progress| changes.iter().filter(|(_, it)| *it == progress).count();
+    let count = |progress| {
+        changes
+            .iter()
+            .filter(|(_, reached)| *reached == progress)
+            .count()
+    };
     let (done, all) = (
         count(Progress::Done) + count(Progress::Removed),
         changes.len(),
@@ -68,7 +76,9 @@ fn describe_units(changes: &[Change<'_>], machines: &BTreeMap<&str, String>) -> 
         () if done < all && is_instance => format!("{ongoing}, {done} of {all} done"),
         () if done < all => ongoing.to_owned(),
         () => {
-            let places = changes.iter().filter_map(|(it, _)| machines.get(&*it.name));
+            let places = changes
+                .iter()
+                .filter_map(|(unit, _)| machines.get(&*unit.name));
             let places = Vec::from_iter(BTreeSet::from_iter(places.map(String::as_str)));
             let number = if is_instance {
                 format!("{all} ")

@@ -59,7 +59,11 @@ pub(crate) async fn after_deployments_of_credential(
 ) {
     let until_end = async |Deployment { set, number, .. }: &Deployment| {
         let planned = client.deployment(set, *number).await?;
-        if planned.credentials.iter().any(|it| it.name == name) {
+        if planned
+            .credentials
+            .iter()
+            .any(|credential| credential.name == name)
+        {
             let mut watch = follow(client, set, *number).await?;
             while let Ok(changes) = timeout(PATIENCE, watch.next()).await {
                 if changes?.iter().any(Deployment::has_ended) {
@@ -82,7 +86,7 @@ async fn in_progress(client: &Client) -> Vec<Deployment> {
     let sets = client.brief_sets().await.unwrap_or_default();
     let latest = sets.into_iter().filter_map(|set| set.deployment);
     latest
-        .filter(|it| !it.has_ended() && !it.is_paused())
+        .filter(|deployment| !deployment.has_ended() && !deployment.is_paused())
         .collect()
 }
 
@@ -106,14 +110,23 @@ async fn after(
     let mut open: BTreeMap<String, (bool, Option<Progress>)> = planned
         .filter(|unit| is_selected(client.namespace(), units, &unit.name))
         .filter(|unit| unit.action.known().is_some_and(Action::is_change))
-        .map(|it| (it.name, (it.action == Action::Add, it.progress.known())))
+        .map(|unit| {
+            (
+                unit.name,
+                (unit.action == Action::Add, unit.progress.known()),
+            )
+        })
         .collect();
     let mut watch = None;
     loop {
-        open.retain(|_, (_, it)| matches!(it, Some(Progress::Waiting | Progress::InProgress)));
+        open.retain(|_, (_, progress)| {
+            matches!(progress, Some(Progress::Waiting | Progress::InProgress))
+        });
         // a command that also names a unit in progress may be what ends a hanging deployment
         let is_missing = open.values().any(|(is_new, _)| *is_new)
-            && open.values().all(|(_, it)| *it == Some(Progress::Waiting));
+            && open
+                .values()
+                .all(|(_, progress)| *progress == Some(Progress::Waiting));
         if open.is_empty() || (is_urgent && !is_missing) {
             return Ok(());
         }

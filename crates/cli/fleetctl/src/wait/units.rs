@@ -158,7 +158,10 @@ impl Wait {
         match unit.outcome(is_polled) {
             Some(Ok(())) => {
                 if !(self.omits_skipped && Success::of(&unit.status).is_skipped()) {
-                    let (verb, place) = (unit.order.map(|it| it.verb), Machine::of(&unit.status));
+                    let (verb, place) = (
+                        unit.order.map(|order| order.verb),
+                        Machine::of(&unit.status),
+                    );
                     let message = success_message(&unit.status);
                     print_success(verb, name, place.as_ref().map(super::name), &message);
                 }
@@ -175,7 +178,11 @@ impl Wait {
     /// Whether a problem is about another unit of the command, which may not have been started yet.
     fn names_other_unit(&self, name: &str, problem: &Reason) -> bool {
         let has_failed = |other: &String| {
-            self.failed.contains(other) || self.unreported.iter().any(|it| it.unit == *other)
+            self.failed.contains(other)
+                || self
+                    .unreported
+                    .iter()
+                    .any(|unreported| unreported.unit == *other)
         };
         let mut others = self.names.iter().filter(|other| *other != name);
         others.any(|other| problem.mentions(other) && !has_failed(other))

@@ -46,7 +46,7 @@ impl Use<'_> {
                 let starts_it = |command: &str| {
                     Invocation::in_command(&expand(command))
                         .iter()
-                        .any(|run| run.values("--name").any(|it| it == name))
+                        .any(|run| run.values("--name").any(|declared| declared == name))
                 };
                 is_named(QuadletKind::Container, name)
                     || file.values("Service", "ExecStart").any(starts_it)

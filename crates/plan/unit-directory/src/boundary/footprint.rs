@@ -46,10 +46,14 @@ impl Footprint {
         let Requirements {
             addresses, ports, ..
         } = Requirements::from_unit_file(unit, file);
-        found.claim(addresses.iter().map(|it| Resource::Address(it.ip())));
+        found.claim(
+            addresses
+                .iter()
+                .map(|address| Resource::Address(address.ip())),
+        );
         // a unit with an address is expected to listen only there
         let ports = ports.iter().filter(|_| addresses.is_empty());
-        found.claim(ports.filter_map(|it| Resource::port(&it.number.to_string(), false)));
+        found.claim(ports.filter_map(|port| Resource::port(&port.number.to_string(), false)));
         if let Some(quadlet) = Quadlet::of(file) {
             found.add_invocation(quadlet.kind(), &Invocation::of_quadlet(unit, &quadlet));
             if quadlet.kind() == QuadletKind::Kube {
@@ -103,8 +107,9 @@ impl Footprint {
     ) {
         if name.starts_with("Exec") && section != "Container" {
             for invocation in Invocation::in_command(value) {
-                let add =
-                    |it: &mut Footprint| it.add_invocation(QuadletKind::Container, &invocation);
+                let add = |footprint: &mut Footprint| {
+                    footprint.add_invocation(QuadletKind::Container, &invocation)
+                };
                 if name == "ExecStart" {
                     add(self)
                 } else {
@@ -133,7 +138,8 @@ impl Footprint {
                     );
                 }
                 _ => self.claim(
-                    directory_root(name).and_then(|it| Resource::path(&format!("{it}/{first}"))),
+                    directory_root(name)
+                        .and_then(|root| Resource::path(&format!("{root}/{first}"))),
                 ),
             }
         }
@@ -147,7 +153,8 @@ impl Footprint {
             QuadletKind::Volume => Some(Resource::Volume(name)),
             _ => None,
         }));
-        let hosts = ["--hostname", "--network-alias", "--ip", "--ip6"].map(|it| podman.values(it));
+        let hosts =
+            ["--hostname", "--network-alias", "--ip", "--ip6"].map(|option| podman.values(option));
         let name = name.filter(|_| matches!(kind, QuadletKind::Container | QuadletKind::Pod));
         let hosts = Vec::from_iter(hosts.into_iter().flatten().chain(name));
         for (option, value) in podman.options() {
@@ -161,7 +168,9 @@ impl Footprint {
                 }
                 "--pod" if first == "new" => self.claim([Resource::Pod(rest.to_owned())]),
                 "--pod" => self.add(Usage::Names, [Resource::Pod(value.to_owned())]),
-                "--network" => first.split(',').for_each(|it| self.join(it, rest, &hosts)),
+                "--network" => first
+                    .split(',')
+                    .for_each(|network| self.join(network, rest, &hosts)),
                 "--subnet" => self.claim([Resource::Subnet(value.to_owned())]),
                 "--publish" => self.claim(
                     value
@@ -171,7 +180,7 @@ impl Footprint {
                 "--volume" => {
                     let upper = value
                         .split(',')
-                        .filter_map(|it| it.strip_prefix("upperdir="));
+                        .filter_map(|option| option.strip_prefix("upperdir="));
                     self.add(Usage::MayWrite, upper.filter_map(Resource::path));
                     self.add_mount(Mount::of_volume(value));
                 }
@@ -195,7 +204,9 @@ impl Footprint {
         if NETWORK_MODES.contains(&network) {
             return;
         }
-        let options = options.split(',').filter_map(|it| it.split_once('='));
+        let options = options
+            .split(',')
+            .filter_map(|option| option.split_once('='));
         let own = options
             .filter(|(key, _)| ["alias", "ip", "ip6"].contains(key))
             .map(|(_, value)| value);
@@ -215,7 +226,7 @@ impl Footprint {
         };
         match mount.source {
             MountSource::Volume(name) if !name.contains(':') => {
-                let add = |it: &mut Footprint| it.claim([Resource::Volume(name)]);
+                let add = |footprint: &mut Footprint| footprint.claim([Resource::Volume(name)]);
                 if mount.is_writable {
                     add(self)
                 } else {
@@ -232,10 +243,11 @@ impl Footprint {
         let options = podman
             .values("--opt")
             .chain(podman.values("-o"))
-            .flat_map(|it| it.split(','));
-        let options = Vec::from_iter(options.map(|it| it.strip_prefix("o=").unwrap_or(it)));
-        let value = |key: &str| options.iter().find_map(|it| it.strip_prefix(key));
-        let Some(device) = value("device=").filter(|it| it.contains(['/', '='])) else {
+            .flat_map(|list| list.split(','));
+        let options =
+            Vec::from_iter(options.map(|option| option.strip_prefix("o=").unwrap_or(option)));
+        let value = |key: &str| options.iter().find_map(|option| option.strip_prefix(key));
+        let Some(device) = value("device=").filter(|device| device.contains(['/', '='])) else {
             return;
         };
         if options.contains(&"ro") {
@@ -257,7 +269,7 @@ impl Footprint {
 
     fn add_device(&mut self, path: &str) {
         let name = path.split_once("/dev/").unwrap_or_default().1;
-        let is_disk = DISKS.split(' ').any(|it| name.starts_with(it));
+        let is_disk = DISKS.split(' ').any(|prefix| name.starts_with(prefix));
         self.add(
             if is_disk {
                 Usage::Claims
@@ -271,12 +283,12 @@ impl Footprint {
 
 /// Whether a command has podman or Docker create or connect things that its words do not name.
 fn is_opaque(command: &str) -> bool {
-    let has_any = |parts: &[&str]| parts.iter().any(|it| command.contains(it));
+    let has_any = |parts: &[&str]| parts.iter().any(|part| command.contains(part));
     has_any(&["podman", "docker"])
         && has_any(&["kube play", "play kube", "compose ", "network connect"])
 }
 
 /// The name of a unit without the prefix of its namespace.
 pub(super) fn written_name<'a>(unit: &'a UnitName, file: &UnitFile) -> &'a str {
-    model::Namespace::of(file).map_or(unit.as_str(), |it| it.plain(unit.as_str()))
+    model::Namespace::of(file).map_or(unit.as_str(), |namespace| namespace.plain(unit.as_str()))
 }

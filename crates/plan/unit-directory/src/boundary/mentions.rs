@@ -28,7 +28,8 @@ impl Footprint {
             value,
         } in file.read_options()
         {
-            let is_among = |options: &str| options.split(' ').any(|it| name.starts_with(it));
+            let is_among =
+                |options: &str| options.split(' ').any(|option| name.starts_with(option));
             if is_among(INERT) || (section == "X-Fleet" && name == "Conflicts") {
                 continue;
             }
@@ -88,12 +89,12 @@ impl Footprint {
                     Usage::Names,
                     word.split('/')
                         .next()
-                        .and_then(|it| Resource::port(it, false)),
+                        .and_then(|port| Resource::port(port, false)),
                 );
             }
             previous = word;
             let path = Resource::path(word);
-            let is_data = matches!(&path, Some(Resource::Path(it)) if is_below(it, DATA));
+            let is_data = matches!(&path, Some(Resource::Path(path)) if is_below(path, DATA));
             self.add(
                 if may_write && is_data {
                     Usage::MayWrite
@@ -109,16 +110,21 @@ impl Footprint {
     fn add_units(&mut self, text: &str) {
         for command in text.split([';', '&', '|']) {
             let mut program = "";
-            for word in words(command).filter(|it| !it.starts_with('*') && !it.starts_with("--")) {
+            for word in
+                words(command).filter(|word| !word.starts_with('*') && !word.starts_with("--"))
+            {
                 let short = program
                     .ends_with("systemctl")
                     .then(|| format!("{word}.service"));
                 for name in short.into_iter().chain([word.to_owned()]) {
-                    let template = UnitName::parse(&name).ok().and_then(|it| it.template());
-                    let names = template.map(|it| it.to_string()).into_iter().chain([name]);
+                    let template = UnitName::parse(&name).ok().and_then(|unit| unit.template());
+                    let names = template
+                        .map(|template| template.to_string())
+                        .into_iter()
+                        .chain([name]);
                     self.add(
                         Usage::Names,
-                        names.filter(|it| it.contains('.')).map(Resource::Unit),
+                        names.filter(|name| name.contains('.')).map(Resource::Unit),
                     );
                 }
                 if is_engine(program) {
@@ -141,5 +147,5 @@ fn is_engine(word: &str) -> bool {
 
 fn words(text: &str) -> impl Iterator<Item = &str> {
     text.split(|c: char| !c.is_alphanumeric() && !"%*-./@_".contains(c))
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
 }

@@ -77,12 +77,12 @@ impl Resource {
         if let Some(volume) = path
             .strip_prefix(VOLUMES)
             .ok()
-            .and_then(|it| it.iter().next())
+            .and_then(|below| below.iter().next())
         {
             return Some(Resource::Volume(volume.display().to_string()));
         }
         let is_for_all =
-            COMMON.split(' ').any(|it| path == Path::new(it)) || is_below(&path, PROVIDED);
+            COMMON.split(' ').any(|common| path == Path::new(common)) || is_below(&path, PROVIDED);
         (path.is_absolute() && !is_for_all).then_some(Resource::Path(path))
     }
 
@@ -94,7 +94,7 @@ impl Resource {
             .next()?
             .parse()
             .ok()
-            .filter(|it| *it != 0)?;
+            .filter(|number| *number != 0)?;
         let address = match address.trim_matches(['[', ']']) {
             "" | "0.0.0.0" | "::" => None,
             address => Some(address.parse().ok()?),
@@ -153,7 +153,9 @@ impl Resource {
 
 /// Whether a path is in one of the directories of a list.
 pub(super) fn is_below(path: &Path, directories: &str) -> bool {
-    directories.split(' ').any(|it| path.starts_with(it))
+    directories
+        .split(' ')
+        .any(|directory| path.starts_with(directory))
 }
 
 impl fmt::Display for Resource {
@@ -175,7 +177,9 @@ impl fmt::Display for Resource {
             Resource::Port {
                 number, address, ..
             } => {
-                let address = address.map(|it| format!("{it}:")).unwrap_or_default();
+                let address = address
+                    .map(|address| format!("{address}:"))
+                    .unwrap_or_default();
                 write!(f, "the port {address}{number} on one machine")
             }
         }

@@ -41,7 +41,9 @@ impl Use<'_> {
         let name = self.resource.to_string().to_lowercase();
         !self.unit.name.is_template()
             && !self.unit.footprint.doubtful.contains(self.resource)
-            && !["$", "%h", "%l", "%m"].iter().any(|it| name.contains(it))
+            && !["$", "%h", "%l", "%m"]
+                .iter()
+                .any(|placeholder| name.contains(placeholder))
     }
 }
 
@@ -113,10 +115,13 @@ pub(super) fn share_networks(units: &mut [Tenant<'_>]) {
             && matches!(used.resource, Resource::Pod(_) | Resource::Container(_))
     });
     let networks = BTreeMap::from_iter(
-        hosts.map(|it| (it.resource.clone(), it.unit.footprint.networks.clone())),
+        hosts.map(|host| (host.resource.clone(), host.unit.footprint.networks.clone())),
     );
     for Tenant { footprint, .. } in units {
-        let joined = footprint.resources.keys().filter_map(|it| networks.get(it));
+        let joined = footprint
+            .resources
+            .keys()
+            .filter_map(|resource| networks.get(resource));
         footprint.networks.extend(joined.flatten().cloned());
     }
 }
@@ -124,11 +129,15 @@ pub(super) fn share_networks(units: &mut [Tenant<'_>]) {
 /// Adds the names by which units would look for each other, and which their copies have in a network
 /// that they join.
 pub(super) fn add_names_of_copies(units: &mut [Tenant<'_>], others: &[Tenant<'_>]) {
-    let written = BTreeSet::from_iter(units.iter().map(|it| written_name(it.name, it.file)));
+    let written = BTreeSet::from_iter(
+        units
+            .iter()
+            .map(|tenant| written_name(tenant.name, tenant.file)),
+    );
     let copies = others
         .iter()
-        .filter(|it| written.contains(it.written_name()));
-    for resource in copies.flat_map(|it| it.footprint.claims()) {
+        .filter(|tenant| written.contains(tenant.written_name()));
+    for resource in copies.flat_map(|tenant| tenant.footprint.claims()) {
         // podman derives these names, so no image has them
         if let Resource::Host { network, name } = resource
             && !name.starts_with("systemd-")
@@ -136,8 +145,8 @@ pub(super) fn add_names_of_copies(units: &mut [Tenant<'_>], others: &[Tenant<'_>
         {
             let joined = units
                 .iter_mut()
-                .filter(|it| it.footprint.networks.contains(network));
-            joined.for_each(|it| it.footprint.add(Usage::MayName, [resource.clone()]));
+                .filter(|tenant| tenant.footprint.networks.contains(network));
+            joined.for_each(|tenant| tenant.footprint.add(Usage::MayName, [resource.clone()]));
         }
     }
 }

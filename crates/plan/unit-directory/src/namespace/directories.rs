@@ -43,8 +43,11 @@ impl Directories {
             }
         };
         for (option, roots) in ROOTS {
-            let values = file.read_options().iter().filter(|it| it.name == option);
-            for word in values.flat_map(|it| words(&it.value)) {
+            let values = file
+                .read_options()
+                .iter()
+                .filter(|line| line.name == option);
+            for word in values.flat_map(|line| words(&line.value)) {
                 let paths = word.split(':').take(2);
                 for name in paths.filter_map(|path| path.split('/').next()) {
                     for root in roots {
@@ -114,14 +117,17 @@ pub(super) fn to_hide(file: &UnitFile) -> Vec<String> {
         return Vec::new();
     }
     let mut paths = Vec::new();
-    for (option, roots) in ROOTS.into_iter().filter(|(it, _)| *it != CONFIGURATION) {
+    for (option, roots) in ROOTS
+        .into_iter()
+        .filter(|(option, _)| *option != CONFIGURATION)
+    {
         let words = file.values("Service", option).flat_map(words);
-        let names = words.filter_map(|it| Some(it.split(':').next()?.to_owned()));
+        let names = words.filter_map(|word| Some(word.split(':').next()?.to_owned()));
         let is_literal = |name: &String| !name.replace("%i", "").contains(['%', ' ', '"', '\\']);
         paths.extend(
             names
                 .filter(is_literal)
-                .map(|it| format!("-{}/{it}", roots[0])),
+                .map(|name| format!("-{}/{name}", roots[0])),
         );
     }
     paths

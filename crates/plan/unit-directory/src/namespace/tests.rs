@@ -45,7 +45,9 @@ impl Player {
         let one_line = |file: &UnitFile| file.to_string().replace("\n\n", "\n").replace('\n', "; ");
         match Vec::from_iter(line.split(' ')).as_slice() {
             ["apply", set, options @ ..] => match self.apply(set, options) {
-                Ok(warnings) => return warnings.into_iter().map(|it| it + "\n").collect(),
+                Ok(warnings) => {
+                    return warnings.into_iter().map(|warning| warning + "\n").collect();
+                }
                 Err(refusal) => return format!("refused: {refusal}\n"),
             },
             ["twice", file @ ..] => {
@@ -86,7 +88,7 @@ impl Player {
             (name.clone(), PresentUnit { file, machine })
         });
         units
-            .filter(|(_, it)| Namespace::of(&it.file).is_none())
+            .filter(|(_, unit)| Namespace::of(&unit.file).is_none())
             .collect()
     }
 
@@ -102,12 +104,12 @@ impl Player {
             outside: &self.plain_units(),
         };
         let problems = translate_quadlets(&mut files, &around).problems;
-        if let Some(problem) = problems.iter().find(|it| it.error) {
+        if let Some(problem) = problems.iter().find(|problem| problem.error) {
             return Err(Refusal::new(&problem.message));
         }
         let request = ApplyRequest {
             files: files.into_iter().map(Into::into).collect(),
-            namespace: options.first().and_then(|it| it.parse().ok()),
+            namespace: options.first().and_then(|option| option.parse().ok()),
             prune: options.contains(&"--prune"),
             allow_shared: options.contains(&"--allow-shared"),
             ..ApplyRequest::default()
@@ -115,7 +117,7 @@ impl Player {
         let set = request
             .namespace
             .as_ref()
-            .map_or(set.to_owned(), |it| it.qualify(set));
+            .map_or(set.to_owned(), |namespace| namespace.qualify(set));
         let cluster = &mut self.cluster;
         let directory = UnitDirectory::from_request(&request.files)?;
         let directory = &mut directory.in_namespace(&request, &set, cluster)?;
@@ -123,7 +125,7 @@ impl Player {
         let plan = Plan::apply(&set, directory, &request, origin, cluster, credentials)?;
         let warnings = plain_verdict(&plan.findings).map_err(Refusal::new)?;
         let plan = plan.deployment;
-        for unit in plan.content.units.iter().filter(|it| it.is_present()) {
+        for unit in plan.content.units.iter().filter(|unit| unit.is_present()) {
             let file = plan.files[&unit.hash].clone();
             let stored = FileRecord { file, revision: 1 };
             cluster.apply(RecordChange::File(unit.hash, Some(stored)));
@@ -131,6 +133,6 @@ impl Player {
             record.set = Some(plan.set.clone());
             cluster.apply(RecordChange::Unit(unit.name.clone(), Some(record)));
         }
-        Ok(warnings.into_iter().map(|it| it.line).collect())
+        Ok(warnings.into_iter().map(|warning| warning.line).collect())
     }
 }

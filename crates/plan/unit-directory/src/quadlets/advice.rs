@@ -40,11 +40,12 @@ pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
     let mut names = BTreeMap::new();
     let networks = members
         .iter()
-        .filter(|it| it.quadlet.kind() == QuadletKind::Network);
-    let networks = Vec::from_iter(networks.map(|it| it.quadlet.podman_name()));
+        .filter(|member| member.quadlet.kind() == QuadletKind::Network);
+    let networks = Vec::from_iter(networks.map(|member| member.quadlet.podman_name()));
     for member in members {
         let options = member.quadlet.file.read_options().iter();
-        let lines = Vec::from_iter(options.map(|it| format!("{}={}", it.name, it.value)));
+        let lines =
+            Vec::from_iter(options.map(|option| format!("{}={}", option.name, option.value)));
         for (text, message) in TEXTS {
             if lines
                 .iter()
@@ -60,10 +61,10 @@ pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
         check_name_servers(member);
         check_name(member, &mut names);
         let present = around.present.get(&member.service);
-        if let Some(present) = present.and_then(|it| Quadlet::of(&it.file)) {
+        if let Some(present) = present.and_then(|unit| Quadlet::of(&unit.file)) {
             check_change(member, &present);
         }
-        check_bind_mounts(member, present.and_then(|it| Quadlet::of(&it.file)));
+        check_bind_mounts(member, present.and_then(|unit| Quadlet::of(&unit.file)));
     }
 }
 
@@ -91,7 +92,7 @@ fn check_ports(member: &mut Member) {
 fn check_variables(member: &mut Member) {
     let file = member.quadlet.file.clone();
     let mut service = file.section("Service");
-    if service.any(|it| ["EnvironmentFile", "PassEnvironment"].contains(&&*it.name)) {
+    if service.any(|option| ["EnvironmentFile", "PassEnvironment"].contains(&&*option.name)) {
         return;
     }
     let mut defined = Vec::from_iter(file.values("Service", "Environment")).join(" ");
@@ -99,10 +100,10 @@ fn check_variables(member: &mut Member) {
     defined.extend(
         ports
             .iter()
-            .map(|it| model::requirements::port_variable(it) + "="),
+            .map(|port| model::requirements::port_variable(port) + "="),
     );
     let options = file.section(member.quadlet.kind().section());
-    let texts = Vec::from_iter(options.map(|it| it.value.replace("$$", "")));
+    let texts = Vec::from_iter(options.map(|option| option.value.replace("$$", "")));
     let names = texts.iter().flat_map(|text| text.split("${").skip(1));
     for (name, _) in names.filter_map(|rest| rest.split_once('}')) {
         if !name.starts_with("FLEET_") && !defined.contains(&format!("{name}=")) {
@@ -123,7 +124,7 @@ fn check_networks(member: &mut Member, created: &[String]) {
         member.warn("Network=pasta", message);
     }
     for name in quadlet.named_networks() {
-        if !name.contains([':', '%', '$']) && !created.iter().any(|it| it == name) {
+        if !name.contains([':', '%', '$']) && !created.iter().any(|network| network == name) {
             let message = format!(
                 "the network {name} must exist on the unit's machine; add {name}.network to the \
                  directory, and name that file"
@@ -144,8 +145,12 @@ fn check_name_servers(member: &mut Member) {
 /// podman does not create the source of a bind mount. Names the mounts that the unit does not have yet.
 fn check_bind_mounts(member: &mut Member, present: Option<Quadlet>) {
     let quadlet = member.quadlet.clone();
-    let known = present.map(|it| it.mounts()).unwrap_or_default();
-    for mount in quadlet.mounts().iter().filter(|it| !known.contains(it)) {
+    let known = present.map(|present| present.mounts()).unwrap_or_default();
+    for mount in quadlet
+        .mounts()
+        .iter()
+        .filter(|mount| !known.contains(mount))
+    {
         let mut commands = quadlet.file.values("Service", "ExecStartPre");
         if let MountSource::Path(path) = &mount.source
             && mount.writes_to_machine()
@@ -170,7 +175,7 @@ fn check_name(member: &mut Member, names: &mut BTreeMap<(QuadletKind, String), S
     if member.service.instance().is_some() {
         if !["%i", "%I", "%n", "%N"]
             .iter()
-            .any(|it| pattern.contains(it))
+            .any(|specifier| pattern.contains(specifier))
         {
             let message = "instances on one machine would replace each other; add %i to the name";
             member.warn("ContainerName=", message);
@@ -187,7 +192,7 @@ fn check_name(member: &mut Member, names: &mut BTreeMap<(QuadletKind, String), S
 /// podman creates a volume or a network only if it has none of that name.
 fn check_change(member: &mut Member, present: &Quadlet) {
     let (quadlet, kind) = (&member.quadlet, member.quadlet.kind());
-    let options = |it: &Quadlet| Vec::from_iter(it.file.section(kind.section()).cloned());
+    let options = |quadlet: &Quadlet| Vec::from_iter(quadlet.file.section(kind.section()).cloned());
     let is_kept = matches!(kind, QuadletKind::Volume | QuadletKind::Network);
     if !is_kept || options(quadlet) == options(present) {
         return;

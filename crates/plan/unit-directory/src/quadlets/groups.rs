@@ -27,13 +27,17 @@ enum Shared {
 /// Adds the options of placement. Returns a note about each group, and about data.
 pub(super) fn imply(members: &mut [Member], around: &Surroundings<'_>) -> Vec<String> {
     spread_global(members);
-    let mut notes = Vec::from_iter(members.iter_mut().filter_map(|it| make_sticky(it, around)));
+    let mut notes = Vec::from_iter(
+        members
+            .iter_mut()
+            .filter_map(|member| make_sticky(member, around)),
+    );
     for member in members.iter_mut() {
         require_version(member, member.quadlet.required_version());
     }
     for group in groups(members) {
         if tie(members, &group, around) {
-            let names = Vec::from_iter(group.iter().map(|&it| file_name(&members[it])));
+            let names = Vec::from_iter(group.iter().map(|&index| file_name(&members[index])));
             notes.push(format!("Together on one machine: {}", names.join(", ")));
         }
     }
@@ -85,7 +89,7 @@ fn is_sticky(member: &Member) -> bool {
 
 /// What a global Quadlet needs is global too, and so are the members of a global pod.
 fn spread_global(members: &mut [Member]) {
-    let mut open = Vec::from_iter((0..members.len()).filter(|&it| is_global(&members[it])));
+    let mut open = Vec::from_iter((0..members.len()).filter(|&index| is_global(&members[index])));
     while let Some(global) = open.pop() {
         let global = members[global].quadlet.clone();
         let needed = global.references();
@@ -112,7 +116,7 @@ fn make_sticky(member: &mut Member, around: &Surroundings<'_>) -> Option<String>
     }
     member.implied.add_fleet("Sticky", "yes");
     let present = around.present.get(&member.service);
-    if present.is_some_and(|it| it.file.is_enabled(SECTION, "Sticky")) {
+    if present.is_some_and(|unit| unit.file.is_enabled(SECTION, "Sticky")) {
         return None;
     }
     Some(format!(
@@ -150,12 +154,15 @@ fn provided(member: &Member) -> Vec<Shared> {
 /// What a Quadlet needs on its machine. `written` are the paths that some Quadlet keeps data in.
 fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
     let quadlet = &member.quadlet;
-    let references = quadlet.references().into_iter().map(|it| it.to_string());
+    let references = quadlet
+        .references()
+        .into_iter()
+        .map(|reference| reference.to_string());
     let services = references.chain(stop_dependencies(&member.service, &quadlet.file));
     let networks = quadlet
         .named_networks()
         .into_iter()
-        .map(|it| Shared::Network(it.to_owned()));
+        .map(|network| Shared::Network(network.to_owned()));
     // with `Sticky=no`, the storage is a cache or on all machines
     let has_local_storage = is_sticky(member) || !quadlet.has_fleet_option("Sticky");
     let storage = quadlet
@@ -173,7 +180,7 @@ fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
     let storage = storage.filter(|_| has_local_storage && !is_shared);
     let image = quadlet
         .value("Image")
-        .map(|it| Shared::BuiltImage(it.to_owned()));
+        .map(|image| Shared::BuiltImage(image.to_owned()));
     services
         .map(Shared::Service)
         .chain(networks)
@@ -186,22 +193,26 @@ fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
 fn groups(members: &[Member]) -> Vec<Vec<usize>> {
     let written = members
         .iter()
-        .filter(|it| is_sticky(it))
-        .flat_map(|it| it.data.clone());
+        .filter(|member| is_sticky(member))
+        .flat_map(|member| member.data.clone());
     let written = Vec::from_iter(written);
-    let global = members.iter().filter(|it| is_global(it));
+    let global = members.iter().filter(|member| is_global(member));
     let everywhere = Vec::from_iter(global.flat_map(provided));
     let all_provided = Vec::from_iter(members.iter().flat_map(provided));
     let mut first_users = BTreeMap::new();
     let mut group_of = Vec::from_iter(0..members.len());
-    for (index, member) in members.iter().enumerate().filter(|(_, it)| !is_global(it)) {
+    for (index, member) in members
+        .iter()
+        .enumerate()
+        .filter(|(_, member)| !is_global(member))
+    {
         let mut shared = [provided(member), needed(member, &written)].concat();
         // services and images from outside of the directory may be on every machine
         let is_foreign = |shared: &Shared| {
             matches!(shared, Shared::Service(_) | Shared::BuiltImage(_))
                 && !all_provided.contains(shared)
         };
-        shared.retain(|it| !everywhere.contains(it) && !is_foreign(it));
+        shared.retain(|item| !everywhere.contains(item) && !is_foreign(item));
         for thing in shared {
             let (kept, merged) = (
                 group_of[*first_users.entry(thing).or_insert(index)],
@@ -210,8 +221,8 @@ fn groups(members: &[Member]) -> Vec<Vec<usize>> {
             if kept != merged {
                 group_of
                     .iter_mut()
-                    .filter(|it| **it == merged)
-                    .for_each(|it| *it = kept);
+                    .filter(|group| **group == merged)
+                    .for_each(|group| *group = kept);
             }
         }
     }
@@ -229,7 +240,7 @@ fn groups(members: &[Member]) -> Vec<Vec<usize>> {
 fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bool {
     let machine_id = group
         .iter()
-        .find_map(|&it| requirements(&members[it]).machine_id);
+        .find_map(|&index| requirements(&members[index]).machine_id);
     if let Some(id) = machine_id {
         // `MachineID=` excludes `MachineOf=`
         for &index in group {
@@ -239,11 +250,12 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
         }
         return true;
     }
-    let services = Vec::from_iter(group.iter().map(|&it| members[it].service.clone()));
+    let services = Vec::from_iter(group.iter().map(|&index| members[index].service.clone()));
     let candidates = group
         .iter()
-        .filter(|&&it| members[it].service.instance().is_none());
-    let Some(&anchor) = candidates.min_by_key(|&&it| rank(&members[it], &services, around)) else {
+        .filter(|&&index| members[index].service.instance().is_none());
+    let Some(&anchor) = candidates.min_by_key(|&&index| rank(&members[index], &services, around))
+    else {
         return false;
     };
     let anchor_service = members[anchor].service.clone();
@@ -272,19 +284,20 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
 
 /// The anchor chooses the machine, which must suit all members.
 fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &[UnitName]) {
-    let choices = OPTIONS.iter().filter(|it| it.is(Property::Selects));
+    let choices = OPTIONS.iter().filter(|option| option.is(Property::Selects));
     let choices = choices
-        .map(|it| it.name)
+        .map(|option| option.name)
         .filter(|option| *option != "Sticky");
     for option in choices.chain([PODMAN_VERSION]) {
         let values = follower
             .file
             .values(SECTION, option)
-            .filter(|it| !it.contains('%'));
+            .filter(|value| !value.contains('%'));
         values.for_each(|value| anchor.implied.add_fleet(option, value));
     }
     let peers = follower.file.values(SECTION, "MachineOf");
-    for peer in peers.filter(|it| !it.contains('%') && !group.iter().any(|own| own.as_str() == *it))
+    for peer in
+        peers.filter(|peer| !peer.contains('%') && !group.iter().any(|own| own.as_str() == *peer))
     {
         anchor.implied.add_fleet("MachineOf", peer);
     }
@@ -308,21 +321,21 @@ fn machine_of<'a>(member: &Member, around: &Surroundings<'a>) -> Option<&'a Stri
 fn rank(member: &Member, group: &[UnitName], around: &Surroundings<'_>) -> impl Ord + use<> {
     let names_member = |file: &UnitFile, section, option| {
         let mut names = file.values(section, option).flat_map(str::split_whitespace);
-        names.any(|name| group.iter().any(|it| it.as_str() == name))
+        names.any(|name| group.iter().any(|service| service.as_str() == name))
     };
     let placed = around
         .present
         .get(&member.service)
-        .filter(|it| it.machine.is_some());
+        .filter(|unit| unit.machine.is_some());
     let quadlet = &member.quadlet;
     let is_guest = quadlet
         .networks()
         .iter()
-        .any(|it| it.starts_with("container:"));
+        .any(|network| network.starts_with("container:"));
     (
         names_member(&quadlet.file, SECTION, "MachineOf"),
-        !placed.is_some_and(|it| it.file.is_enabled(SECTION, "Sticky")),
-        placed.is_none_or(|it| names_member(&it.file, SECTION, "MachineOf")),
+        !placed.is_some_and(|unit| unit.file.is_enabled(SECTION, "Sticky")),
+        placed.is_none_or(|unit| names_member(&unit.file, SECTION, "MachineOf")),
         placed.is_none(),
         !quadlet.references().is_empty()
             || is_guest

@@ -35,7 +35,7 @@ struct Check {
 
 pub(super) fn imply(member: &mut Member) {
     let quadlet = &member.quadlet;
-    let is_set = |option| quadlet.value(option).is_some_and(|it| it != "none");
+    let is_set = |option| quadlet.value(option).is_some_and(|value| value != "none");
     let is_disabled = quadlet.value("HealthInterval") == Some("disable");
     let is_decided = quadlet.file.values(SECTION, "HealthCheck").next().is_some();
     if !is_set("HealthCmd") || is_disabled || is_decided || quadlet.is_job() {

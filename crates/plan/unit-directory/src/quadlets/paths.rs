@@ -19,15 +19,15 @@ const ELSEWHERE: [&str; 6] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "tmpfs
 const SEARCH_DEPTH: usize = 2;
 
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
-    let without_data = members.iter().filter(|it| !holds_data(&it.quadlet));
-    let without_data = BTreeSet::from_iter(without_data.map(|it| it.quadlet.name.clone()));
+    let without_data = members.iter().filter(|member| !holds_data(&member.quadlet));
+    let without_data = BTreeSet::from_iter(without_data.map(|member| member.quadlet.name.clone()));
     let mut writers = BTreeMap::new();
     let mut with_names = BTreeSet::new();
     for member in members.iter_mut() {
         let mut paths = member.quadlet.relative_paths();
         paths.extend(sort_mounts(member, around, &without_data, &mut writers));
         paths.extend(host_paths(member, around));
-        let paths = Vec::from_iter(paths.iter().flat_map(|it| expand(member, it, around)));
+        let paths = Vec::from_iter(paths.iter().flat_map(|path| expand(member, path, around)));
         let named = named_paths(&member.quadlet.file);
         for path in paths.iter().filter(|path| !named.contains(path)) {
             if (around.look)(&beside(member, path)) == Found::Missing {
@@ -53,7 +53,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     }
     for member in members
         .iter_mut()
-        .filter(|it| with_names.contains(&it.quadlet.name))
+        .filter(|member| with_names.contains(&member.quadlet.name))
     {
         if !member.quadlet.has_fleet_option(RESOLVE_NAMES) {
             member.implied.add_fleet(RESOLVE_NAMES, "yes");
@@ -63,7 +63,10 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
 
 /// Returns the pod or container whose network a container joins, and whose resolv.conf it has.
 fn network_owner(name: &QuadletName, members: &[Member]) -> Option<QuadletName> {
-    let quadlet = &members.iter().find(|it| it.quadlet.name == *name)?.quadlet;
+    let quadlet = &members
+        .iter()
+        .find(|member| member.quadlet.name == *name)?
+        .quadlet;
     let networks = quadlet.networks();
     let is_joined = |other: &&Member| {
         let in_podman = Used::new(&other.quadlet, &other.service).podman_name;
@@ -76,7 +79,7 @@ fn network_owner(name: &QuadletName, members: &[Member]) -> Option<QuadletName> 
     };
     let container = members.iter().find(is_joined);
     container
-        .map(|it| it.quadlet.name.clone())
+        .map(|member| member.quadlet.name.clone())
         .or(quadlet.pod())
 }
 
@@ -113,7 +116,7 @@ fn holds_data(quadlet: &Quadlet) -> bool {
         quadlet.has_fleet_option("Sticky") && !quadlet.file.is_enabled(SECTION, "Sticky");
     let is_elsewhere = quadlet
         .value("Type")
-        .is_some_and(|it| ELSEWHERE.contains(&it))
+        .is_some_and(|kind| ELSEWHERE.contains(&kind))
         || quadlet.value("Driver") == Some("image");
     quadlet.kind() == QuadletKind::Volume && !is_cache && !is_elsewhere
 }
@@ -172,11 +175,16 @@ fn sort_mounts(
 /// On one machine, a container that reads a directory sees what another one writes there.
 fn warn_of_unseen_writes(member: &mut Member, writers: &BTreeMap<PathBuf, UnitName>) {
     let service = member.service.template().unwrap_or(member.service.clone());
-    for mount in member.quadlet.mounts().iter().filter(|it| !it.is_writable) {
+    for mount in member
+        .quadlet
+        .mounts()
+        .iter()
+        .filter(|mount| !mount.is_writable)
+    {
         if let MountSource::Relative(path) = &mount.source
             && let Some(writer) = writers
                 .get(&beside(member, path))
-                .filter(|it| **it != service)
+                .filter(|writer| **writer != service)
         {
             member.warn(
                 path,
@@ -207,7 +215,7 @@ fn content_of(member: &Member, path: &str, around: &Surroundings<'_>) -> Found {
         Found::Directory(names) => names.iter().all(|name| name.starts_with('.')),
         Found::File(_) => false,
     };
-    found.find(|it| !is_empty(it)).unwrap_or(Found::Missing)
+    found.find(|path| !is_empty(path)).unwrap_or(Found::Missing)
 }
 
 /// Notes a relative directory that the container writes to. Each unit has its own.

@@ -15,8 +15,11 @@ use crate::{FileKind, SourceFile};
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
-    let known = members.iter().map(|it| Used::new(&it.quadlet, &it.service));
-    let mut known: BTreeMap<QuadletName, Used> = known.map(|it| (it.name.clone(), it)).collect();
+    let known = members
+        .iter()
+        .map(|member| Used::new(&member.quadlet, &member.service));
+    let mut known: BTreeMap<QuadletName, Used> =
+        known.map(|used| (used.name.clone(), used)).collect();
     let mut networks = networks_of_cluster(around);
     networks.retain(|name, _| !known.contains_key(name));
     known.extend(
@@ -68,7 +71,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
 fn networks_of_cluster(around: &Surroundings<'_>) -> BTreeMap<QuadletName, (Used, bool)> {
     let units = around.outside.iter().chain(around.present);
     let networks = units.filter_map(|(service, unit)| {
-        let name = QuadletName::of(&unit.file).filter(|it| it.kind == QuadletKind::Network)?;
+        let name = QuadletName::of(&unit.file).filter(|name| name.kind == QuadletKind::Network)?;
         let used = Used::new(&Quadlet::of(&unit.file)?, service);
         Some((name, (used, unit.file.is_enabled(SECTION, "Global"))))
     });
@@ -121,7 +124,7 @@ fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     let names = Vec::from_iter(
         networks
             .iter()
-            .filter_map(|it| it.strip_prefix("container:")),
+            .filter_map(|network| network.strip_prefix("container:")),
     );
     let required = stop_dependencies(&member.service, &member.quadlet.file);
     let owners = known.values().filter(|owner| {
@@ -143,10 +146,11 @@ fn credentials(member: &mut Member, has_login: bool) {
     let login = (has_login && pulls).then(|| REGISTRY_LOGIN.to_owned());
     let loaded = used_credentials(&quadlet.file);
     let options = quadlet.file.section("Service");
-    let own = options.filter(|it| it.name.contains("Credential"));
-    let own = Vec::from_iter(own.filter_map(|it| it.value.split(':').next()));
+    let own = options.filter(|option| option.name.contains("Credential"));
+    let own = Vec::from_iter(own.filter_map(|option| option.value.split(':').next()));
     for name in quadlet.credentials().into_iter().chain(login) {
-        if !own.contains(&name.as_str()) && loaded.iter().all(|it| it.name != name) {
+        if !own.contains(&name.as_str()) && loaded.iter().all(|credential| credential.name != name)
+        {
             member.implied.add("Service", "LoadCredential", name);
         }
     }
@@ -168,7 +172,8 @@ fn ports(member: &mut Member) {
     for value in member.quadlet.values("PublishPort") {
         let mut fields = value.rsplitn(3, ':').skip(1);
         let (port, address) = (fields.next().unwrap_or_default(), fields.next());
-        let is_local = address.is_some_and(|it| it.starts_with("127.") || it == "[::1]");
+        let is_local =
+            address.is_some_and(|address| address.starts_with("127.") || address == "[::1]");
         let example = port.replace("%i", "1");
         if !is_local && example.parse::<u16>().is_ok_and(|number| number > 0) {
             member.implied.add_fleet("Port", port);
@@ -180,13 +185,16 @@ fn ports(member: &mut Member) {
 fn stop_timeout(member: &mut Member) {
     let quadlet = &member.quadlet;
     let mut options = quadlet.file.section("Service");
-    let has_timeout = options.any(|it| ["TimeoutStopSec", "TimeoutSec"].contains(&&*it.name));
+    let has_timeout =
+        options.any(|option| ["TimeoutStopSec", "TimeoutSec"].contains(&&*option.name));
     if has_timeout || !Requirements::from_unit_file(&member.service, &quadlet.file).fence {
         return;
     }
     let own = quadlet
         .value("StopTimeout")
-        .and_then(|it| it.parse::<u32>().ok());
-    let seconds = own.map_or(FENCED_STOP_TIMEOUT.as_secs(), |it| u64::from(it) + 2);
+        .and_then(|value| value.parse::<u32>().ok());
+    let seconds = own.map_or(FENCED_STOP_TIMEOUT.as_secs(), |timeout| {
+        u64::from(timeout) + 2
+    });
     member.implied.add("Service", "TimeoutStopSec", seconds);
 }

@@ -93,8 +93,8 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
         let parts = std::iter::once(source)
             .chain(drop_ins)
             .flat_map(SourceFile::parse);
-        let file =
-            UnitFile::from_options(parts.flat_map(|it| it.options().to_vec()).collect()).ok()?;
+        let file = UnitFile::from_options(parts.flat_map(|part| part.options().to_vec()).collect())
+            .ok()?;
         (service.unit_type() == UnitType::Service).then(|| Member {
             path: source.path.clone(),
             text: String::new(),
@@ -133,7 +133,8 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
     let mut tied: Vec<Member> = Vec::new();
     let mut next = 0;
     while let Some(known) = quadlets.iter().chain(&tied).nth(next) {
-        let found = Vec::from_iter(open.extract_if(.., |it| needs(known, it) || needs(it, known)));
+        let found =
+            Vec::from_iter(open.extract_if(.., |other| needs(known, other) || needs(other, known)));
         tied.extend(found);
         next += 1;
     }
@@ -217,11 +218,14 @@ impl<'a> Reader<'a> {
 
     /// The instances that `Instances=` asks for, and that differ from their template.
     fn instances_with_drop_ins(&self, template: &QuadletName, count: u32) -> Vec<QuadletName> {
-        let names = self.drop_ins.keys().filter_map(|it| QuadletName::parse(it));
+        let names = self
+            .drop_ins
+            .keys()
+            .filter_map(|target| QuadletName::parse(target));
         let instances = names.filter(|name| {
             name.with_instance("").as_ref() == Some(template)
                 && instance_number(name.default_service())
-                    .is_some_and(|it| (1..=count).contains(&it))
+                    .is_some_and(|number| (1..=count).contains(&number))
         });
         instances.collect()
     }
@@ -316,7 +320,7 @@ impl<'a> Reader<'a> {
 fn targets(name: &QuadletName) -> Vec<String> {
     let as_service = UnitName::parse(&format!("{}.service", name.stem()));
     let targets = as_service.iter().flat_map(drop_in_targets);
-    let stems = targets.filter_map(|it| Some(it.strip_suffix("service")?.to_owned()));
+    let stems = targets.filter_map(|target| Some(target.strip_suffix("service")?.to_owned()));
     stems.map(|stem| stem + name.kind.suffix()).collect()
 }
 

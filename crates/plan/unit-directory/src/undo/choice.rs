@@ -59,7 +59,7 @@ impl History {
 
     fn is_template(&self) -> bool {
         let stem = self.name.rsplit_once('.').map(|(stem, _)| stem);
-        stem.and_then(|it| it.split_once('@'))
+        stem.and_then(|stem| stem.split_once('@'))
             .is_some_and(|(_, instance)| instance.is_empty())
     }
 
@@ -82,16 +82,19 @@ impl History {
 
 /// Takes back the latest change of a service in all units that have had it. `None` if there is none.
 pub(super) fn previous(histories: &[History]) -> Option<Undo> {
-    let changes: Vec<(&History, Option<Change<'_>>)> =
-        histories.iter().map(|it| (it, it.last_change())).collect();
+    let changes: Vec<(&History, Option<Change<'_>>)> = histories
+        .iter()
+        .map(|history| (history, history.last_change()))
+        .collect();
     let changed = changes
         .iter()
-        .filter_map(|(unit, it)| Some((*unit, it.as_ref()?)));
+        .filter_map(|(unit, change)| Some((*unit, change.as_ref()?)));
     let latest = changed.clone().max_by_key(|(_, change)| change.time)?;
-    let is_part = |it: &Change<'_>| it.time == latest.1.time || it.lines == latest.1.lines;
+    let is_part =
+        |change: &Change<'_>| change.time == latest.1.time || change.lines == latest.1.lines;
     let template = changed
         .clone()
-        .find(|(unit, it)| unit.is_template() && is_part(it));
+        .find(|(unit, change)| unit.is_template() && is_part(change));
     let (model, model_change) = template.unwrap_or(latest);
     let has_template = histories.iter().any(History::is_template);
     let files = changes.iter().map(|(unit, change)| {
@@ -112,22 +115,26 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
 
 /// Returns a service to the time of the version whose hash begins so. `None` if there is none.
 pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, UndoError>> {
-    let template_first = histories.iter().filter(|it| it.is_template());
+    let template_first = histories.iter().filter(|history| history.is_template());
     let (model, target) = template_first.chain(histories).find_map(|unit| {
         let mut versions = unit.versions.iter();
-        Some((unit, versions.find(|it| it.version.hash.starts_with(hash))?))
+        Some((
+            unit,
+            versions.find(|candidate| candidate.version.hash.starts_with(hash))?,
+        ))
     })?;
     let files = histories.iter().map(|unit| {
         let versions = || unit.versions.iter();
-        let simultaneous = versions().filter(|it| it.version.time == target.version.time);
+        let simultaneous =
+            versions().filter(|candidate| candidate.version.time == target.version.time);
         // what the drop-ins of the instance add
         let own_lines = unit.present().lines_unlike(model.present());
         let chosen = (unit.name == model.name)
             .then_some(target)
-            .or_else(|| versions().find(|it| it.lines_unlike(target) == own_lines))
+            .or_else(|| versions().find(|candidate| candidate.lines_unlike(target) == own_lines))
             .or(own_lines.is_empty().then_some(target))
-            .or_else(|| simultaneous.min_by_key(|it| it.lines_unlike(target).len()))
-            .or_else(|| versions().find(|it| it.version.time <= target.version.time));
+            .or_else(|| simultaneous.min_by_key(|candidate| candidate.lines_unlike(target).len()))
+            .or_else(|| versions().find(|candidate| candidate.version.time <= target.version.time));
         let chosen = chosen.ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
         Ok(unit.returning_to(chosen))
     });

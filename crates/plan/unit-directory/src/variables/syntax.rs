@@ -73,7 +73,7 @@ impl Position {
         let ends_line = rest.is_empty() || rest.starts_with(['\r', '\n']);
         if self.part == Part::Name {
             None
-        } else if self.quote.is_some_and(|it| value.contains(it)) && self.has_words() {
+        } else if self.quote.is_some_and(|quote| value.contains(quote)) && self.has_words() {
             Some(QUOTE)
         } else if self.is_environment_file {
             self.in_environment_file(value, ends_line)
@@ -87,7 +87,9 @@ impl Position {
         match self.quote {
             Some('\'') => None,
             Some(_) => {
-                let has_escape = ["\\\\", "\\$", "\\`"].iter().any(|it| value.contains(it));
+                let has_escape = ["\\\\", "\\$", "\\`"]
+                    .iter()
+                    .any(|escape| value.contains(escape));
                 (has_escape || value.ends_with('\\')).then_some(NEEDS_QUOTES)
             }
             None if begins(&['"', '\'']) => Some(QUOTE),
@@ -119,7 +121,7 @@ impl Position {
         ];
         reasons
             .into_iter()
-            .find_map(|(applies, it)| applies.then_some(it))
+            .find_map(|(applies, reason)| applies.then_some(reason))
     }
 
     /// Whether systemd resolves quotes and escapes in the value.

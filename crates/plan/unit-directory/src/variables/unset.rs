@@ -39,7 +39,7 @@ impl Unset {
             ))
         });
         Unset::of(&text)
-            .map(|it| (1, it))
+            .map(|unset| (1, unset))
             .into_iter()
             .chain(assigned)
             .collect()

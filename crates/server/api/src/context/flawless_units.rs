@@ -33,12 +33,14 @@ impl FlawlessUnits {
             hasher.update(text.as_bytes());
         }
         let digests = hashers.into_iter();
-        let digests =
-            BTreeMap::from_iter(digests.map(|(it, hasher)| (it, hasher.finish().to_string())));
+        let digests = BTreeMap::from_iter(
+            digests.map(|(source, hasher)| (source, hasher.finish().to_string())),
+        );
         let with_version = |unit: UnitName| {
             let mut text = unit.to_string();
             text.extend(
-                sources(&unit).filter_map(|it| digests.get(it.as_str()).map(String::as_str)),
+                sources(&unit)
+                    .filter_map(|source| digests.get(source.as_str()).map(String::as_str)),
             );
             (unit, Digest::of(text.as_bytes()))
         };
@@ -50,16 +52,16 @@ impl FlawlessUnits {
 
     /// Remembers the checked units that no problem is about, and that none names.
     pub(crate) fn remember(&self, checked: Versions, problems: &BTreeSet<FileProblem>) {
-        let places = problems.iter().map(|it| source_of(&it.path));
+        let places = problems.iter().map(|problem| source_of(&problem.path));
         // as in "Found ordering cycle on db.service/start"
         let words = problems
             .iter()
-            .flat_map(|it| it.message.split([' ', '/', ',']));
+            .flat_map(|problem| problem.message.split([' ', '/', ',']));
         let concerned = BTreeSet::from_iter(places.chain(words));
         let flawless = checked
             .into_iter()
             .filter(|(unit, _)| !needs_other_unit(unit))
-            .filter(|(unit, _)| sources(unit).all(|it| !concerned.contains(it.as_str())));
+            .filter(|(unit, _)| sources(unit).all(|source| !concerned.contains(source.as_str())));
         let mut known = self.lock();
         if known.len() >= MAX_VERSIONS {
             known.clear();
@@ -87,7 +89,9 @@ fn source_of(path: &str) -> &str {
 /// The unit files and directories of drop-ins that systemd reads for a unit, if they exist.
 fn sources(unit: &UnitName) -> impl Iterator<Item = String> + use<> {
     let own = [Some(unit.clone()), unit.template()].into_iter().flatten();
-    let drop_ins = drop_in_targets(unit).into_iter().map(|it| it + ".d");
+    let drop_ins = drop_in_targets(unit)
+        .into_iter()
+        .map(|target| target + ".d");
     own.map(|name| name.to_string()).chain(drop_ins)
 }
 
@@ -99,8 +103,8 @@ mod tests {
     #[test]
     fn a_socket_is_checked_again_because_its_service_may_be_gone() {
         let names = ["s.service", "s.socket"];
-        let files = BTreeMap::from(names.map(|it| (it.to_owned(), String::new())));
-        let units = names.map(|it| UnitName::parse(it).unwrap());
+        let files = BTreeMap::from(names.map(|name| (name.to_owned(), String::new())));
+        let units = names.map(|name| UnitName::parse(name).unwrap());
         let flawless = FlawlessUnits::default();
         flawless.remember(flawless.unknown(units.to_vec(), &files), &BTreeSet::new());
         let again = flawless.unknown(units.to_vec(), &files);

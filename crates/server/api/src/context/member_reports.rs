@@ -76,7 +76,10 @@ impl Reports {
         // cannot fail: `self` has the sender
         _ = latest.changed().await;
         let latest = latest.borrow();
-        latest.iter().flat_map(|it| it.reports.clone()).collect()
+        latest
+            .iter()
+            .flat_map(|round| round.reports.clone())
+            .collect()
     }
 
     /// Returns recent reports without a long wait; none if there are none yet.
@@ -87,7 +90,9 @@ impl Reports {
     ) -> Vec<MemberReport> {
         let not_older_than = |age: fn(&Collection) -> Duration| {
             let latest = self.latest.borrow();
-            let latest = latest.as_ref().filter(|it| it.ended.elapsed() < age(it))?;
+            let latest = latest
+                .as_ref()
+                .filter(|round| round.ended.elapsed() < age(round))?;
             (latest.online == online(status)).then(|| latest.reports.clone())
         };
         if let Some(reports) = not_older_than(Collection::lifetime) {
@@ -112,6 +117,8 @@ fn by_importance(members: &[Member]) -> Vec<MachineId> {
     let offline = members.iter().filter(|member| member.online == Some(false));
     let first = offline.count().min(FIRST_OFFLINE);
     members[first..].sort_by_key(|member| member.store_role != Some(StoreRole::Voter));
-    let ids = members.iter().map(|it| MachineId::parse(&it.machine_id));
+    let ids = members
+        .iter()
+        .map(|member| MachineId::parse(&member.machine_id));
     ids.flatten().collect()
 }

@@ -64,8 +64,9 @@ impl ClusterMetrics {
                 jobs,
                 manifests,
                 faults,
-                network: members
-                    .map_or_else(Vec::new, |it| network::describe(&it, cluster).machines),
+                network: members.map_or_else(Vec::new, |members| {
+                    network::describe(&members, cluster).machines
+                }),
                 sets: SetMetrics::new(cluster),
                 volumes,
             }
@@ -111,20 +112,28 @@ impl ClusterMetrics {
         page.gauge(
             "fleet_cluster_files_lacking_copies",
             "Versions whose files are on fewer machines than they should",
-            manifests.clone().filter(|it| it.lacks_copies()).count() as f64,
+            manifests
+                .clone()
+                .filter(|copies| copies.lacks_copies())
+                .count() as f64,
         );
         page.gauge(
             "fleet_cluster_files_unavailable",
             "Versions whose files are on no machine that is online",
-            manifests.filter(|it| it.machines.is_empty()).count() as f64,
+            manifests
+                .filter(|copies| copies.machines.is_empty())
+                .count() as f64,
         );
         page.gauges(
             "fleet_network_machine_broken",
             "1 if the cluster's network does not work on a machine",
             &["machine"],
-            self.network
-                .iter()
-                .map(|it| ([it.machine_id.as_str()], (!it.problem.is_empty()).into())),
+            self.network.iter().map(|machine| {
+                (
+                    [machine.machine_id.as_str()],
+                    (!machine.problem.is_empty()).into(),
+                )
+            }),
         );
         page.gauges(
             "fleet_network_path_broken",
@@ -180,7 +189,10 @@ impl ClusterMetrics {
 
 /// Whether a launched unit is on no machine, or is down on one. Failed jobs have metrics of their own.
 fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
-    let is_job = unit.requirements.as_ref().is_some_and(|it| it.is_job);
+    let is_job = unit
+        .requirements
+        .as_ref()
+        .is_some_and(|requirements| requirements.is_job);
     let is_down = |state: &UnitState| {
         let activity = state.activity();
         let has_run = is_job && state.active_state() == model::ActiveState::Failed;
@@ -189,7 +201,8 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
             || state.will_not_elapse
     };
     let states = cluster.unit_states.get(&unit.name);
-    unit.desired == DesiredState::Launched && states.is_none_or(|it| it.values().any(is_down))
+    unit.desired == DesiredState::Launched
+        && states.is_none_or(|states| states.values().any(is_down))
 }
 
 /// The latest run that is over. A failure counts until the next run has succeeded.

@@ -54,7 +54,9 @@ fn write_usage(page: &Page, units: &[UnitUsage]) {
         "fleet_agent_unit_memory_bytes",
         "Memory of a unit's processes",
         &["unit"],
-        units.iter().map(|it| ([&it.unit], it.memory_bytes as f64)),
+        units
+            .iter()
+            .map(|usage| ([&usage.unit], usage.memory_bytes as f64)),
     );
     page.counters(
         "fleet_agent_unit_cpu_seconds_total",
@@ -62,7 +64,7 @@ fn write_usage(page: &Page, units: &[UnitUsage]) {
         &["unit"],
         units
             .iter()
-            .map(|it| ([&it.unit], it.cpu_microseconds as f64 / 1e6)),
+            .map(|usage| ([&usage.unit], usage.cpu_microseconds as f64 / 1e6)),
     );
 }
 

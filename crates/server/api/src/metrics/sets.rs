@@ -19,13 +19,15 @@ struct Row {
 
 impl SetMetrics {
     pub(super) fn new(cluster: &Cluster) -> Self {
-        let has_outcome = |it: &&Deployment| !it.phase.is_active() && it.phase != Phase::Replaced;
+        let has_outcome = |deployment: &&Deployment| {
+            !deployment.phase.is_active() && deployment.phase != Phase::Replaced
+        };
         let row = |(set, record): (&Arc<str>, &SetRecord)| {
             let last = record.deployments.iter().find(has_outcome);
             Row {
                 set: Arc::clone(set),
                 is_deploying: record.active().is_some(),
-                last: last.map(|it| (it.phase, it.ended)),
+                last: last.map(|deployment| (deployment.phase, deployment.ended)),
             }
         };
         SetMetrics(cluster.sets.iter().map(row).collect())
@@ -36,7 +38,7 @@ impl SetMetrics {
             let rows = self
                 .0
                 .iter()
-                .filter_map(|it| Some(([&*it.set], value(it)?)));
+                .filter_map(|row| Some(([&*row.set], value(row)?)));
             page.gauges(name, help, &["set"], rows);
         };
         gauges(

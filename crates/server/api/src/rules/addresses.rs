@@ -45,7 +45,12 @@ impl<'a> ChangedUnit<'a> {
         let was_launched = unit.is_some_and(|unit| unit.desired == DesiredState::Launched);
         let mut addresses = requirements.addresses.iter();
         let had_addresses = was_launched
-            && addresses.all(|new| previous.addresses.iter().any(|it| it.ip() == new.ip()));
+            && addresses.all(|new| {
+                previous
+                    .addresses
+                    .iter()
+                    .any(|address| address.ip() == new.ip())
+            });
         ChangedUnit {
             name,
             set,
@@ -77,7 +82,7 @@ pub(crate) fn check_addresses(
     let mut launched = launched_with_addresses(changes, cluster);
     let registered = cluster.machines.values();
     let metadata: MachineMetadata = registered
-        .map(|it| (it.id.to_string(), cluster.effective_metadata(it)))
+        .map(|machine| (machine.id.to_string(), cluster.effective_metadata(machine)))
         .collect();
     let check = |unit: &'_ ChangedUnit<'_>, launched: &[&UnitName]| {
         if !unit.needs_check() {
@@ -94,7 +99,10 @@ pub(crate) fn check_addresses(
     };
     let mut owners = Owners::of(
         cluster,
-        &changes.iter().map(|it| Rollout::service(it.name)).collect(),
+        &changes
+            .iter()
+            .map(|change| Rollout::service(change.name))
+            .collect(),
     );
     let mut results = Vec::new();
     for unit in changes {
@@ -116,10 +124,14 @@ fn launched_with_addresses<'a>(
     cluster: &'a Cluster,
 ) -> Vec<&'a UnitName> {
     let launched = cluster.units.values().filter(|unit| {
-        let has_addresses = unit.requirements.iter().any(|it| !it.addresses.is_empty());
+        let has_addresses = unit
+            .requirements
+            .iter()
+            .any(|requirements| !requirements.addresses.is_empty());
         let change = || changes.iter().find(|change| *change.name == unit.name);
-        let keeps_them =
-            |it: &ChangedUnit<'_>| it.desired == DesiredState::Launched && !it.takes_addresses;
+        let keeps_them = |change: &ChangedUnit<'_>| {
+            change.desired == DesiredState::Launched && !change.takes_addresses
+        };
         unit.desired == DesiredState::Launched && has_addresses && change().is_none_or(keeps_them)
     });
     launched.map(|unit| &unit.name).collect()

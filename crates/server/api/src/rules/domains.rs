@@ -86,12 +86,12 @@ impl Owners {
         cluster
             .units
             .values()
-            .for_each(|it| add(&it.name, it.hash, None));
+            .for_each(|unit| add(&unit.name, unit.hash, None));
         for (id, target) in cluster
             .rollouts
             .values()
-            .filter(|it| it.is_active())
-            .flat_map(|it| &it.targets)
+            .filter(|rollout| rollout.is_active())
+            .flat_map(|rollout| &rollout.targets)
         {
             add(&id.unit, target.from, None);
             add(&id.unit, target.to, None);
@@ -99,12 +99,12 @@ impl Owners {
         for (name, set) in &cluster.sets {
             let content = set
                 .active()
-                .and_then(|it| cluster.deployment_content(it))
+                .and_then(|deployment| cluster.deployment_content(deployment))
                 .unwrap_or_default();
             content
                 .units
                 .iter()
-                .for_each(|it| add(&it.name, it.hash, Some(name)));
+                .for_each(|unit| add(&unit.name, unit.hash, Some(name)));
         }
         Owners(owners)
     }
@@ -116,7 +116,7 @@ impl Owners {
         owner: &Owner,
     ) -> Result<(), RequestError> {
         let claim = Claim::new(owner.clone(), requirements);
-        for host in requirements.domains.iter().map(|it| it.host()) {
+        for host in requirements.domains.iter().map(|domain| domain.host()) {
             let claims = self.0.entry(host.to_owned()).or_default();
             if let Some(rival) = claims.iter().find(|other| !claim.may_share_with(other)) {
                 return Err(RequestError::conflict(format!(

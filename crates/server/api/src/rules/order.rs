@@ -55,7 +55,8 @@ impl OrderRequest<'_> {
             serial,
             ..OrderPlan::default()
         };
-        let targets: Vec<Vec<TargetId>> = self.units.iter().map(|it| self.targets(it)).collect();
+        let targets: Vec<Vec<TargetId>> =
+            self.units.iter().map(|unit| self.targets(unit)).collect();
         let mut all = targets.iter().flatten();
         let is_single = all.next().is_some_and(|id| id.machine.is_none()) && all.next().is_none();
         let mut turns: BTreeMap<UnitName, usize> = BTreeMap::new();
@@ -65,11 +66,11 @@ impl OrderRequest<'_> {
                 && unit
                     .requirements
                     .as_ref()
-                    .is_some_and(|it| it.update_order.has_stand_in())
+                    .is_some_and(|requirements| requirements.update_order.has_stand_in())
                 && self.cluster.targets.contains_key(&unit.name)
                 && self
                     .active_rollout(&service)
-                    .is_none_or(|it| it.order.is_some());
+                    .is_none_or(|rollout| rollout.order.is_some());
             let at_once = (is_single && !needs_stand_in) || targets.is_empty();
             if let Err(error) = self.check(unit, &targets, at_once) {
                 plan.refusals.insert(unit.name.clone(), error);
@@ -92,7 +93,7 @@ impl OrderRequest<'_> {
         if let Some((_, last)) = plan
             .rollouts
             .last_mut()
-            .filter(|(_, it)| it.targets.len() == 1)
+            .filter(|(_, rollout)| rollout.targets.len() == 1)
         {
             last.settle_time = Duration::ZERO;
         }
@@ -105,7 +106,7 @@ impl OrderRequest<'_> {
         let rollouts = self
             .rollouts
             .values()
-            .filter_map(|it| it.rollout.as_ref()?.order);
+            .filter_map(|record| record.rollout.as_ref()?.order);
         let states = self
             .cluster
             .unit_states
@@ -133,7 +134,11 @@ impl OrderRequest<'_> {
         };
         if self.verb == Verb::Stop || unit.desired == DesiredState::Inactive {
             Vec::new()
-        } else if unit.requirements.as_ref().is_some_and(|it| it.global) {
+        } else if unit
+            .requirements
+            .as_ref()
+            .is_some_and(|requirements| requirements.global)
+        {
             states
                 .map(|(machine, _)| target(Some(machine.clone())))
                 .collect()
@@ -144,7 +149,7 @@ impl OrderRequest<'_> {
 
     fn check(&self, unit: &Unit, targets: &[TargetId], at_once: bool) -> Result<(), RequestError> {
         let service = Rollout::service(&unit.name);
-        let refusal = match self.active_rollout(&service).map(|it| it.order) {
+        let refusal = match self.active_rollout(&service).map(|rollout| rollout.order) {
             _ if unit.desired == DesiredState::Inactive => "it is inactive".to_owned(),
             _ if self.verb == Verb::Stop => return Ok(()),
             _ if self.verb == Verb::Reload && targets.is_empty() => "it is not running".to_owned(),
@@ -206,7 +211,7 @@ impl OrderRequest<'_> {
             ..Rollout::new(id, author, self.now.as_secs())
         };
         let previous = self.active_rollout(service).into_iter();
-        for (id, target) in previous.flat_map(|it| &it.targets) {
+        for (id, target) in previous.flat_map(|rollout| &rollout.targets) {
             if target.state == Progress::Waiting {
                 rollout.targets.insert(id.clone(), target.clone());
             }

@@ -177,7 +177,8 @@ fn is_update(
         }
         // an unfinished rollout would replace the file that the client wants to keep
         UnitChange::SetState(..) => {
-            let is_being_updated = rollout.is_some_and(|it| it.next_version(&unit.name).is_some());
+            let is_being_updated =
+                rollout.is_some_and(|rollout| rollout.next_version(&unit.name).is_some());
             let stays = desired == unit.desired && desired != DesiredState::Inactive;
             request.has_file() && stays && is_being_updated
         }
@@ -209,7 +210,8 @@ fn with_tied_services<'a>(
     });
     let mut pairs: Vec<[UnitName; 2]> = tied.collect();
     loop {
-        let is_reached = |pair: &[UnitName; 2]| pair.iter().any(|it| services.contains(it));
+        let is_reached =
+            |pair: &[UnitName; 2]| pair.iter().any(|service| services.contains(service));
         let (reached, others): (Vec<_>, Vec<_>) = pairs.into_iter().partition(is_reached);
         if reached.is_empty() {
             return services;

@@ -127,7 +127,7 @@ impl UnitRequest {
     pub(crate) fn has_volume_size(&self) -> bool {
         self.options
             .iter()
-            .any(|it| it.name == model::requirements::VOLUME_SIZE)
+            .any(|option| option.name == model::requirements::VOLUME_SIZE)
     }
 
     fn keeps_file(&self, stored: Hash) -> bool {

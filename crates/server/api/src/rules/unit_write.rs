@@ -148,7 +148,9 @@ pub(crate) fn shutdown_event(
 /// would run again on its next machine (see [`Launch`](model::run::Launch)).
 pub(crate) fn leaves_job_unchanged(write: &UnitWrite<'_>, snapshot: &UnitSnapshot) -> bool {
     snapshot.cluster.units.get(&write.name).is_some_and(|unit| {
-        unit.requirements.as_ref().is_some_and(|it| it.is_job)
+        unit.requirements
+            .as_ref()
+            .is_some_and(|requirements| requirements.is_job)
             && write.record == UnitRecord::from(unit)
     })
 }

@@ -43,7 +43,7 @@ pub(crate) async fn list(
     );
     let read = Box::pin(async {
         let mut units = read.await?;
-        units.retain(|it| reach.contains(&it.name) || is_common_network(it));
+        units.retain(|unit| reach.contains(&unit.name) || is_common_network(unit));
         Ok(units)
     });
     let (units, next_page_token) = api
@@ -60,8 +60,9 @@ pub(crate) async fn list(
 fn is_common_network(unit: &v1::Unit) -> bool {
     let mut options = unit.options.iter();
     model::Namespace::of_name(&unit.name).is_none()
-        && options
-            .any(|it| it.name == model::requirements::QUADLET && it.value.ends_with(".network"))
+        && options.any(|option| {
+            option.name == model::requirements::QUADLET && option.value.ends_with(".network")
+        })
 }
 
 /// `GET /fleet/v1/units/NAME`

@@ -83,7 +83,10 @@ impl Units {
         real.retain(|unit| !unit.is_template());
         for name in &request.instances {
             let unit = UnitName::parse(name).map_err(|error| format!("{name}: {error}"))?;
-            if !unit.template().is_some_and(|it| files.contains(&it)) {
+            if !unit
+                .template()
+                .is_some_and(|template| files.contains(&template))
+            {
                 return Err(format!("{name}: not an instance of one of the files"));
             }
             real.insert(unit);

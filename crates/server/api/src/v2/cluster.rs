@@ -59,12 +59,13 @@ pub(super) async fn responds(cluster: &ClusterHandle, id: &MachineId) -> bool {
 async fn read_authority(cluster: &ClusterHandle) -> Result<Authority, ApiError> {
     let record = read_authority_record(cluster).await?;
     let replacement = read_replacement(cluster).await?;
-    if replacement.is_some_and(|it| it.phase != Phase::Finished) {
+    if replacement.is_some_and(|replacement| replacement.phase != Phase::Finished) {
         return Err(ApiError::conflict(
             "the cluster is replacing its CA: try again when \"fleetctl cluster status\" no longer says so",
         ));
     }
-    Authority::from_pem(&record.certificate, &record.key).map_err(|it| unusable_authority(&it))
+    Authority::from_pem(&record.certificate, &record.key)
+        .map_err(|error| unusable_authority(&error))
 }
 
 async fn read_authority_record(cluster: &ClusterHandle) -> Result<AuthorityRecord, ApiError> {

@@ -121,7 +121,7 @@ pub(crate) struct CheckedFiles(BTreeMap<Digest, Result<(), ApiError>>);
 impl CheckedFiles {
     /// Why one of the unit files may not be written.
     pub(crate) fn refusal(&self, file: &UnitFile) -> Option<ApiError> {
-        manifests(file).find_map(|it| self.0.get(&it)?.clone().err())
+        manifests(file).find_map(|manifest| self.0.get(&manifest)?.clone().err())
     }
 }
 
@@ -174,8 +174,9 @@ impl Api {
 /// The manifests that unit files name, with their services and without their copies.
 fn named(cluster: &Cluster) -> Vec<ManifestCopies> {
     let files = cluster.files.iter();
-    let mut manifests =
-        BTreeMap::from_iter(files.map(|(hash, it)| (*hash, Vec::from_iter(manifests(&it.file)))));
+    let mut manifests = BTreeMap::from_iter(
+        files.map(|(hash, record)| (*hash, Vec::from_iter(manifests(&record.file)))),
+    );
     manifests.retain(|_, named| !named.is_empty());
     let mut services: BTreeMap<Digest, [BTreeSet<String>; 2]> = manifests
         .values()

@@ -85,14 +85,16 @@ async fn evictions(api: &Api, machine: &MachineId) -> Result<Vec<Step>, ApiError
         cluster
             .unit_states
             .get(unit)
-            .is_some_and(|it| it.contains_key(machine))
+            .is_some_and(|states| states.contains_key(machine))
     };
     let units = cluster
         .targets
         .iter()
         .filter(|(unit, at)| *at == machine || is_here(*unit));
     let steps = units.map(|(unit, _)| Step::new(unit.clone(), Action::Evict).on(Some(machine)));
-    Ok(steps.map(|it| it.with(Progress::InProgress, "")).collect())
+    Ok(steps
+        .map(|step| step.with(Progress::InProgress, ""))
+        .collect())
 }
 
 /// `DELETE /fleet/v2/machines/ID/cordon` lets the machine take units again.

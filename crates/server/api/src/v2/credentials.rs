@@ -85,7 +85,12 @@ pub(crate) async fn put_all(
         set,
         dry_run,
     } = body.read().await?;
-    reach.check_all(credentials.iter().map(|it| &it.name).chain([&set]))?;
+    reach.check_all(
+        credentials
+            .iter()
+            .map(|credential| &credential.name)
+            .chain([&set]),
+    )?;
     let values = worker::decode(move || decode(credentials)).await??;
     let changes = api.put_credentials(&values, &set, dry_run, &author, &judge);
     Ok(Json::of(&changes.await?))
@@ -277,7 +282,10 @@ impl Api {
             .collect();
         let mut units = self.credential_uses().await?;
         units.retain(|(_, used)| {
-            used.len() > 1 && used.iter().any(|it| new.contains_key(it.name.as_str()))
+            used.len() > 1
+                && used
+                    .iter()
+                    .any(|credential| new.contains_key(credential.name.as_str()))
         });
         if units.is_empty() {
             return Ok(());
@@ -288,7 +296,9 @@ impl Api {
                 let new = new.get(credential.name.as_str()).copied();
                 new.unwrap_or_else(|| sizes.get(&credential.name).copied().unwrap_or(0))
             };
-            let used = used.iter().map(|it| (it.name.as_str(), size(it)));
+            let used = used
+                .iter()
+                .map(|credential| (credential.name.as_str(), size(credential)));
             check_credentials(&unit, used).map_err(ApiError::too_large)?;
         }
         Ok(())

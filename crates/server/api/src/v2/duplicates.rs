@@ -24,7 +24,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Vec<v1::Mac
     let members = api.cluster.iter();
     for (id, address) in members.flat_map(|cluster| cluster.connector.instances().copies()) {
         let (id, primary_ip) = (id.to_string(), address.to_string());
-        machines.retain(|it| (&it.id, &it.primary_ip) != (&id, &primary_ip));
+        machines.retain(|machine| (&machine.id, &machine.primary_ip) != (&id, &primary_ip));
         machines.push(v1::Machine {
             id,
             primary_ip,

@@ -23,11 +23,12 @@ pub(crate) async fn list(
     let selection = Selection::parse(&query)?;
     let is_for_prometheus = target_groups::are_requested(&query)?;
     let mut endpoints = api
-        .query(move |it| endpoints(it.cluster(), &selection))
+        .query(move |snapshot| endpoints(snapshot.cluster(), &selection))
         .await?;
-    endpoints.retain(|it| reach.contains(it.unit.as_str()));
+    endpoints.retain(|endpoint| reach.contains(endpoint.unit.as_str()));
     if let Some(port) = query.first(param::Port) {
-        endpoints.retain(|it| it.port_name == port || port.parse() == Ok(it.port));
+        endpoints
+            .retain(|endpoint| endpoint.port_name == port || port.parse() == Ok(endpoint.port));
     }
     if is_for_prometheus {
         return Ok(Either::Right(TargetGroups::of(endpoints)));

@@ -92,7 +92,8 @@ impl EventsRequest {
             match name.as_str() {
                 "unit" => filter.units.push(value.clone()),
                 "namespace" => {
-                    namespace = Namespace::parse_optional(value).map_err(|it| it.to_string())?;
+                    namespace =
+                        Namespace::parse_optional(value).map_err(|error| error.to_string())?;
                 }
                 "machine" => filter.machines.push(value.clone()),
                 "kind" => filter.kinds.push(parse_kind(value)?),
@@ -110,7 +111,7 @@ impl EventsRequest {
             filter.units = filter
                 .units
                 .iter()
-                .map(|it| namespace.qualify(it))
+                .map(|unit| namespace.qualify(unit))
                 .collect();
         }
         Ok(request)

@@ -68,7 +68,9 @@ pub(crate) async fn post(
     let sources = match caller {
         // another member merges the journals, and has checked the request
         Caller::Machine(_) => {
-            let client = headers.get(CLIENT_HEADER).and_then(|it| it.to_str().ok());
+            let client = headers
+                .get(CLIENT_HEADER)
+                .and_then(|value| value.to_str().ok());
             vec![own_source(&api, &request, client.unwrap_or_default())?]
         }
         _ => {
@@ -247,7 +249,9 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
         Ok(name) => {
             let unit = cluster.units.get(&name);
             let requirements = unit.and_then(|unit| unit.requirements.as_ref());
-            let references = requirements.iter().flat_map(|it| &it.templates);
+            let references = requirements
+                .iter()
+                .flat_map(|requirements| &requirements.templates);
             let started = references.map(|TemplateReference { template, instance }| {
                 instance.as_ref().unwrap_or(template).clone()
             });

@@ -92,7 +92,7 @@ fn summary_lifetime(summary: &Load) -> Duration {
 
 fn respond(mut load: Load, reach: &Reach) -> Json<Load> {
     for machine in &mut load.machines {
-        machine.units.retain(|it| reach.contains(&it.unit));
+        machine.units.retain(|load| reach.contains(&load.unit));
         machine.disks.retain(|disk| {
             disk.volume
                 .as_ref()
@@ -126,7 +126,7 @@ async fn machines(
     view: View,
 ) -> Result<BTreeSet<MachineId>, ApiError> {
     let machines = if selection.machine.is_none() && selection.has_all_units() {
-        api.query(|it| it.cluster().machines.keys().cloned().collect())
+        api.query(|snapshot| snapshot.cluster().machines.keys().cloned().collect())
             .await?
     } else {
         selected_machines(api, selection, |unit| !unit.is_template()).await?
@@ -140,8 +140,8 @@ async fn machines(
 async fn measure_here(api: &Api, selection: Selection, view: View) -> io::Result<Vec<MachineLoad>> {
     api.measure(move |meter, mut load| {
         let is_selected =
-            |name: &str| UnitName::parse(name).is_ok_and(|it| selection.has_unit(&it));
-        load.units.retain(|it| is_selected(&it.unit));
+            |name: &str| UnitName::parse(name).is_ok_and(|unit| selection.has_unit(&unit));
+        load.units.retain(|load| is_selected(&load.unit));
         match view {
             View::Summary => load.units.retain(UnitLoad::is_at_memory_limit),
             View::Current => {}

@@ -45,7 +45,9 @@ pub(crate) async fn list(
         .map(|(id, lost)| describe(&cluster, id, lost, now))
         .collect();
     for machine in &mut machines {
-        machine.sticky_units.retain(|it| reach.contains(&it.name));
+        machine
+            .sticky_units
+            .retain(|unit| reach.contains(&unit.name));
     }
     Ok(Json::of(&machines))
 }

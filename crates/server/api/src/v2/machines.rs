@@ -61,10 +61,13 @@ fn summaries(cluster: &Cluster) -> Vec<MachineSummary> {
             metadata: machine
                 .map_or_else(BTreeMap::new, |machine| cluster.effective_metadata(machine)),
             version: machine.map_or_else(String::new, |machine| machine.version.clone()),
-            architecture: machine.map_or_else(String::new, |it| it.architecture.clone()),
+            architecture: machine.map_or_else(String::new, |machine| machine.architecture.clone()),
             live: machine.is_some(),
             cordon: cluster.cordons.get(id).map(v2::Cordon::from),
-            witness: cluster.machines.get(id).is_some_and(|it| it.witness),
+            witness: cluster
+                .machines
+                .get(id)
+                .is_some_and(|machine| machine.witness),
             unstable: v2::Instability::of(cluster, id, clock::unix_time()),
         }
     };
@@ -103,12 +106,14 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
     let reserved = assigned
         .filter(|(unit, _)| !unit.is_template())
         .filter_map(|(unit, _)| cluster.units.get(unit)?.requirements.as_ref())
-        .fold(Resources::default(), |sum, it| sum.plus(it.reservation));
+        .fold(Resources::default(), |sum, requirements| {
+            sum.plus(requirements.reservation)
+        });
     Some(MachineStatus {
         capacity: cluster
             .machines
             .get(id)
-            .map(|it| it.capacity)
+            .map(|machine| machine.capacity)
             .unwrap_or_default(),
         reserved,
         machine_id: id.to_string(),

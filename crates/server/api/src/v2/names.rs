@@ -20,14 +20,15 @@ pub(crate) async fn get(
 ) -> Result<Json<Resolution>, ApiError> {
     let namespace = query.namespace()?;
     // a label with a prefix selects its namespace
-    match name.split('.').rfind(|it| it.contains("--")) {
+    match name.split('.').rfind(|label| label.contains("--")) {
         Some(label) => reach.check(label)?,
         None => reach.check(
             &namespace
                 .as_ref()
-                .map_or(name.clone(), |it| it.prefixed(&name)),
+                .map_or(name.clone(), |namespace| namespace.prefixed(&name)),
         )?,
     }
-    let resolution = api.query(move |it| explain_in(it.cluster(), namespace.as_ref(), &name));
+    let resolution =
+        api.query(move |snapshot| explain_in(snapshot.cluster(), namespace.as_ref(), &name));
     Ok(Json::of(&resolution.await?))
 }

@@ -34,9 +34,9 @@ pub(crate) async fn list(
 ) -> Result<Json<Vec<v2::Operation>>, ApiError> {
     let cluster = api.read_records(&[RecordKind::Operations]).await?;
     let mut listed = Vec::from_iter(cluster.operations.values().cloned());
-    listed.retain(|it| reach.contains(&it.subject));
+    listed.retain(|operation| reach.contains(&operation.subject));
     if query.is_on(param::All) {
-        listed.sort_by_key(|it| it.number);
+        listed.sort_by_key(|operation| operation.number);
     } else {
         listed.retain(|operation| {
             operation.kind.is_named_by_subject()
@@ -44,8 +44,9 @@ pub(crate) async fn list(
         });
         listed.sort_by(|a, b| a.subject.cmp(&b.subject));
     }
-    let all =
-        api.query(move |snapshot| Vec::from_iter(listed.iter().map(|it| describe(snapshot, it))));
+    let all = api.query(move |snapshot| {
+        Vec::from_iter(listed.iter().map(|operation| describe(snapshot, operation)))
+    });
     Ok(Json::of(&all.await?))
 }
 
@@ -59,10 +60,12 @@ pub(crate) async fn get(
     let stored = api
         .operation(&name)
         .await?
-        .filter(|it| reach.contains(&it.subject))
+        .filter(|operation| reach.contains(&operation.subject))
         .ok_or_else(no_such_operation)?;
     if !query.is_on(param::Follow) {
-        let described = api.query(move |it| describe(it, &stored)).await?;
+        let described = api
+            .query(move |snapshot| describe(snapshot, &stored))
+            .await?;
         return Ok(Either::Left(Json::of(&described)));
     }
     let (key, mut sent) = (stored.key(), None);
@@ -103,7 +106,7 @@ pub(crate) async fn cancel(
         .await?;
     let found = cluster
         .operation(&name)
-        .filter(|it| reach.contains(&it.subject));
+        .filter(|operation| reach.contains(&operation.subject));
     let stored = match (found, name.parse::<u64>()) {
         (Some(stored), _) if stored.is_running() => stored,
         (_, Err(_)) => return Err(ApiError::conflict("none is in progress")),
@@ -111,7 +114,7 @@ pub(crate) async fn cancel(
         (None, _) => return Err(no_such_operation()),
     };
     let steps = ::operations::present_steps(&cluster, stored);
-    reach.check_all(steps.iter().map(|it| it.unit.as_str()))?;
+    reach.check_all(steps.iter().map(|step| step.unit.as_str()))?;
     ::operations::check_cancellable(&cluster, stored).map_err(ApiError::conflict)?;
     // the leader may take back the steps that have begun
     let begun = steps
@@ -134,7 +137,8 @@ pub(crate) async fn cancel(
     });
     let changed = changed.await?;
     Ok(Json::of(
-        &api.query(move |it| describe(it, &changed)).await?,
+        &api.query(move |snapshot| describe(snapshot, &changed))
+            .await?,
     ))
 }
 
@@ -160,7 +164,7 @@ fn wait(
 ) -> Option<(WaitKind, String)> {
     let subject = operation.subject.as_str();
     let phase = || Some(cluster.sets.get(subject)?.latest()?.phase);
-    let with = |progress| steps.iter().filter(move |it| it.progress == progress);
+    let with = |progress| steps.iter().filter(move |step| step.progress == progress);
     match operation.kind {
         _ if cluster.leader.is_none() => Some((WaitKind::Leader, "a leader".to_owned())),
         Kind::Deploy if phase() == Some(Phase::Paused) => Some((
@@ -174,12 +178,12 @@ fn wait(
         _ => {
             let begun = with(Progress::InProgress).next();
             let mut due =
-                with(begun.map_or(Progress::Waiting, |it| it.progress)).take(MAX_EXPLAINED);
-            let held = due.find_map(|it| stop_wait::of_unit(cluster, explainer, &it.unit));
-            held.map(|it| it.awaited)
+                with(begun.map_or(Progress::Waiting, |step| step.progress)).take(MAX_EXPLAINED);
+            let held = due.find_map(|step| stop_wait::of_unit(cluster, explainer, &step.unit));
+            held.map(|wait| wait.awaited)
                 .or_else(|| start_before_drain(cluster, explainer, operation))
                 .map(|awaited| (WaitKind::Gate, awaited))
-                .or(begun.map(|it| (WaitKind::Step, it.awaited())))
+                .or(begun.map(|step| (WaitKind::Step, step.awaited())))
         }
     }
 }
@@ -236,7 +240,7 @@ impl Api {
             .registry
             .begin_operation(new)
             .await
-            .map_err(|it| not_recorded(&it))?;
+            .map_err(|error| not_recorded(&error))?;
         Ok(begun.as_ref().map(Into::into))
     }
 
@@ -253,7 +257,7 @@ impl Api {
         });
         Ok(changed
             .await
-            .map_err(|it| not_recorded(&it))?
+            .map_err(|error| not_recorded(&error))?
             .unwrap_or_else(|| known.clone()))
     }
 }

@@ -36,7 +36,7 @@ pub(crate) async fn post(
     let v2::OrderRequest { verb, units } = body.read().await?;
     reach.check_all(&units)?;
     let verb: Verb = verb.parse().map_err(ApiError::bad_request)?;
-    let parsed: Result<Vec<UnitName>, _> = units.iter().map(|it| UnitName::parse(it)).collect();
+    let parsed: Result<Vec<UnitName>, _> = units.iter().map(|name| UnitName::parse(name)).collect();
     let names = parsed.map_err(ApiError::bad_request)?;
     api.capabilities().await?.require(ORDERS, verb.as_str())?;
     let stopped = names.iter().filter(|_| verb != Verb::Reload);
@@ -121,7 +121,7 @@ impl OrderWriter<'_> {
         self.serial = self.serial.min(serial);
         let refusals = refusals
             .into_iter()
-            .map(|(name, it)| (name, Err(it.into())));
+            .map(|(name, refusal)| (name, Err(refusal.into())));
         self.results.extend(refusals);
         let writes = Vec::from_iter(records.into_iter().map(|(name, record)| {
             let revision = snapshot.revisions.get(&name).copied().unwrap_or_default();
@@ -140,12 +140,12 @@ impl OrderWriter<'_> {
             rollout.turn = self.turns;
             let result = match rollout.check_size() {
                 Ok(()) => {
-                    let revision = previous.get(&service).map_or(0, |it| it.revision);
+                    let revision = previous.get(&service).map_or(0, |record| record.revision);
                     let (registry, files) = (&self.api.registry, BTreeMap::new());
                     let written = registry
                         .put_rollout(&service, revision, &rollout, &files)
                         .await;
-                    if !written.map_err(|it| ApiError::registry("writing a rollout", &it))? {
+                    if !written.map_err(|error| ApiError::registry("writing a rollout", &error))? {
                         return Ok(());
                     }
                     self.turns += 1;
@@ -178,7 +178,8 @@ impl OrderWriter<'_> {
                 .is_some_and(|order| order.serial == serial)
         };
         let ordered = writes.iter().filter(|write| has_order(write));
-        let events = ordered.map(|it| Event::requested(&it.name, self.verb.as_str(), &self.author));
+        let events =
+            ordered.map(|write| Event::requested(&write.name, self.verb.as_str(), &self.author));
         let outcomes = self.api.put_units(writes, events.collect()).await?;
         for (write, outcome) in writes.iter().zip(&outcomes) {
             if has_order(write) && *outcome != WriteOutcome::Conflict {

@@ -25,7 +25,7 @@ pub(crate) async fn list(
         RecordKind::Units,
     ];
     let mut found = api.list(&kinds, orphans).await?;
-    found.retain(|it| reach.contains(&it.name));
+    found.retain(|orphan| reach.contains(&orphan.name));
     Ok(Json::of(&found))
 }
 

@@ -29,7 +29,8 @@ pub(crate) async fn get(
     let machines = selected_machines(&api, &selection, |_| true).await?;
     let own = find_here(&api, selection).map_err(|error| io::Error::other(error.message));
     let mut all: Overrides = ask_machines(&api, machines, &uri, own).await?;
-    all.overrides.retain(|it| reach.contains(&it.unit));
+    all.overrides
+        .retain(|overridden| reach.contains(&overridden.unit));
     Ok(Json::of(&all))
 }
 

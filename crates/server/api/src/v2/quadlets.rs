@@ -186,7 +186,13 @@ async fn choose<R: Ord>(
             machine.podman >= Some(PodmanVersion::EARLIEST)
                 && (can_forward || machine.id == this_machine)
         });
-        let best = possible.min_by_key(|it| (it.leaving, rank(cluster, it), it.id != this_machine));
+        let best = possible.min_by_key(|machine| {
+            (
+                machine.leaving,
+                rank(cluster, machine),
+                machine.id != this_machine,
+            )
+        });
         best.map(|machine| machine.id.clone())
     });
     let machine = best.await?.ok_or_else(|| {

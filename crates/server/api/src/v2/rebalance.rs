@@ -47,7 +47,7 @@ pub(crate) async fn post(
         let mut plan = plan(&api, &query).await?;
         let running = cluster
             .operation(REBALANCE)
-            .filter(|it| it.is_running())
+            .filter(|operation| operation.is_running())
             .cloned();
         let joined = running.is_some();
         let mut operation = running.unwrap_or_else(|| {
@@ -68,7 +68,7 @@ pub(crate) async fn post(
             let waiting = operation
                 .steps
                 .iter()
-                .filter(|it| it.progress == Progress::Waiting);
+                .filter(|step| step.progress == Progress::Waiting);
             let moves = waiting.filter_map(|step| {
                 let from = cluster.targets.get(&step.unit)?.clone();
                 Some((step.unit.clone(), from, step.machine.clone()?))
@@ -85,7 +85,7 @@ pub(crate) async fn post(
                 .registry
                 .add_operation(&mut operation, &cluster)
                 .await
-                .map_err(|it| operations::not_recorded(&it))?
+                .map_err(|error| operations::not_recorded(&error))?
         {
             return Ok(Json::of(&v2::Rebalancing {
                 plan: describe(&plan),

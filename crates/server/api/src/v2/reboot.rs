@@ -48,7 +48,11 @@ pub(crate) async fn post(
     api.recheck_needs().await;
     loop {
         let cluster = api.read_records(&KINDS).await?;
-        if let Some(active) = cluster.reboot.as_ref().filter(|it| it.machine().is_some()) {
+        if let Some(active) = cluster
+            .reboot
+            .as_ref()
+            .filter(|reboot| reboot.machine().is_some())
+        {
             return join(active, &request);
         }
         let reboot = Reboot {
@@ -61,7 +65,7 @@ pub(crate) async fn post(
             },
             force: request.force,
             machines: order(&cluster, &request.machine_ids)?,
-            revision: cluster.reboot.map_or(0, |it| it.revision),
+            revision: cluster.reboot.map_or(0, |reboot| reboot.revision),
             ..Reboot::default()
         };
         judge
@@ -81,7 +85,7 @@ pub(crate) async fn delete(
 ) -> Result<Json<v2::Reboot>, ApiError> {
     loop {
         let reboot = api.read_records(&[RecordKind::Reboot]).await?.reboot;
-        let Some(mut reboot) = reboot.filter(|it| it.machine().is_some()) else {
+        let Some(mut reboot) = reboot.filter(|reboot| reboot.machine().is_some()) else {
             return Err(ApiError::new(
                 StatusCode::CONFLICT,
                 "no reboot is in progress",
@@ -122,7 +126,7 @@ fn check_command(command: &str, caller: Option<&Caller>) -> Result<(), ApiError>
 }
 
 fn join(active: &Reboot, request: &RebootRequest) -> Result<Json<v2::Reboot>, ApiError> {
-    let has = |id: &String| active.machines.iter().any(|it| it.as_str() == id);
+    let has = |id: &String| active.machines.iter().any(|machine| machine.as_str() == id);
     if (&active.command, active.force) == (&request.command, request.force)
         && request.machine_ids.iter().all(has)
     {

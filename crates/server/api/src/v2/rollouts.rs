@@ -31,16 +31,24 @@ pub(crate) async fn list(
     }
 
     // the mirror may be behind: a client that has just requested a rollout must not see an older one
-    let revision = cluster.rollouts.values().map(|it| it.revision).max();
+    let revision = cluster
+        .rollouts
+        .values()
+        .map(|rollout| rollout.revision)
+        .max();
     let mut sent = BTreeMap::new();
     Ok(Either::Right(follow(
         &api,
         revision.unwrap_or(0),
         move |snapshot| {
             let mut changed = select(snapshot.cluster(), &services, &reach);
-            changed.retain(|it| sent.get(&it.service) != Some(it));
+            changed.retain(|rollout| sent.get(&rollout.service) != Some(rollout));
             let lines = Encoded::of(changed.iter());
-            sent.extend(changed.into_iter().map(|it| (it.service.clone(), it)));
+            sent.extend(
+                changed
+                    .into_iter()
+                    .map(|rollout| (rollout.service.clone(), rollout)),
+            );
             Continue(lines)
         },
     )))

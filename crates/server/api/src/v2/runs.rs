@@ -31,13 +31,16 @@ pub(crate) async fn list(
             run,
         }));
     }
-    runs.retain(|it| reach.contains(&it.unit));
-    runs.sort_by_key(|it| Reverse(it.run.started));
+    runs.retain(|row| reach.contains(&row.unit));
+    runs.sort_by_key(|row| Reverse(row.run.started));
     Ok(Json::of(&runs))
 }
 
 fn parse_limit(text: &str) -> Result<usize, ApiError> {
-    let limit = text.parse().ok().filter(|it| (1..=MAX_RUNS).contains(it));
+    let limit = text
+        .parse()
+        .ok()
+        .filter(|limit| (1..=MAX_RUNS).contains(limit));
     limit.ok_or_else(|| {
         ApiError::bad_request(format!("invalid limit {text:?}: expected 1 to {MAX_RUNS}"))
     })

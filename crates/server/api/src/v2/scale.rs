@@ -86,14 +86,14 @@ async fn scale(
     if request.no_wait {
         let started = steps
             .iter_mut()
-            .filter(|it| it.progress == Progress::InProgress);
+            .filter(|step| step.progress == Progress::InProgress);
         started.for_each(|step| step.progress = Progress::Done);
     }
     steps.extend(
         scaling
             .remove
             .into_iter()
-            .map(|it| Step::new(it, Action::Remove)),
+            .map(|unit| Step::new(unit, Action::Remove)),
     );
     let mut operation = Operation {
         pending_timeout: Duration::from_secs(request.pending_seconds),

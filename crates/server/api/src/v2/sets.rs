@@ -59,7 +59,9 @@ fn sets(cluster: &Cluster) -> Vec<Set> {
     let mut sets: BTreeMap<&str, Set> = BTreeMap::new();
     for (name, record) in &cluster.sets {
         let set = sets.entry(name).or_default();
-        set.deployment = record.latest().map(|it| v2::Deployment::new(name, it));
+        set.deployment = record
+            .latest()
+            .map(|deployment| v2::Deployment::new(name, deployment));
         set.refused = record.refused.as_ref().map_or(0, |refused| refused.time);
         set.variables.clone_from(&record.variables);
     }
@@ -69,7 +71,7 @@ fn sets(cluster: &Cluster) -> Vec<Set> {
             set.units += usize::from(!unit.name.is_template());
             let machine = cluster.targets.get(&unit.name);
             let waits_for_machine = unit.desired == model::DesiredState::Launched
-                && machine.is_some_and(|it| !cluster.machines.contains_key(it));
+                && machine.is_some_and(|id| !cluster.machines.contains_key(id));
             set.down += usize::from(waits_for_machine || is_down(cluster, unit));
         }
     }
@@ -123,7 +125,9 @@ pub(crate) async fn promote(
 ) -> Result<Json<v2::Deployment>, ApiError> {
     let request = body.read().await?;
     let cluster = api.deployment_records().await?;
-    let latest = record(&cluster, &set)?.latest().map_or(0, |it| it.number);
+    let latest = record(&cluster, &set)?
+        .latest()
+        .map_or(0, |deployment| deployment.number);
     let number = request.deployment.unwrap_or(latest);
     if deployment(&cluster, &set, number)?.phase.is_active() {
         let file = |hash: &_| Some(Arc::clone(&cluster.files.get(hash)?.file));
@@ -156,7 +160,7 @@ pub(crate) async fn history(
 ) -> Result<Json<Vec<v2::Deployment>>, ApiError> {
     let cluster = api.read_set(&set).await?;
     let deployments = record(&cluster, &set)?.deployments.iter();
-    let deployments = deployments.map(|it| v2::Deployment::new(&set, it));
+    let deployments = deployments.map(|deployment| v2::Deployment::new(&set, deployment));
     Ok(Json::of(&deployments.collect::<Vec<_>>()))
 }
 
@@ -193,7 +197,9 @@ pub(crate) async fn diff(
     let to = query.first(param::To).map(parse_number).transpose()?;
     let cluster = api.deployment_records().await?;
     let diff = worker::plan(move || {
-        let latest = record(&cluster, &set)?.latest().map_or(0, |it| it.number);
+        let latest = record(&cluster, &set)?
+            .latest()
+            .map_or(0, |deployment| deployment.number);
         let to = to.unwrap_or(latest);
         let from = from.unwrap_or(to.saturating_sub(1));
         let (new, old) = (content(&cluster, &set, to)?, content(&cluster, &set, from)?);
@@ -217,7 +223,10 @@ impl Api {
         let may_be_withdrawn = |unit: &&Unit| {
             unit.set.is_some()
                 && unit.desired != model::DesiredState::Launched
-                && unit.requirements.as_ref().is_some_and(|it| it.is_job)
+                && unit
+                    .requirements
+                    .as_ref()
+                    .is_some_and(|requirements| requirements.is_job)
         };
         let jobs = Vec::from_iter(units.iter().copied().filter(may_be_withdrawn));
         if jobs.is_empty() {

@@ -35,7 +35,7 @@ pub(crate) async fn post(
     let store = api
         .cluster
         .as_ref()
-        .and_then(|it| Some(describe_store(it, it.store.as_deref()?)));
+        .and_then(|cluster| Some(describe_store(cluster, cluster.store.as_deref()?)));
     let simulation = worker::plan(move || {
         check_machines(&cluster, &hypotheses).map_err(ApiError::bad_request)?;
         Ok::<_, ApiError>(simulate(
@@ -167,7 +167,7 @@ fn simulate(
         outage: diagnosis::status::outage_without(&store, &lost).unwrap_or_default(),
         data_at_risk: volumes
             .iter()
-            .filter_map(|it| it.describe_loss(&lost))
+            .filter_map(|volume| volume.describe_loss(&lost))
             .collect(),
         problems: diagnosis::problems_after_moves(cluster, &simulated, &arrivals(&plan)),
         moves,

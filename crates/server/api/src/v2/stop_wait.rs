@@ -66,7 +66,7 @@ fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let content = cluster.deployment_content(deployment)?;
     let group = content
         .unit(unit.as_str())
-        .filter(|it| !it.is_present())?
+        .filter(|planned| !planned.is_present())?
         .group?;
     let machine = cluster.targets.get(unit);
     let machine = machine.filter(|_| deployment.group_state(group) == GroupState::TakingOver)?;
@@ -103,9 +103,10 @@ fn of_restore(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let own = cluster
         .operations
         .values()
-        .filter(|it| it.is_running() && it.subject == unit.as_str());
-    let mut due = own.filter_map(|it| it.steps.iter().find(|step| step.progress.is_open()));
-    due.find(|it| (it.action, it.progress) == (Action::Replace, Progress::Waiting))?;
+        .filter(|operation| operation.is_running() && operation.subject == unit.as_str());
+    let mut due =
+        own.filter_map(|operation| operation.steps.iter().find(|step| step.progress.is_open()));
+    due.find(|step| (step.action, step.progress) == (Action::Replace, Progress::Waiting))?;
     let wait = Gate::new(cluster)
         .may_stop(cluster.targets.get(unit)?, &[unit], Cause::Restore)
         .err()?;

@@ -64,7 +64,7 @@ pub(super) fn follow<T: 'static>(
             })
         },
     );
-    let lines = lines.filter(|it| std::future::ready(!it.bytes.is_empty()));
+    let lines = lines.filter(|encoded| std::future::ready(!encoded.bytes.is_empty()));
     streaming_response(lines.boxed(), api.closing.clone())
 }
 

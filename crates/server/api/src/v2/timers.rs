@@ -27,7 +27,7 @@ pub(crate) async fn get(
     let is_timer = |unit: &UnitName| unit.unit_type() == UnitType::Timer;
     let machines = selected_machines(&api, &selection, is_timer).await?;
     let mut all: Timers = ask_machines(&api, machines, &uri, list_here(&api, &selection)).await?;
-    all.timers.retain(|it| reach.contains(&it.unit));
+    all.timers.retain(|timer| reach.contains(&timer.unit));
     Ok(Json::of(&all))
 }
 
@@ -52,7 +52,7 @@ impl Answer for Timers {
 async fn list_here(api: &Api, selection: &Selection) -> io::Result<Vec<Timer>> {
     let (machine, tools) = api
         .this_machine()
-        .map_err(|it| io::Error::other(it.message))?;
+        .map_err(|error| io::Error::other(error.message))?;
     let mut times = tools.next_elapses().await?;
     times.retain(|unit, _| api.unit_history.has_file(unit.as_str()) && selection.has_unit(unit));
     let timers = times.into_iter().map(|(unit, next)| Timer {

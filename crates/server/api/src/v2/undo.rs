@@ -93,7 +93,7 @@ fn history(cluster: &Cluster, name: &UnitName, number: Option<u64>) -> ServiceHi
     let rollout = cluster.rollouts.get(&service);
     let mut history = ServiceHistory {
         units: units.map(with_files).collect(),
-        rollout: rollout.map(|it| v2::Rollout::new(service.as_str(), it, |_| None)),
+        rollout: rollout.map(|rollout| v2::Rollout::new(service.as_str(), rollout, |_| None)),
         ..ServiceHistory::default()
     };
     let set = cluster.units.get(name).and_then(|unit| unit.set.as_ref());

@@ -39,14 +39,17 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
     let machine = cluster.targets.get(name);
     let needs_machine =
         machine.is_none() && unit.desired != DesiredState::Inactive && !name.is_template();
-    let requested_machine = cluster.move_requests.get(name).map(|it| &it.machine);
+    let requested_machine = cluster
+        .move_requests
+        .get(name)
+        .map(|request| &request.machine);
     let mut status = UnitStatus {
         exists: true,
         hash: unit.hash.to_string(),
         next_hash: next_hash(cluster, unit),
         global,
         job: requirements.is_some_and(|requirements| requirements.is_job),
-        min_ready: requirements.and_then(|it| it.min_ready?.try_into().ok()),
+        min_ready: requirements.and_then(|requirements| requirements.min_ready?.try_into().ok()),
         desired_state: unit.desired.into(),
         current_state,
         machine_id: machine.map(ToString::to_string).unwrap_or_default(),
@@ -58,7 +61,7 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
         ..UnitStatus::default()
     };
     let skipping_machine = machine
-        .filter(|it| is_skipped_by(cluster, unit, it))
+        .filter(|machine| is_skipped_by(cluster, unit, machine))
         .cloned();
     let lost_machine = machine.filter(|id| !cluster.machines.contains_key(*id));
     if let Some(machine) = lost_machine.cloned() {
@@ -89,7 +92,9 @@ fn is_skipped_by(cluster: &Cluster, unit: &Unit, machine: &MachineId) -> bool {
 fn failed_attempts(cluster: &Cluster, unit: &Unit) -> Vec<FailedAttempt> {
     let reschedule = cluster.reschedules.get(&unit.name);
     let current = reschedule.filter(|reschedule| reschedule.hash == unit.hash);
-    let attempts = current.into_iter().flat_map(|it| &it.attempts);
+    let attempts = current
+        .into_iter()
+        .flat_map(|reschedule| &reschedule.attempts);
     attempts
         .map(|(machine, attempt)| FailedAttempt {
             machine_id: machine.to_string(),
@@ -107,8 +112,8 @@ fn is_rescheduling(snapshot: &mut Snapshot, name: &UnitName) -> bool {
         let state = cluster
             .unit_states
             .get(name)
-            .and_then(|it| it.get(*machine));
-        state.is_some_and(|it| it.activity().may_be_rescheduled())
+            .and_then(|states| states.get(*machine));
+        state.is_some_and(|state| state.activity().may_be_rescheduled())
     };
     let machine = cluster.targets.get(name).filter(is_down).cloned();
     cluster.leader.is_some()
@@ -124,10 +129,13 @@ fn unit_addresses(cluster: &Cluster, unit: &Unit) -> Vec<UnitAddress> {
             let service = address_service(address.ip());
             let claim = service.and_then(|service| cluster.claims.get(&service));
             let has_address = |other: &&Unit| {
-                let mut addresses = other.requirements.iter().flat_map(|it| &it.addresses);
+                let mut addresses = other
+                    .requirements
+                    .iter()
+                    .flat_map(|requirements| &requirements.addresses);
                 other.name != unit.name
                     && other.desired == DesiredState::Launched
-                    && addresses.any(|it| it.ip() == address.ip())
+                    && addresses.any(|declared| declared.ip() == address.ip())
             };
             let schedule = claim.and_then(|claim| cluster.schedule.get(&claim.machine));
             let other = schedule
@@ -137,7 +145,9 @@ fn unit_addresses(cluster: &Cluster, unit: &Unit) -> Vec<UnitAddress> {
                 .find(has_address);
             let machine = claim.and_then(|claim| cluster.machines.get(&claim.machine));
             UnitAddress {
-                tunnel: machine.and_then(|it| it.tunnel_of(address)).cloned(),
+                tunnel: machine
+                    .and_then(|machine| machine.tunnel_of(address))
+                    .cloned(),
                 other_unit: other.map_or_else(String::new, |other| other.name.to_string()),
                 address: address.to_string(),
                 machine_id: claim.map_or_else(String::new, |claim| claim.machine.to_string()),

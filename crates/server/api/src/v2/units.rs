@@ -58,7 +58,7 @@ pub(crate) async fn list(
         RecordKind::Units,
     ];
     let mut units = api.list(&kinds, summaries).await?;
-    units.retain(|it| reach.contains(&it.name) && is_in(namespace.as_ref(), &it.name));
+    units.retain(|unit| reach.contains(&unit.name) && is_in(namespace.as_ref(), &unit.name));
     Ok(Json::of(&units))
 }
 
@@ -155,10 +155,10 @@ pub(crate) async fn put(
 /// The warnings about `VolumeSize=`, which clients of 1.4.0 expect in the result of their unit.
 fn size_warnings(cluster: &Cluster, request: &UnitRequest) -> Vec<Warning> {
     let change = request.to_change(None).ok();
-    let file = change.iter().filter_map(|it| it.file());
-    let shortfalls = file.flat_map(|it| shortfalls_of(cluster, &request.name, it));
+    let file = change.iter().filter_map(|change| change.file());
+    let shortfalls = file.flat_map(|file| shortfalls_of(cluster, &request.name, file));
     shortfalls
-        .map(|it| WarningKind::VolumeSize.says(it))
+        .map(|shortfall| WarningKind::VolumeSize.says(shortfall))
         .collect()
 }
 

@@ -30,11 +30,11 @@ pub(crate) async fn get(
         BTreeSet::from([machine.clone()])
     } else {
         let units = selection.clone();
-        api.query(move |it| machines_of(it.cluster(), &units))
+        api.query(move |snapshot| machines_of(snapshot.cluster(), &units))
             .await?
     };
     let mut usage: Usage = ask_machines(&api, machines, &uri, measure(&api, selection)).await?;
-    usage.units.retain(|it| reach.contains(&it.unit));
+    usage.units.retain(|usage| reach.contains(&usage.unit));
     Ok(Json::of(&usage))
 }
 
@@ -72,7 +72,7 @@ pub(crate) async fn measure(api: &Api, selection: Selection) -> io::Result<Vec<U
     let (machine, tools) = api.this_machine().map_err(failed)?.clone();
     let history = api.unit_history.clone();
     let is_selected = move |name: &str| {
-        history.has_file(name) && UnitName::parse(name).is_ok_and(|it| selection.has_unit(&it))
+        history.has_file(name) && UnitName::parse(name).is_ok_and(|unit| selection.has_unit(&unit))
     };
     let usage = worker::measure(move || tools.usage(is_selected)).await;
     let units = usage

@@ -45,16 +45,24 @@ pub(crate) async fn get(
 /// The message of the latest deployment that has given a unit this version.
 fn message(cluster: &Cluster, set: &str, unit: &UnitName, version: &UnitVersion) -> Option<String> {
     let earlier = cluster.sets.get(set)?.deployments.iter();
-    let earlier = earlier.filter(|it| it.time <= version.time && !it.message.is_empty());
+    let earlier = earlier
+        .filter(|deployment| deployment.time <= version.time && !deployment.message.is_empty());
     let with_version = earlier.filter(|deployment| {
         cluster
             .deployment_content(deployment)
             .is_some_and(|content| {
-                let mut own = content.units.iter().filter(|it| it.name == *unit);
-                own.any(|it| it.action != Action::Unchanged && it.hash.to_string() == version.hash)
+                let mut own = content.units.iter().filter(|planned| planned.name == *unit);
+                own.any(|planned| {
+                    planned.action != Action::Unchanged && planned.hash.to_string() == version.hash
+                })
             })
     });
-    Some(with_version.max_by_key(|it| it.number)?.message.clone())
+    Some(
+        with_version
+            .max_by_key(|deployment| deployment.number)?
+            .message
+            .clone(),
+    )
 }
 
 /// The versions of a unit whose files exist, latest first.

@@ -41,19 +41,20 @@ pub(crate) async fn list(
 ) -> Result<Json<Volumes>, ApiError> {
     let selection = Selection::parse(&query)?;
     let mut volumes = api.all_volumes().await?;
-    volumes.retain(|it| reach.contains_volume(it));
+    volumes.retain(|volume| reach.contains_volume(volume));
     volumes.retain(|volume| {
-        let mut units = volume.units.iter().filter_map(|it| it.parse().ok());
+        let mut units = volume.units.iter().filter_map(|unit| unit.parse().ok());
         selection
             .machine
             .iter()
-            .all(|it| it.as_str() == volume.machine_id)
-            && (query.first(param::Unit).is_none() || units.any(|it| selection.has_unit(&it)))
+            .all(|machine| machine.as_str() == volume.machine_id)
+            && (query.first(param::Unit).is_none() || units.any(|unit| selection.has_unit(&unit)))
     });
     let mut errors = Errors::new();
     if query.is_on(param::Sizes) {
-        let online = volumes.iter().filter(|it| !it.offline);
-        let machines = BTreeSet::from_iter(online.filter_map(|it| it.machine_id.parse().ok()));
+        let online = volumes.iter().filter(|volume| !volume.offline);
+        let machines =
+            BTreeSet::from_iter(online.filter_map(|volume| volume.machine_id.parse().ok()));
         let measured: Volumes =
             ask_machines(&api, machines, &uri, measure(&api, volumes.clone())).await?;
         for volume in &mut volumes {
@@ -65,7 +66,7 @@ pub(crate) async fn list(
                 .volumes
                 .iter()
                 .find(is_same)
-                .and_then(|it| it.size_bytes);
+                .and_then(|measured| measured.size_bytes);
         }
         errors = measured.errors;
     }
@@ -73,14 +74,19 @@ pub(crate) async fn list(
 }
 
 async fn measure(api: &Api, mut volumes: Vec<Volume>) -> io::Result<Vec<Volume>> {
-    let own = api.volumes().map_err(|it| io::Error::other(it.message))?;
+    let own = api
+        .volumes()
+        .map_err(|error| io::Error::other(error.message))?;
     volumes.retain(|volume| {
         api.this_machine()
             .is_ok_and(|(id, _)| id.as_str() == volume.machine_id)
     });
-    let wanted = volumes
-        .iter()
-        .map(|it| Ok((it.name.parse().map_err(io::Error::other)?, it.path.clone())));
+    let wanted = volumes.iter().map(|volume| {
+        Ok((
+            volume.name.parse().map_err(io::Error::other)?,
+            volume.path.clone(),
+        ))
+    });
     let sizes = own.sizes(wanted.collect::<io::Result<_>>()?).await;
     let measured = volumes.into_iter().zip(sizes);
     Ok(measured
@@ -120,7 +126,7 @@ pub(crate) async fn candidates(
         .ok_or_else(|| ApiError::bad_request("unit is missing"))?;
     reach.check(&unit)?;
     let found = api
-        .query(move |it| choice::candidates(it.cluster(), &unit))
+        .query(move |snapshot| choice::candidates(snapshot.cluster(), &unit))
         .await??;
     Ok(Json::of(&found))
 }
@@ -153,7 +159,7 @@ pub(crate) async fn post(
     }
     let (asked, here) = (action.clone(), this_machine.clone());
     let choice = api
-        .query(move |it| choose(it.cluster(), &asked, selected, &here))
+        .query(move |snapshot| choose(snapshot.cluster(), &asked, selected, &here))
         .await??;
     judge.admit(Change::of(edit(&action))).await?;
     let author = Author::of(Some(&caller)).0.to_string();
@@ -227,8 +233,9 @@ async fn check_reach(api: &Api, reach: &Reach, action: &VolumeAction) -> Result<
         | VolumeAction::Adopt { unit, .. } => reach.check(unit),
         VolumeAction::Remove { volume, .. } | VolumeAction::Acknowledge { volume } => {
             let mut named = api.all_volumes().await?;
-            named.retain(|it| it.name == *volume);
-            let is_inside = !named.is_empty() && named.iter().all(|it| reach.contains_volume(it));
+            named.retain(|listed| listed.name == *volume);
+            let is_inside =
+                !named.is_empty() && named.iter().all(|listed| reach.contains_volume(listed));
             reach.require(is_inside, format_args!("it has no volume {volume}"))
         }
     }

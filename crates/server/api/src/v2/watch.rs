@@ -36,7 +36,7 @@ pub(crate) async fn list(
             .cluster()
             .units
             .keys()
-            .filter(|it| reach.contains(it.as_str()))
+            .filter(|name| reach.contains(name.as_str()))
             .cloned()
             .collect();
         let statuses = units

@@ -58,7 +58,7 @@ fn explain(
     let (cluster, explainer) = snapshot.explain();
     let unit = cluster.units.get(name)?;
     let mut refusals = explainer.all_refusals(name);
-    for refusal in refusals.iter_mut().flat_map(|(_, it)| it) {
+    for refusal in refusals.iter_mut().flat_map(|(_, of_machine)| of_machine) {
         if let Refusal::Volume(refusal) = refusal {
             refusal.note_removal(&is_member);
         }
@@ -89,7 +89,7 @@ fn explain(
         fence_problem: String::new(),
         network_problems: Vec::new(),
         sticky_units: group
-            .filter_map(|it| StickyUnit::find(cluster, it))
+            .filter_map(|unit| StickyUnit::find(cluster, unit))
             .collect(),
     })
 }
@@ -208,9 +208,12 @@ async fn fence_failure(registry: &Registry, machine: &str) -> Option<String> {
     let mut list = registry.list_events().await.ok()?;
     while let Some(records) = list.next_page().await.ok()? {
         let events = records.iter().flat_map(|record| &record.events).rev();
-        for event in
-            events.filter(|it| it.machine.as_ref().is_some_and(|id| id.as_str() == machine))
-        {
+        for event in events.filter(|event| {
+            event
+                .machine
+                .as_ref()
+                .is_some_and(|id| id.as_str() == machine)
+        }) {
             match event.kind {
                 EventKind::FenceFailed => return Some(event.reason.clone()),
                 EventKind::MachineLost | EventKind::MachineLeaving => return None,

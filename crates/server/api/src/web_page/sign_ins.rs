@@ -50,7 +50,7 @@ impl Secret {
     fn find(&self, list: &AccessList) -> Option<(String, Caller)> {
         let now = clock::unix_time().as_secs();
         let mut users = list.users.iter().filter(|(_, user)| list.admits(user, now));
-        let is_valid = |it: &SignIn| self.is(it) && now < it.expires;
+        let is_valid = |sign_in: &SignIn| self.is(sign_in) && now < sign_in.expires;
         let (name, user) = users.find(|(_, user)| user.sign_ins.iter().any(is_valid))?;
         Some((
             name.clone(),
@@ -69,9 +69,12 @@ impl Secret {
     /// Waits until the secret no longer admits a browser.
     pub(super) async fn ended(self, cluster: ClusterHandle) {
         let mut list = cluster.access_list.subscribe();
-        while timeout(EXPIRY_INTERVAL, list.wait_for(|it| self.find(it).is_none()))
-            .await
-            .is_err()
+        while timeout(
+            EXPIRY_INTERVAL,
+            list.wait_for(|list| self.find(list).is_none()),
+        )
+        .await
+        .is_err()
         {}
     }
 
@@ -98,7 +101,7 @@ impl Secret {
 
     /// Returns whether the list had the secret.
     fn take_from(&self, all: &mut Vec<SignIn>) -> bool {
-        all.extract_if(.., |it| self.is(it)).count() > 0
+        all.extract_if(.., |sign_in| self.is(sign_in)).count() > 0
     }
 }
 
@@ -121,9 +124,9 @@ async fn add(
     let text = Uuid::new_v4().simple().to_string();
     let (new, now) = (Secret::new(kind, &text), clock::unix_time().as_secs());
     let added = cluster.records.change_sign_ins(user, |all| {
-        all.retain(|it| now < it.expires);
-        if all.iter().filter(|it| it.kind == kind).count() >= MAX_PER_KIND
-            && let Some(oldest) = all.iter().position(|it| it.kind == kind)
+        all.retain(|sign_in| now < sign_in.expires);
+        if all.iter().filter(|sign_in| sign_in.kind == kind).count() >= MAX_PER_KIND
+            && let Some(oldest) = all.iter().position(|sign_in| sign_in.kind == kind)
         {
             all.remove(oldest);
         }
@@ -132,7 +135,7 @@ async fn add(
             secret_hash: new.hash.clone(),
             expires,
         });
-        replaced.is_none_or(|it| it.take_from(all))
+        replaced.is_none_or(|secret| secret.take_from(all))
     });
     if !added
         .await
@@ -141,6 +144,6 @@ async fn add(
         return Ok(None);
     }
     let mut list = cluster.access_list.subscribe();
-    let _ = timeout(MAX_LAG, list.wait_for(|it| new.find(it).is_some())).await;
+    let _ = timeout(MAX_LAG, list.wait_for(|list| new.find(list).is_some())).await;
     Ok(Some(text))
 }

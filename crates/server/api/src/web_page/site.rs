@@ -76,13 +76,14 @@ async fn guard(State(site): State<Arc<Site>>, mut request: Request, next: Next) 
 /// Passes a request on as one of the user who has signed in.
 async fn admit(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
     let found = site.session(request.headers());
-    let Some(((user, caller), session)) = found.and_then(|it| Some((it.user(&site.cluster)?, it)))
+    let Some(((user, caller), session)) =
+        found.and_then(|session| Some((session.user(&site.cluster)?, session)))
     else {
         let accepted = request
             .headers()
             .get(header::ACCEPT)
-            .and_then(|it| it.to_str().ok());
-        if accepted.is_some_and(|it| it.contains("text/html")) {
+            .and_then(|value| value.to_str().ok());
+        if accepted.is_some_and(|types| types.contains("text/html")) {
             return Entrance::SignedOut.into_response();
         }
         // an open view shows this text
@@ -106,7 +107,7 @@ async fn offer(
 ) -> Response {
     let is_signed_in = || {
         site.session(&headers)
-            .is_some_and(|it| it.user(&site.cluster).is_some())
+            .is_some_and(|session| session.user(&site.cluster).is_some())
     };
     match Secret::new(SignInKind::Link, &secret).user(&site.cluster) {
         Some((user, _)) => Entrance::Offer(user).into_response(),
@@ -153,9 +154,9 @@ impl Site {
     fn session(&self, headers: &HeaderMap) -> Option<Secret> {
         let lines = headers.get_all(header::COOKIE).into_iter();
         let cookies = lines
-            .flat_map(|it| str::from_utf8(it.as_bytes()))
-            .flat_map(|it| it.split(';'));
-        let mut pairs = cookies.filter_map(|it| it.trim().split_once('='));
+            .flat_map(|line| str::from_utf8(line.as_bytes()))
+            .flat_map(|line| line.split(';'));
+        let mut pairs = cookies.filter_map(|cookie| cookie.trim().split_once('='));
         let (_, secret) = pairs.find(|(name, _)| *name == self.cookie().0)?;
         Some(Secret::new(SignInKind::Session, secret))
     }

@@ -60,7 +60,7 @@ pub(super) async fn admit(
     for host in hosts {
         let online = members
             .iter()
-            .find(|it| it.machine_id == host.machine_id && it.online == Some(true));
+            .find(|member| member.machine_id == host.machine_id && member.online == Some(true));
         match (host.is_member(&token)?, online) {
             (true, Some(_)) => output::eprint(&format!("{host}: is a member")),
             (false, Some(twin)) => bail!(
@@ -72,7 +72,7 @@ pub(super) async fn admit(
     }
     hosts::remember(hosts);
     let has_front = gets_front || super::front::is_enabled(client).await?;
-    let is_new = |host: &Host| new.iter().any(|it| it.machine_id == host.machine_id);
+    let is_new = |host: &Host| new.iter().any(|added| added.machine_id == host.machine_id);
     hosts::install_missing(hosts, is_new, packages, has_front).await?;
     for host in new {
         let (address, token) = new_token(client).await?;

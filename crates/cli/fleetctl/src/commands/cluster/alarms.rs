@@ -119,7 +119,7 @@ fn describe(
     ];
     let lines = lines
         .into_iter()
-        .chain(open.iter().map(|it| ("Open:", it)))
+        .chain(open.iter().map(|problem| ("Open:", problem)))
         .filter(|(_, value)| !value.is_empty());
     lines
         .map(|(label, text)| format!("{label} {}\n", model::escape::cell(text)))

@@ -81,7 +81,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let file = file.with_context(cannot_write)?;
     write(client, options, &recipients, file.as_file()).await?;
     file.as_file().sync_all().with_context(cannot_write)?;
-    if recipients.is_empty() && options.file.extension().is_some_and(|it| it == "age") {
+    if recipients.is_empty()
+        && options
+            .file
+            .extension()
+            .is_some_and(|extension| extension == "age")
+    {
         warnings::warn(&WarningKind::BackupUnencrypted.says(format!(
             "{path} is not encrypted: give a public key with --recipient."
         )));
@@ -93,7 +98,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         file.persist_noclobber(&options.file)
     };
     persisted
-        .map_err(|it| it.error)
+        .map_err(|failure| failure.error)
         .with_context(cannot_write)?;
     if !recipients.is_empty() {
         output::print(&format!("Encrypted backup written to {path}"));
@@ -111,9 +116,10 @@ fn open_stream(path: &Path) -> io::Result<Option<File>> {
     }
     let is_descriptor =
         path.is_symlink() && (path.starts_with("/dev") || path.starts_with("/proc"));
-    let kind = path.metadata().map(|it| it.file_type());
-    let is_stream =
-        kind.is_ok_and(|it| it.is_fifo() || it.is_char_device() || (is_descriptor && it.is_file()));
+    let kind = path.metadata().map(|metadata| metadata.file_type());
+    let is_stream = kind.is_ok_and(|kind| {
+        kind.is_fifo() || kind.is_char_device() || (is_descriptor && kind.is_file())
+    });
     is_stream
         .then(|| File::options().append(true).open(path))
         .transpose()
@@ -172,8 +178,8 @@ async fn read_records(
         }
         Err(error) => return Err(error).context("Unable to list the files of units"),
     });
-    let all = BTreeMap::from_iter(all.map(|it| (it.manifest, it))).into_values();
-    let (lost, available): (Vec<_>, _) = all.partition(|it| it.machines.is_empty());
+    let all = BTreeMap::from_iter(all.map(|copies| (copies.manifest, copies))).into_values();
+    let (lost, available): (Vec<_>, _) = all.partition(|copies| copies.machines.is_empty());
     for manifest in lost {
         warnings::warn(&WarningKind::BackupIncomplete.says(format!(
             "the backup lacks the {}: no machine that is online has them.",
@@ -208,7 +214,8 @@ async fn add_files(
             .with_context(failed)?;
         let manifest = Manifest::parse(&bytes).with_context(failed)?;
         let mut seen = HashSet::new();
-        let is_new = |it: &Content| !writer.has(&it.digest) && seen.insert(it.digest);
+        let is_new =
+            |content: &Content| !writer.has(&content.digest) && seen.insert(content.digest);
         let new = Vec::from_iter(manifest.contents().filter(is_new));
         let add = |part: Part<'_>| {
             let before = written >> 20;

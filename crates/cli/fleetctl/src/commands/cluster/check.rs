@@ -45,17 +45,20 @@ fn describe(check: &PathCheck) -> String {
     let problems = check
         .problems
         .iter()
-        .map(|it| format!("{}\n  {}\n", it.message, it.remedy));
+        .map(|problem| format!("{}\n  {}\n", problem.message, problem.remedy));
     let mut text = match (check.problems.len(), check.paths) {
         (0, 0) => "The cluster has one machine, and no path to try\n".to_owned(),
         (0, paths) => format!("All {paths} paths between the machines work\n"),
         _ => problems.collect(),
     };
     if !check.public_ports.is_empty() {
-        let rows = check
-            .public_ports
-            .iter()
-            .map(|it| [it.unit.clone(), it.machine.clone(), it.address.to_string()]);
+        let rows = check.public_ports.iter().map(|port| {
+            [
+                port.unit.clone(),
+                port.machine.clone(),
+                port.address.to_string(),
+            ]
+        });
         text += "\nOpen on a public address, unless a firewall admits only the machines:\n";
         text += &table::with_header(["UNIT", "MACHINE", "ADDRESS"], rows);
     }

@@ -103,9 +103,9 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
     };
     let members = client.cluster_status().await.map_err(unreachable)?.members;
     anyhow::ensure!(
-        hosts
+        hosts.iter().any(|host| members
             .iter()
-            .any(|host| members.iter().any(|it| it.machine_id == host.machine_id)),
+            .any(|member| member.machine_id == host.machine_id)),
         "{shown} is a cluster of other machines: choose another --name, or use \"fleetctl cluster add\""
     );
     // first, so that machines behind NAT can join
@@ -146,7 +146,7 @@ fn own_token(path: &Path) -> Result<JoinToken> {
         os::file::create_directory(&user_directory(), 0o700)?;
         os::file::replace_durably(
             path,
-            secret.map(|it| format!("{it:02x}")).concat().as_bytes(),
+            secret.map(|byte| format!("{byte:02x}")).concat().as_bytes(),
             0o600,
         )?;
     }
@@ -168,7 +168,11 @@ async fn init_first(hosts: &[Host], token: &JoinToken, options: &Options) -> Res
     let mut file: UserFile =
         serde_json::from_str(&first.step("adding the user admin", ADD_USER, &[]).await?)?;
     // behind one-to-one NAT, the machine does not know the address at which this computer reaches it
-    if let Some((_, port)) = file.members.first().and_then(|it| it.rsplit_once(':')) {
+    if let Some((_, port)) = file
+        .members
+        .first()
+        .and_then(|address| address.rsplit_once(':'))
+    {
         let reached = match first.shell.host_name().await? {
             name if name.contains(':') => format!("[{name}]:{port}"),
             name => format!("{name}:{port}"),

@@ -103,7 +103,7 @@ impl Settings {
 pub(super) async fn is_enabled(client: &Client) -> Result<bool> {
     let front = client.front().if_supported().await;
     let front = front.context("Unable to find out whether the cluster has a front")?;
-    Ok(front.is_some_and(|it| it.settings.enabled))
+    Ok(front.is_some_and(|front| front.settings.enabled))
 }
 
 const HELP: &str = "\
@@ -162,7 +162,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 .await
                 .with_context(|| format!("Unable to change {host}"))?;
             let front =
-                domains::settled(client, |it| it.url.split('/').nth(2) == Some(host)).await?;
+                domains::settled(client, |domain| domain.url.split('/').nth(2) == Some(host))
+                    .await?;
             output::print(&format!("Site {host} changed"));
             output::eprint(&domains::problem_lines(&front));
         }
@@ -185,7 +186,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             let mut front = client.front().await?;
             front
                 .domains
-                .retain(|it| it.url.split('/').nth(2) == Some(host));
+                .retain(|domain| domain.url.split('/').nth(2) == Some(host));
             output::eprint(&domains::problem_lines(&front));
         }
     }
@@ -236,7 +237,7 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
         front
             .machines
             .iter()
-            .all(|it| !it.changing && it.problem.is_empty()),
+            .all(|machine| !machine.changing && machine.problem.is_empty()),
         "The front is enabled, but not all of its machines serve; they keep trying"
     );
     Ok(())
@@ -276,7 +277,7 @@ fn describe(front: &FrontStatus) -> String {
         ]
     };
     let authority = Some(front.settings.authority.as_str())
-        .filter(|it| !it.is_empty())
+        .filter(|url| !url.is_empty())
         .unwrap_or("Let's Encrypt");
     let machines = table::with_header(
         ["MACHINE", "ADDRESS", "FRONT"],

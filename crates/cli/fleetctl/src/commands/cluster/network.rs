@@ -131,7 +131,7 @@ pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow:
         has_failed || status.network.is_none_or(|network| network.active)
     };
     let status = wait(client, has_result).await?;
-    let Some(network) = status.network.filter(|it| it.active) else {
+    let Some(network) = status.network.filter(|network| network.active) else {
         disable(client).await?;
         bail!(
             "Unable to enable the network; names and ports are unchanged\n{}",
@@ -177,7 +177,11 @@ async fn wait(
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let status = client.network().await?;
-        let changing = status.machines.iter().filter(|it| it.changing).count();
+        let changing = status
+            .machines
+            .iter()
+            .filter(|machine| machine.changing)
+            .count();
         if (changing == 0 && is_final(&status)) || Instant::now() > deadline {
             output::set_status_line("");
             return Ok(status);
@@ -191,11 +195,11 @@ async fn wait(
 }
 
 fn is_active(status: &NetworkStatus) -> bool {
-    status.network.is_some_and(|it| it.active)
+    status.network.is_some_and(|network| network.active)
 }
 
 fn is_closed(status: &NetworkStatus) -> bool {
-    status.network.is_some_and(|it| it.is_closed())
+    status.network.is_some_and(|network| network.is_closed())
 }
 
 fn closed_ports(status: &NetworkStatus) -> UnitPorts {
@@ -270,7 +274,7 @@ fn describe(status: &NetworkStatus) -> String {
     text.extend(
         problems(status)
             .iter()
-            .map(|it| warnings::line(&WarningKind::ClusterProblem.says(it))),
+            .map(|problem| warnings::line(&WarningKind::ClusterProblem.says(problem))),
     );
     text
 }

@@ -61,7 +61,12 @@ async fn wait_for_addresses(client: &Client, network: IpNetwork) -> anyhow::Resu
     };
     loop {
         let machines = client.machine_summaries().await?;
-        let outside = Vec::from_iter(machines.iter().filter(is_outside).map(|it| &it.hostname));
+        let outside = Vec::from_iter(
+            machines
+                .iter()
+                .filter(is_outside)
+                .map(|machine| &machine.hostname),
+        );
         if outside.is_empty() {
             return Ok(());
         }

@@ -54,7 +54,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     let status = client.cluster_status().await;
     let status = status.context("Unable to get the state of the cluster")?;
     let replacement = status.ca_replacement.as_ref();
-    if !options.yes && replacement.is_none_or(|it| it.phase == Phase::Finished) {
+    if !options.yes && replacement.is_none_or(|replacement| replacement.phase == Phase::Finished) {
         ask(&status)?;
     }
     let key_pair = KeyPair::generate()?;
@@ -67,7 +67,10 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
     let new_file = match begun.user {
         Some(user) => Some(save_new_file(user, key_pair.key, user_file.as_deref())?),
         // an interrupted command has left it
-        None => user_file.as_deref().map(new_path).filter(|it| it.exists()),
+        None => user_file
+            .as_deref()
+            .map(new_path)
+            .filter(|path| path.exists()),
     };
     // the old certificate works with a machine until that switches, and the new one from then on
     let mut clients = vec![client];
@@ -100,8 +103,11 @@ fn check_writable(user_file: &Path) -> anyhow::Result<()> {
 }
 
 fn ask(status: &ClusterStatus) -> anyhow::Result<()> {
-    let offline = status.members.iter().filter(|it| it.online == Some(false));
-    let offline: Vec<String> = offline.map(|it| name(&it.machine_id)).collect();
+    let offline = status
+        .members
+        .iter()
+        .filter(|member| member.online == Some(false));
+    let offline: Vec<String> = offline.map(|member| name(&member.machine_id)).collect();
     if !offline.is_empty() && status.etcd_servers.is_empty() {
         let offline = offline.join(", ");
         output::eprint(&format!("Off, and must join again afterwards: {offline}"));
@@ -159,7 +165,9 @@ async fn follow(clients: &[Client], generation: u32) -> anyhow::Result<ClusterSt
         };
         answered = Instant::now();
         let replacement = status.ca_replacement.as_ref();
-        let Some(replacement) = replacement.filter(|it| it.generation >= generation) else {
+        let Some(replacement) =
+            replacement.filter(|replacement| replacement.generation >= generation)
+        else {
             continue;
         };
         let Some(activity) = replacement.activity() else {

@@ -85,7 +85,7 @@ async fn show(client: &Client, summary: &BackupSummary) {
     let Ok(present) = client.cluster_status().await else {
         return;
     };
-    let ids = present.members.iter().map(|it| &it.machine_id);
+    let ids = present.members.iter().map(|member| &member.machine_id);
     let (kept, new): (Vec<_>, Vec<_>) = ids.partition(|id| summary.members.contains(id));
     let others = new.into_iter().filter(|id| **id != present.machine_id);
     let others = Vec::from_iter(others.map(|id| format::short_id(id).to_owned()));

@@ -58,7 +58,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 
 /// Without a leader, the records cannot be read, and the versions are not known.
 fn has_records(status: &ClusterStatus) -> bool {
-    status.members.iter().any(|it| !it.version.is_empty())
+    status
+        .members
+        .iter()
+        .any(|member| !member.version.is_empty())
 }
 
 fn describe(status: &ClusterStatus, full: bool) -> String {

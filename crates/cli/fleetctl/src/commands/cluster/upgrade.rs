@@ -47,7 +47,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     };
     let has_front = super::front::is_enabled(client).await?;
     let turns = hosts.iter().map(|host| {
-        let member = before.iter().find(|it| it.machine_id == host.machine_id);
+        let member = before
+            .iter()
+            .find(|member| member.machine_id == host.machine_id);
         let member = member.with_context(|| {
             format!("{host} is no member of this cluster; see \"fleetctl cluster status\"")
         })?;

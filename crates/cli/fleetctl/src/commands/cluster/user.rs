@@ -209,7 +209,7 @@ pub(super) fn add_command(user: &User) -> String {
     let (name, role) = (&user.name, role_name(user.role));
     let expires = user.expires.map_or("", |_| " --expires TIME");
     let limit = namespaces(user)
-        .map(|it| format!(" --namespaces {it}"))
+        .map(|names| format!(" --namespaces {names}"))
         .unwrap_or_default();
     format!("fleetctl cluster user add {name} --role {role}{limit}{expires}")
 }

@@ -24,14 +24,14 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
     let (source, target) = (file.display(), directory.display());
     let text = read_text(file).with_context(|| format!("Error reading {source}"))?;
     let is_empty =
-        fs::read_dir(directory).map_or(!directory.exists(), |mut it| it.next().is_none());
+        fs::read_dir(directory).map_or(!directory.exists(), |mut entries| entries.next().is_none());
     ensure!(
         is_empty,
         "{target} is not an empty directory; name a new one"
     );
     let absolute = std::path::absolute(directory)?;
     let name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    let has_name = name.contains(|it: char| it.is_ascii_alphanumeric());
+    let has_name = name.contains(|c: char| c.is_ascii_alphanumeric());
     ensure!(
         has_name,
         "{target} gives the units no name; name a directory such as shop"
@@ -40,8 +40,8 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
         path: file.with_file_name("."),
         uses_front,
     };
-    let conversion =
-        compose::convert(&text, &name, &project).map_err(|it| anyhow!("{source}:{it}"))?;
+    let conversion = compose::convert(&text, &name, &project)
+        .map_err(|problem| anyhow!("{source}:{problem}"))?;
 
     fs::create_dir_all(directory).with_context(|| format!("Error creating {target}"))?;
     for (path, content) in &conversion.files {
@@ -57,16 +57,17 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
         conversion
             .problems
             .iter()
-            .map(|it| format!("{source}:{it}")),
+            .map(|problem| format!("{source}:{problem}")),
     );
-    let overrides = ["override.yaml", "override.yml"].map(|it| file.with_extension(it));
-    problems.extend(overrides.iter().filter(|it| it.exists()).map(|path| {
+    let overrides =
+        ["override.yaml", "override.yml"].map(|extension| file.with_extension(extension));
+    problems.extend(overrides.iter().filter(|path| path.exists()).map(|path| {
         format!(
             "{} is not merged; convert the output of \"{PRINT_COMMAND}\"",
             path.display()
         )
     }));
-    problems.iter().for_each(|it| output::eprint(it));
+    problems.iter().for_each(|problem| output::eprint(problem));
     Ok(crate::commands::exit_code(problems.is_empty()))
 }
 
@@ -99,7 +100,8 @@ impl Project for Directory {
             entry.is_ok_and(|entry| PLACEHOLDERS.iter().any(|name| entry.file_name() == *name))
         };
         // a directory that cannot be read is most likely that of a database
-        let has_files = || fs::read_dir(&path).map_or(true, |mut it| !it.all(is_placeholder));
+        let has_files =
+            || fs::read_dir(&path).map_or(true, |mut entries| !entries.all(is_placeholder));
         match fs::metadata(&path) {
             Ok(found) if found.is_file() => Entry::File,
             Ok(found) if found.is_dir() && has_files() => Entry::Directory,
@@ -182,7 +184,7 @@ fn copy(source: &Path, target: &Path, output: &Path) -> io::Result<()> {
         fs::create_dir(target)?;
         for entry in fs::read_dir(source)? {
             let name = entry?.file_name();
-            if !NOT_COPIED.iter().any(|it| name == *it) {
+            if !NOT_COPIED.iter().any(|excluded| name == *excluded) {
                 copy(&source.join(&name), &target.join(&name), output)?;
             }
         }

@@ -96,8 +96,18 @@ fn journalctl_with(
         lines.to_owned(),
         format!("--output={}", options.output.name()),
     ]);
-    command_line.extend(options.grep.iter().map(|it| format!("--grep={it}")));
-    command_line.extend(options.priority.iter().map(|it| format!("--priority={it}")));
+    command_line.extend(
+        options
+            .grep
+            .iter()
+            .map(|pattern| format!("--grep={pattern}")),
+    );
+    command_line.extend(
+        options
+            .priority
+            .iter()
+            .map(|priority| format!("--priority={priority}")),
+    );
     command_line.extend(since.map(|time| format!("--since={time}")));
     let until = options.until.map(|time| time / 1000);
     command_line.extend(until.map(|seconds| format!("--until=@{seconds}")));

@@ -83,7 +83,9 @@ impl Filter {
                 || is_selected(&state.systemd_load_state)
                 || is_selected(&state.systemd_active_state)
                 || is_selected(&state.systemd_sub_state)
-                || row.activity.is_some_and(|it| self.activities.contains(&it)))
+                || row
+                    .activity
+                    .is_some_and(|activity| self.activities.contains(&activity)))
     }
 }
 
@@ -98,7 +100,9 @@ fn is_systemd_state(state: &str) -> bool {
 fn warn_if_unknown(state: &str) {
     if state != PENDING && !is_systemd_state(state) {
         let activities = Activity::ALL.map(Activity::as_str).into_iter();
-        let activities: Vec<&str> = activities.filter(|it| !is_systemd_state(it)).collect();
+        let activities: Vec<&str> = activities
+            .filter(|activity| !is_systemd_state(activity))
+            .collect();
         warnings::warn(&WarningKind::UnknownName.says(format!(
             "unknown state {state:?}; use {PENDING}, {}, or a state of systemd",
             activities.join(", ")

@@ -55,7 +55,7 @@ fn state(row: &Row) -> String {
     );
     let unready = row
         .activity
-        .filter(|it| row.has_check && *it != Activity::Running);
+        .filter(|activity| row.has_check && *activity != Activity::Running);
     if let Some(activity) =
         unready.filter(|_| ActiveState::parse(active, sub) == ActiveState::Active)
     {

@@ -74,7 +74,7 @@ impl Row {
             has_check: state.health.is_some(),
             restarts: state.all_restarts(),
             reason: state.reason().to_owned(),
-            addresses: addresses.map(|it| it.address.clone()).collect(),
+            addresses: addresses.map(|held| held.address.clone()).collect(),
             ..Row::default()
         }
     }

@@ -37,7 +37,7 @@ pub(super) async fn add(client: &Client, rows: &mut [Row]) -> anyhow::Result<()>
     let units = usage
         .units
         .iter()
-        .map(|it| ((&it.unit, &it.machine_id), it));
+        .map(|usage| ((&usage.unit, &usage.machine_id), usage));
     let units: BTreeMap<_, &UnitUsage> = units.collect();
     for row in rows {
         row.usage = units
@@ -51,11 +51,11 @@ pub(super) async fn add(client: &Client, rows: &mut [Row]) -> anyhow::Result<()>
 /// The memory of a row; empty if it is not known.
 pub(super) fn memory(row: &Row) -> String {
     let usage = row.usage.as_ref();
-    usage.map_or_else(String::new, |it| format_size(it.memory_bytes))
+    usage.map_or_else(String::new, |usage| format_size(usage.memory_bytes))
 }
 
 /// The processor time of a row; empty if it is not known.
 pub(super) fn cpu(row: &Row) -> String {
     let usage = row.usage.as_ref();
-    usage.map_or_else(String::new, |it| duration(it.cpu_microseconds / 1000))
+    usage.map_or_else(String::new, |usage| duration(usage.cpu_microseconds / 1000))
 }

@@ -89,9 +89,9 @@ pub(super) async fn list(client: &Client, options: &List) -> anyhow::Result<()> 
 
 async fn list_units(client: &Client, options: &List) -> anyhow::Result<()> {
     let (mut latest, units) = (fetch(client, "", "").await?, client.unit_summaries().await?);
-    latest.retain(|it| client.namespace().contains(&it.unit));
+    latest.retain(|backup| client.namespace().contains(&backup.unit));
     let row = |backup: &VolumeBackup| {
-        let exists = units.iter().any(|it| it.name == backup.unit);
+        let exists = units.iter().any(|unit| unit.name == backup.unit);
         let state = if exists { "exists" } else { "removed" };
         [
             backup.unit.clone(),
@@ -138,7 +138,7 @@ pub(super) async fn remove(client: &Client, options: &Remove) -> anyhow::Result<
     }
     let action = VolumeAction::RemoveBackups {
         unit: unit.clone(),
-        backups: selected.iter().map(|it| it.id.clone()).collect(),
+        backups: selected.iter().map(|backup| backup.id.clone()).collect(),
         foreign: options.foreign,
     };
     volumes::request(client, action, "")
@@ -156,7 +156,7 @@ impl Remove {
         for id in &self.backups {
             match all
                 .iter()
-                .filter(|it| !id.is_empty() && it.id.starts_with(id))
+                .filter(|backup| !id.is_empty() && backup.id.starts_with(id))
                 .count()
             {
                 0 => bail!("it has no backup {id:?}; see \"fleetctl volume backups\""),
@@ -201,7 +201,7 @@ pub(super) async fn fetch(
 
 /// The last column appears only if another cluster has made one of the backups.
 pub(super) fn table(backups: &[VolumeBackup]) -> String {
-    let series = table::title_if(backups.iter().any(|it| it.foreign), "SERIES");
+    let series = table::title_if(backups.iter().any(|backup| backup.foreign), "SERIES");
     let header = ["BACKUP", "TIME", "PLACE", "PATHS", series];
     table::with_header(header, backups.iter().map(row))
 }

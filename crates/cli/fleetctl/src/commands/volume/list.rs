@@ -33,7 +33,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let units = find_arguments(client, &options.units).await;
     // a volume outlasts its unit
     let has_volume = |unit: &&UnitArgument| {
-        let mut users = listed.volumes.iter().flat_map(|it| &it.units);
+        let mut users = listed.volumes.iter().flat_map(|volume| &volume.units);
         users.any(|user| is_selected(client.namespace(), std::slice::from_ref(unit), user))
     };
     for unit in units.iter().filter(|unit| !has_volume(unit)) {
@@ -50,7 +50,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         return Ok(output::print_json(&listed.volumes)?);
     }
     // scripts keep the columns that they know
-    let is_verified = listed.volumes.iter().any(|it| it.verify_time.is_some());
+    let is_verified = listed
+        .volumes
+        .iter()
+        .any(|volume| volume.verify_time.is_some());
     let header = [
         "UNIT",
         "VOLUME",
@@ -63,9 +66,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         table::title_if(is_verified, "VERIFIED"),
         table::title_if(std::io::stdout().is_terminal(), "PROTECTION"),
     ];
-    let rows = listed.volumes.iter().map(|it| row(it, options.full));
+    let rows = listed
+        .volumes
+        .iter()
+        .map(|volume| row(volume, options.full));
     output::print(&table::with_header(header, rows));
-    for problem in listed.volumes.iter().flat_map(|it| &it.problems) {
+    for problem in listed.volumes.iter().flat_map(|volume| &volume.problems) {
         volumes::warn(problem);
     }
     for (machine, error) in &listed.errors {

@@ -58,9 +58,11 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if !options.yes {
         confirm::ask("Delete this data for good?")?;
     }
-    for (volume, machine) in
-        BTreeSet::from_iter(selected.iter().map(|it| (&it.name, &it.machine_id)))
-    {
+    for (volume, machine) in BTreeSet::from_iter(
+        selected
+            .iter()
+            .map(|volume| (&volume.name, &volume.machine_id)),
+    ) {
         let action = VolumeAction::Remove {
             volume: volume.clone(),
             old: only_old,
@@ -88,18 +90,24 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volum
         options.volume.trim_end_matches('/'),
         volumes::list(client, true).await?.volumes,
     );
-    if let Some(old) = all.iter().find(|it| it.path == text) {
+    if let Some(old) = all.iter().find(|volume| volume.path == text) {
         bail!(
             "it was set aside; use \"fleetctl volume remove --old {}\"",
             old.name
         );
     }
-    all.retain(|it| it.name == text && (!options.old || !it.path.is_empty()));
+    all.retain(|volume| volume.name == text && (!options.old || !volume.path.is_empty()));
     if let Some(machine) = &options.machine {
         // a machine that was removed is only in the list
-        let found = machines::find_known(client, machine).await.map(|it| it.id);
-        let is_listed =
-            |_: &_| !machine.is_empty() && all.iter().any(|it| it.machine_id.starts_with(machine));
+        let found = machines::find_known(client, machine)
+            .await
+            .map(|known| known.id);
+        let is_listed = |_: &_| {
+            !machine.is_empty()
+                && all
+                    .iter()
+                    .any(|volume| volume.machine_id.starts_with(machine))
+        };
         let id = found.or_else(|error| {
             if is_listed(&error) {
                 Ok(machine.clone())
@@ -107,7 +115,7 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volum
                 Err(error)
             }
         })?;
-        all.retain(|it| it.machine_id.starts_with(&id));
+        all.retain(|volume| volume.machine_id.starts_with(&id));
     }
     let missing = if options.old {
         "nothing of it was set aside"
@@ -115,7 +123,7 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volum
         "no such volume"
     };
     ensure!(!all.is_empty(), "{missing}; see \"fleetctl volume list\"");
-    if let Some(used) = all.iter().find(|it| it.state == VolumeState::InUse) {
+    if let Some(used) = all.iter().find(|volume| volume.state == VolumeState::InUse) {
         let (units, machine) = (used.units.join(", "), &used.machine_id);
         bail!(
             "{units} uses it on machine {machine:.8}; destroy that first, or select others with --old or --machine"

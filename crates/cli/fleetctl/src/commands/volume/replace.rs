@@ -24,12 +24,12 @@ pub(super) async fn replace_data(
 ) -> anyhow::Result<String> {
     let before = starts(client, unit)
         .await
-        .map(|it| if restarts { it } else { BTreeSet::new() });
+        .map(|starts| if restarts { starts } else { BTreeSet::new() });
     let result = volumes::request(client, action, machine).await?;
     let restarted = async {
         while starts(client, unit)
             .await
-            .is_some_and(|now| before.iter().any(|it| it.is_superset(&now)))
+            .is_some_and(|now| before.iter().any(|earlier| earlier.is_superset(&now)))
         {
             sleep(POLL_INTERVAL).await;
         }
@@ -48,11 +48,11 @@ async fn starts(client: &Client, unit: &str) -> Option<BTreeSet<(String, u64)>> 
     let settled = status
         .states
         .iter()
-        .filter(|it| ["active", "failed"].contains(&&*it.active));
+        .filter(|state| ["active", "failed"].contains(&&*state.active));
     let is_launched = status.desired_state == DesiredState::Launched && !status.job;
     is_launched.then(|| {
         settled
-            .map(|it| (it.machine_id.clone(), it.since))
+            .map(|state| (state.machine_id.clone(), state.since))
             .collect()
     })
 }

@@ -107,7 +107,7 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
     };
     let source = from
         .as_ref()
-        .map(|it| format!(" of {it}"))
+        .map(|unit| format!(" of {unit}"))
         .unwrap_or_default();
     crate::proposal::warn_of_replacing(client, unit).await?;
     if options.dry_run {
@@ -194,22 +194,22 @@ async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Op
             .filter(|first| matching.all(|other| other.id == first.id));
     }
     let all = listed
-        .inspect_err(|it| warnings::warn(&WarningKind::NoBackup.says(format!("{it:#}"))))
+        .inspect_err(|error| warnings::warn(&WarningKind::NoBackup.says(format!("{error:#}"))))
         .ok()?;
     let recent = all.iter().enumerate().filter(|(index, backup)| {
         backup.latest
             || all[*index..]
                 .iter()
-                .filter(|it| it.series == backup.series)
+                .filter(|other| other.series == backup.series)
                 .count()
                 <= CANDIDATES
     });
     if !all.is_empty() {
         output::eprint(&backups::table(&Vec::from_iter(
-            recent.map(|(_, it)| it.clone()),
+            recent.map(|(_, backup)| backup.clone()),
         )));
     }
-    all.into_iter().find(|it| it.latest)
+    all.into_iter().find(|backup| backup.latest)
 }
 
 /// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.
@@ -226,7 +226,7 @@ async fn export(
         .arg(directory);
     // bsdtar restores these with -p, and BusyBox cannot
     let version = command!("tar", "--version").run_blocking(NO_LIMIT);
-    if version.is_ok_and(|it| it.starts_with("tar (GNU")) {
+    if version.is_ok_and(|version| version.starts_with("tar (GNU")) {
         tar.args(["--acls", "--xattrs", "--xattrs-include=*"]);
     }
     let mut tar = tar.stdin(Stdio::piped()).start_blocking()?;

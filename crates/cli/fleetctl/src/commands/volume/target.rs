@@ -51,7 +51,7 @@ pub(super) async fn run(
     let wanted = options
         .location
         .as_deref()
-        .map(|it| wanted(it, global, options))
+        .map(|location| wanted(location, global, options))
         .transpose()?;
     let verb = if wanted.is_some() { "set" } else { "read" };
     let before = match wanted {
@@ -172,6 +172,6 @@ fn wanted(
 fn read(path: &Path) -> anyhow::Result<String> {
     let bytes = local_file::read(path, CREDENTIAL.max).map_err(anyhow::Error::from);
     bytes
-        .and_then(|it| Ok(String::from_utf8(it)?))
+        .and_then(|bytes| Ok(String::from_utf8(bytes)?))
         .with_context(|| format!("cannot read {}", path.display()))
 }

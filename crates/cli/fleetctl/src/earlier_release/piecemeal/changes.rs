@@ -56,7 +56,8 @@ pub(crate) async fn make_changes(
 /// have a follower (`MachineOf=`) of a unit that is only started now, such as the service of a timer,
 /// so followers are waited for at the end. Returns whether all succeeded.
 async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow::Result<bool> {
-    let (followers, others): (Vec<&Put>, Vec<&Put>) = puts.iter().partition(|it| it.is_follower());
+    let (followers, others): (Vec<&Put>, Vec<&Put>) =
+        puts.iter().partition(|put| put.is_follower());
     let bring_to = async |goal| bring_to(client, goal, &others, blocking).await;
     let mut succeeded = bring_to(Goal::Submitted).await? & bring_to(Goal::Loaded).await?;
     if followers.is_empty() {
@@ -69,7 +70,7 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
 
     let started = followers.iter().filter(|_| !blocking.no_block);
     let (names, starters): (Vec<_>, Vec<_>) = started
-        .filter_map(|it| Some((it.name.as_str(), it.started_by.as_ref()?.to_string())))
+        .filter_map(|unit| Some((unit.name.as_str(), unit.started_by.as_ref()?.to_string())))
         .unzip();
     let mut restored = Vec::new();
     for (name, starter) in zip(names, client.statuses_of(&starters).await?) {
@@ -79,7 +80,7 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
             restored.push((name.to_owned(), file));
         }
         if has_returned || starter.skipped {
-            changes.retain(|it| it.before.name != name);
+            changes.retain(|change| change.before.name != name);
         }
     }
     replace_files(client, restored, blocking).await?;
@@ -100,7 +101,7 @@ async fn bring_to(
     let with_goal = puts.iter().copied().filter(|put| put.goal() == goal);
     let (outside, in_set): (Vec<&Put>, _) = with_goal.partition(|put| put.set.is_empty());
     let mut succeeded = true;
-    for puts in [in_set, outside].iter().filter(|it| !it.is_empty()) {
+    for puts in [in_set, outside].iter().filter(|puts| !puts.is_empty()) {
         let (changes, watch) = prepare(client, puts).await?;
         let failed = apply_changes(client, goal, &changes, blocking, watch).await?;
         succeeded &= failed.is_empty();
@@ -128,7 +129,7 @@ impl Put {
 
     fn is_follower(&self) -> bool {
         let peers = |file| Requirements::from_unit_file(&self.name, file).peers;
-        self.goal() == Goal::Loaded && self.file.iter().any(|it| !peers(it).is_empty())
+        self.goal() == Goal::Loaded && self.file.iter().any(|file| !peers(file).is_empty())
     }
 
     /// Whether `status` is that of this unit, and shows its previous file again.
@@ -138,7 +139,7 @@ impl Put {
             && self
                 .file
                 .iter()
-                .any(|it| it.hash().to_string() != status.hash)
+                .any(|file| file.hash().to_string() != status.hash)
     }
 
     fn change(&self, before: UnitStatus) -> UnitChange {

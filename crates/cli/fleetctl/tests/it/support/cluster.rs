@@ -100,7 +100,7 @@ impl TestCluster {
             .collect();
         machine.hostname = machine.metadata.get("name").cloned().unwrap_or_default();
         machine.version = machine.metadata.get("version").cloned().unwrap_or_default();
-        let networks = ["10.0.0.0/24", "fd00::/64"].map(|it| it.parse().unwrap());
+        let networks = ["10.0.0.0/24", "fd00::/64"].map(|network| network.parse().unwrap());
         machine.networks = Some([("eth0".to_owned(), networks.into())].into());
         let root = self.directory.path().join(machine.id.as_str());
         let systemd = FakeSystemd::boot(&root.join("units"));

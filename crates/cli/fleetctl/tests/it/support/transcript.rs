@@ -258,7 +258,11 @@ impl TestEnvironment {
         // this line depends on the time too
         lines.retain(|line| !line.ends_with("watched for failures (UpdateSettleSec=)"));
         lines
-            .chunk_by_mut(|a, b| results.iter().any(|it| a.contains(it) && b.contains(it)))
+            .chunk_by_mut(|a, b| {
+                results
+                    .iter()
+                    .any(|result| a.contains(result) && b.contains(result))
+            })
             .for_each(<[_]>::sort_unstable);
         lines.into_iter().map(format_line).collect()
     }

@@ -61,5 +61,5 @@ async fn target(api: &Api) -> Result<AlarmTarget, ApiError> {
 /// Why the latest message has not arrived.
 pub(super) async fn failure(api: &Api) -> Option<String> {
     let (_, status) = alarms::read(&api.vault().ok()?).await.ok()??;
-    Some(status.failure).filter(|it| !it.is_empty())
+    Some(status.failure).filter(|failure| !failure.is_empty())
 }

@@ -34,14 +34,16 @@ pub(crate) async fn post(
     loop {
         let list = cluster.records.read_access_list().await.map_err(failed)?;
         let latest = list.ca_replacement.as_ref();
-        if let Some(replacement) = latest.filter(|it| it.phase != Phase::Finished) {
+        if let Some(replacement) = latest.filter(|replacement| replacement.phase != Phase::Finished)
+        {
             let (generation, user) = (replacement.generation, None);
             return Ok(Json::of(&ReplaceCaResponse { generation, user }));
         }
         check_releases(&api, &list).await?;
         super::front::request_new_keys(&api, list.ca_generation()).await?;
         let old = read_authority_record(cluster).await?;
-        let (authority, mut new) = successor(old, &author).map_err(|it| unusable_authority(&it))?;
+        let (authority, mut new) =
+            successor(old, &author).map_err(|error| unusable_authority(&error))?;
         let mut user = None;
         if let Some(Caller::User { name, .. }) = caller.as_deref()
             && let Some(present) = list.users.get(name)

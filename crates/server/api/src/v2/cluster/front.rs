@@ -59,7 +59,7 @@ pub(crate) async fn put(
     };
     if settings.enabled
         && api
-            .query(|it| Front::new(next, it.cluster()).machines.is_empty())
+            .query(|snapshot| Front::new(next, snapshot.cluster()).machines.is_empty())
             .await?
     {
         return Err(ApiError::conflict(format!(
@@ -75,7 +75,9 @@ pub(crate) async fn put(
         .await
         .map_err(ApiError::vault)?;
     vault
-        .update(&Key::Settings.name(), |it| *it = Some(settings.clone()))
+        .update(&Key::Settings.name(), |stored| {
+            *stored = Some(settings.clone())
+        })
         .await
         .map_err(ApiError::vault)?;
     Ok(NoContent)
@@ -96,7 +98,7 @@ fn check(settings: &FrontSettings) -> anyhow::Result<()> {
     );
     if !machines.is_empty() {
         Expression::parse(machines)
-            .map_err(|it| anyhow::anyhow!("invalid machines {machines:?}: {it}"))?;
+            .map_err(|error| anyhow::anyhow!("invalid machines {machines:?}: {error}"))?;
     }
     anyhow::ensure!(
         authority.is_empty() || authority.starts_with("https://"),
@@ -138,9 +140,9 @@ pub(crate) async fn put_site(
     {
         return Err(ApiError::bad_request(refusal));
     }
-    let new = certificate.clone().filter(|it| !it.is_empty());
+    let new = certificate.clone().filter(|pem| !pem.is_empty());
     let new = new
-        .map(|it| front::check_certificate(&host, &it))
+        .map(|pem| front::check_certificate(&host, &pem))
         .transpose()
         .map_err(invalid)?;
     let change = |stored: &mut Option<OwnSite>| {
@@ -235,17 +237,17 @@ async fn status(api: &Api, records: Records, reach: &Reach) -> Result<FrontStatu
         status
     });
     let mut status = described.await?;
-    status
-        .domains
-        .retain(|it| !reach.is_limited() || it.units.keys().any(|unit| reach.contains(unit)));
+    status.domains.retain(|domain| {
+        !reach.is_limited() || domain.units.keys().any(|unit| reach.contains(unit))
+    });
     Ok(status)
 }
 
 fn host(name: &str) -> Result<String, ApiError> {
-    let domain =
-        Domain::parse(&model::domain::standard_spelling(name)).filter(|it| it.path().is_empty());
+    let domain = Domain::parse(&model::domain::standard_spelling(name))
+        .filter(|domain| domain.path().is_empty());
     domain
-        .map(|it| it.host().to_owned())
+        .map(|domain| domain.host().to_owned())
         .ok_or_else(|| ApiError::bad_request(format!("invalid host name {name:?}")))
 }
 

@@ -65,11 +65,12 @@ pub(crate) async fn post(
         }
         JoinCheck::AlreadyMember(member) => {
             let replacement = read_replacement(cluster).await?;
-            if replacement.is_some_and(|it| is_left_out(&member, &it)) {
+            if replacement.is_some_and(|replacement| is_left_out(&member, &replacement)) {
                 behind_nat = check_path(&api, &id, addresses.client, &request).await?;
                 let new = new_member(cluster, &id, addresses.client, &request).await?;
-                let replace =
-                    |it: &MemberRecord| (*it == *member || *it == new).then(|| new.clone());
+                let replace = |stored: &MemberRecord| {
+                    (*stored == *member || *stored == new).then(|| new.clone())
+                };
                 let replaced = cluster.records.update_member(&id, replace).await;
                 joined(replaced, &id, new)?
             } else if member.certificate_request == request.certificate_request {
@@ -94,7 +95,7 @@ pub(crate) async fn post(
     let list = add_to_network(&api, &id, &request, behind_nat).await?;
     Ok(Json::of(&JoinResponse {
         behind_nat,
-        access_list: list.and_then(|it| serde_json::to_string(&it).ok()),
+        access_list: list.and_then(|list| serde_json::to_string(&list).ok()),
         ca: read_authority_record(cluster).await?.certificate,
         certificate: member.certificate,
         address: member.address,
@@ -136,7 +137,7 @@ async fn check_path(
     }
     let remedy = "; a machine behind NAT can also join after \"fleetctl cluster network enable\"";
     match check_port(address, request, remedy).await {
-        Err(_) if list.network.is_some_and(|it| it.active) => Ok(true),
+        Err(_) if list.network.is_some_and(|network| network.active) => Ok(true),
         checked => checked.map(|()| false),
     }
 }
@@ -148,20 +149,24 @@ fn check_place(
     id: &MachineId,
     request: &JoinRequest,
 ) -> Result<(), String> {
-    let others = list.members.keys().filter(|it| *it != id);
-    let peers = Vec::from_iter(others.filter_map(|it| list.peer(it)));
+    let others = list.members.keys().filter(|other| *other != id);
+    let peers = Vec::from_iter(others.filter_map(|other| list.peer(other)));
     let (range, key) = (network.range, &request.network_key);
-    if !NetworkKey::is_valid(key) || peers.iter().any(|it| it.key == *key) {
+    if !NetworkKey::is_valid(key) || peers.iter().any(|peer| peer.key == *key) {
         Err(
             "the cluster has a network, and this machine has no key for it; install 1.4.0 or later"
                 .to_owned(),
         )
-    } else if let Some(ip) = request.own_addresses.iter().find(|it| range.contains(**it)) {
+    } else if let Some(ip) = request
+        .own_addresses
+        .iter()
+        .find(|address| range.contains(**address))
+    {
         Err(format!(
             "this machine's address {ip} collides with the cluster's network {range}; change one of them"
         ))
     } else if network
-        .free_address(&peers.iter().map(|it| it.address).collect())
+        .free_address(&peers.iter().map(|peer| peer.address).collect())
         .is_none()
     {
         Err(format!(

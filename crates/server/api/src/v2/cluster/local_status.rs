@@ -83,7 +83,9 @@ pub fn can_lose_machine(cluster: &ClusterHandle, etcd: &EtcdProblems) -> bool {
     };
     let status = describe_store(cluster, store.as_ref());
     match &status.members[..] {
-        few @ ([_] | [_, _]) => few.iter().all(|it| it.online == Some(true) && !it.behind),
-        _ => diagnosis::status::tolerated_failures(&status).is_some_and(|it| it > 0),
+        few @ ([_] | [_, _]) => few
+            .iter()
+            .all(|member| member.online == Some(true) && !member.behind),
+        _ => diagnosis::status::tolerated_failures(&status).is_some_and(|failures| failures > 0),
     }
 }

@@ -35,7 +35,9 @@ pub(crate) async fn put(
             .await?;
         let mut network = match list.network {
             None => new_network(&request, &list, &cluster)?,
-            Some(Network { range, .. }) if request.range.is_some_and(|it| it != range) => {
+            Some(Network { range, .. })
+                if request.range.is_some_and(|requested| requested != range) =>
+            {
                 return Err(ApiError::conflict(format!(
                     "the network has the range {range}; to change it, run \"fleetctl cluster network disable\" first"
                 )));
@@ -62,7 +64,9 @@ fn new_network(
     releases::require(cluster, protocol::NETWORK, "the network")?;
     // a machine that is off cannot compare the range with its routes
     let mut members = list.members.values();
-    if let Some(member) = members.find(|it| it.address.parse().is_ok_and(|ip| range.contains(ip))) {
+    if let Some(member) =
+        members.find(|member| member.address.parse().is_ok_and(|ip| range.contains(ip)))
+    {
         return Err(ApiError::conflict(format!(
             "the range {range} collides with the address {} of a member; choose another range",
             member.address
@@ -98,7 +102,7 @@ async fn change(api: &Api, list: &AccessList, network: Option<Network>) -> Resul
 
 pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<NoContent, ApiError> {
     let list = read_list(&api).await?;
-    let is_hidden = |id: &&MachineId| list.peer(id).is_some_and(|it| it.behind_nat);
+    let is_hidden = |id: &&MachineId| list.peer(id).is_some_and(|peer| peer.behind_nat);
     if let Some(id) = list.members.keys().find(is_hidden).map(MachineId::short) {
         return Err(ApiError::conflict(format!(
             "machine {id} is behind NAT and needs the network; run \"fleetctl cluster remove {id}\" first"
@@ -107,7 +111,7 @@ pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<NoContent, Api
     let claims = api.read_records(&[RecordKind::Claims]).await?.claims;
     let is_inside = |ip: &_| {
         list.network
-            .is_some_and(|it| it.active && it.range.contains(*ip))
+            .is_some_and(|network| network.active && network.range.contains(*ip))
     };
     if let Some(ip) = claims.keys().filter_map(address_of_service).find(is_inside) {
         return Err(ApiError::conflict(format!(
@@ -137,7 +141,7 @@ pub(crate) fn describe(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
     let is_closed = list.network.is_some_and(|network| network.is_closed());
     let describe = |machine: &Machine| {
         let (peer, state) = (list.peer(&machine.id), machine.network.as_deref());
-        let silent = state.iter().flat_map(|it| &it.unreachable);
+        let silent = state.iter().flat_map(|state| &state.unreachable);
         let problem = match state {
             _ if is_closed && !machine.protocols.include(protocol::CLOSED_NETWORK) => {
                 "it runs an earlier release, and undeclared ports are open; upgrade it"
@@ -154,11 +158,15 @@ pub(crate) fn describe(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
         };
         NetworkMachine {
             machine_id: machine.id.to_string(),
-            address: peer.map(|it| it.address),
-            port: list.members.get(&machine.id).map_or(0, |it| it.port),
-            behind_nat: peer.is_some_and(|it| it.behind_nat),
-            changing: state.is_some_and(|it| it.connecting || it.closed != is_closed)
-                || state.map(|it| it.address.is_some()) != list.network.map(|it| it.active),
+            address: peer.map(|peer| peer.address),
+            port: list
+                .members
+                .get(&machine.id)
+                .map_or(0, |member| member.port),
+            behind_nat: peer.is_some_and(|peer| peer.behind_nat),
+            changing: state.is_some_and(|state| state.connecting || state.closed != is_closed)
+                || state.map(|state| state.address.is_some())
+                    != list.network.map(|network| network.active),
             problem: problem.to_owned(),
             unreachable: silent
                 .filter(|id| cluster.machines.contains_key(*id))
@@ -184,7 +192,11 @@ pub(crate) fn problems_of_unit(
         _ => id.chars().take(8).collect(),
     };
     let states = cluster.unit_states.get(unit).into_iter();
-    let ids = Vec::from_iter(states.flat_map(|it| it.keys()).map(MachineId::as_str));
+    let ids = Vec::from_iter(
+        states
+            .flat_map(|by_machine| by_machine.keys())
+            .map(MachineId::as_str),
+    );
     list.map_or_else(Vec::new, |list| {
         describe(list, cluster).problems(Some(&ids), name)
     })

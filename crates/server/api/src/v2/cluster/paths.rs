@@ -27,7 +27,7 @@ const MAX_BYTES: usize = 8 << 20;
 
 pub(crate) async fn check(State(api): State<Arc<Api>>) -> Result<Json<PathCheck>, ApiError> {
     let (cluster, mut hosts) = (api.cluster()?, hosts(&api).await);
-    let ports = join_all(hosts.iter().map(|it| listen_on(cluster, it))).await;
+    let ports = join_all(hosts.iter().map(|host| listen_on(cluster, host))).await;
     for (host, port) in hosts.iter_mut().zip(ports) {
         match port {
             Ok(port) => host.test_port = Some(port),
@@ -36,7 +36,7 @@ pub(crate) async fn check(State(api): State<Arc<Api>>) -> Result<Json<PathCheck>
     }
     let all = hosts.iter().enumerate();
     let outcomes = join_all(
-        all.map(|(index, it)| connect_from(cluster, it, path_check::attempts(&hosts, index))),
+        all.map(|(index, host)| connect_from(cluster, host, path_check::attempts(&hosts, index))),
     )
     .await;
     for (host, outcomes) in hosts.iter_mut().zip(outcomes) {
@@ -72,7 +72,7 @@ async fn hosts(api: &Api) -> Vec<Host> {
         },
         ..Host::default()
     }));
-    members.sort_by_cached_key(|it| it.name.clone());
+    members.sort_by_cached_key(|host| host.name.clone());
     let mut hosts = members.clone();
     let with_records = api.query(move |snapshot| {
         path_check::add_records(&mut hosts, snapshot.cluster());

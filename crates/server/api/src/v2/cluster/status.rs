@@ -51,7 +51,7 @@ pub(crate) async fn describe(
     if !status.writable {
         status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
     }
-    if status.members.iter().all(|it| !it.leader) && status.removed_by.is_empty() {
+    if status.members.iter().all(|member| !member.leader) && status.removed_by.is_empty() {
         status.continues_at = cluster.find_unlisted_cluster().await.unwrap_or_default();
     }
     let known = status.clone();
@@ -117,7 +117,7 @@ async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStat
     let mut copies: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
     if can_read_records(status) {
         let refused = api.registry.duplicates().await.unwrap_or_default();
-        copies.extend(refused.into_iter().map(|it| (it.id, it.address)));
+        copies.extend(refused.into_iter().map(|copy| (copy.id, copy.address)));
     }
     for member in &mut status.members {
         let of_member = copies
@@ -137,7 +137,7 @@ async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
     };
     status.network = api
         .network_members()
-        .map(|it| super::network::describe(&it, &records));
+        .map(|members| super::network::describe(&members, &records));
     for member in &mut status.members {
         let machine = records.machines.get(member.machine_id.as_str());
         if member.store_client {

@@ -155,7 +155,7 @@ impl Submission {
             Source::Directory(request) => request.namespace.as_ref(),
             Source::Earlier(_) => None,
         };
-        let set = namespace.map_or_else(|| set.to_owned(), |it| it.qualify(set));
+        let set = namespace.map_or_else(|| set.to_owned(), |namespace| namespace.qualify(set));
         let reach = Reach::of(&caller);
         reach.check(&set)?;
         if let Source::Directory(request) = &source {
@@ -250,9 +250,15 @@ impl Submission {
         };
         // another user may have put anything into the set
         let content = &plan.deployment.content;
-        let units = content.units.iter().map(|it| it.name.as_str());
-        Reach::of(&self.caller)
-            .check_all(units.chain(content.credentials.iter().map(|it| it.name.as_str())))?;
+        let units = content.units.iter().map(|unit| unit.name.as_str());
+        Reach::of(&self.caller).check_all(
+            units.chain(
+                content
+                    .credentials
+                    .iter()
+                    .map(|credential| credential.name.as_str()),
+            ),
+        )?;
         check_new_addresses(api, &self.set, &plan, &cluster)?;
         let warnings = self
             .judge
@@ -326,7 +332,7 @@ async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
         .content
         .units
         .iter()
-        .filter(|it| it.has_new_version() || (restores && it.is_present()));
+        .filter(|unit| unit.has_new_version() || (restores && unit.is_present()));
     let files = Vec::from_iter(changed.filter_map(|unit| plan.files.get(&unit.hash)));
     let checked = api.require_files(files.iter().map(|file| &***file)).await;
     files
@@ -339,16 +345,18 @@ async fn check_files(api: &Api, planned: &Planned) -> Result<(), ApiError> {
 async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError> {
     let used = request.units.values();
     let used = used.flat_map(|unit| used_credentials(&unit.file));
-    let used = used.filter_map(|it| Some((it.name, it.version?)));
+    let used = used.filter_map(|credential| Some((credential.name, credential.version?)));
     let own = request.credentials.iter();
-    let own = own.map(|it| (it.name.clone(), it.version.clone()));
+    let own = own.map(|credential| (credential.name.clone(), credential.version.clone()));
     let needed: Vec<(String, String)> = used.chain(own).collect();
     if needed.is_empty() {
         return Ok(());
     }
     let stored = api.credentials()?.stored_versions().await.map_err(failed)?;
     let is_lost = |(name, version): &&(String, String)| {
-        stored.get(name).is_none_or(|it| !it.contains(version))
+        stored
+            .get(name)
+            .is_none_or(|versions| !versions.contains(version))
     };
     match needed.iter().find(is_lost) {
         Some((name, _)) => Err(ApiError::conflict(format!(
@@ -371,7 +379,7 @@ fn check_new_addresses(
     let is_checked = |file: &UnitFile| {
         let mut releases = required_releases(file).into_iter();
         file.values(SECTION, ADDRESS).next().is_some()
-            || releases.any(|(_, it)| it.protocol() > DEPLOYMENTS)
+            || releases.any(|(_, release)| release.protocol() > DEPLOYMENTS)
     };
     if !files.any(|file| is_checked(file)) {
         return Ok(());

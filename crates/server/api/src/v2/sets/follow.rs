@@ -16,7 +16,11 @@ pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Line
     let mut seen = None;
     follow(api, revision, move |snapshot| {
         let cluster = snapshot.cluster();
-        let Some(deployment) = cluster.sets.get(&*set).and_then(|it| it.get(number)) else {
+        let Some(deployment) = cluster
+            .sets
+            .get(&*set)
+            .and_then(|record| record.get(number))
+        else {
             return Break(Encoded::default());
         };
         // the states of units change far more often, and do not count
@@ -41,7 +45,11 @@ pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Line
                 });
             }
         }
-        let text = Encoded::of([&line].into_iter().filter(|it| sent.as_ref() != Some(*it)));
+        let text = Encoded::of(
+            [&line]
+                .into_iter()
+                .filter(|line| sent.as_ref() != Some(*line)),
+        );
         if line.has_ended() {
             Break(text)
         } else {

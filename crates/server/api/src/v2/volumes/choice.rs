@@ -34,9 +34,12 @@ pub(super) fn choose(
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
         // the holder writes the record about backups
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
-            let holder = Subject::find(cluster, unit).ok().and_then(|it| it.holder());
-            let is_able = |it: &Machine| it.protocols.include(model::protocol::VOLUME_VERIFY);
-            let online = holder.filter(|it| cluster.machines.get(*it).is_some_and(is_able));
+            let holder = Subject::find(cluster, unit)
+                .ok()
+                .and_then(|subject| subject.holder());
+            let is_able =
+                |machine: &Machine| machine.protocols.include(model::protocol::VOLUME_VERIFY);
+            let online = holder.filter(|id| cluster.machines.get(*id).is_some_and(is_able));
             selected.unwrap_or_else(|| online.unwrap_or(here).clone())
         }
         VolumeAction::Restore { unit, .. } if !cluster.units.contains_key(unit.as_str()) => {
@@ -126,8 +129,8 @@ impl<'a> Subject<'a> {
             .volumes
             .names
             .iter()
-            .filter_map(|it| self.cluster.volumes.managed(it));
-        records.next().map(|it| &it.machine)
+            .filter_map(|name| self.cluster.volumes.managed(name));
+        records.next().map(|record| &record.machine)
     }
 }
 
@@ -183,13 +186,13 @@ fn removal(
         &mut scheduler::Explainer::new(cluster, &context),
         context.now,
     );
-    all.retain(|it| it.name == name.to_string() && it.machine_id == machine.as_str());
+    all.retain(|volume| volume.name == name.to_string() && volume.machine_id == machine.as_str());
     if all.is_empty() {
         return Err(ApiError::not_found("the machine has no such volume"));
     }
     let in_use = all
         .iter()
-        .find(|it| it.state == VolumeState::InUse && !only_old);
+        .find(|volume| volume.state == VolumeState::InUse && !only_old);
     // a unit may name a directory inside it, or around it
     let overlaps =
         |other: &VolumeName| *other != name && (other.is_within(&name) || name.is_within(other));
@@ -197,16 +200,18 @@ fn removal(
         .schedule
         .get(&machine)
         .into_iter()
-        .flat_map(|it| it.keys());
+        .flat_map(|assignments| assignments.keys());
     let neighbor = assigned.find(|unit| {
         let requirements = cluster
             .units
             .get(*unit)
-            .and_then(|it| it.requirements.as_ref());
-        !only_old && requirements.is_some_and(|it| it.volume_names().iter().any(overlaps))
+            .and_then(|unit| unit.requirements.as_ref());
+        !only_old
+            && requirements
+                .is_some_and(|requirements| requirements.volume_names().iter().any(overlaps))
     });
     if let Some(units) = in_use
-        .map(|it| it.units.join(", "))
+        .map(|volume| volume.units.join(", "))
         .or(neighbor.map(ToString::to_string))
     {
         return Err(ApiError::conflict(format!(
@@ -215,9 +220,9 @@ fn removal(
     }
     match (cluster.machines.contains_key(&machine), only_old) {
         (true, _) => Ok(Choice::Ask(machine)),
-        (false, true) if all.iter().any(|it| it.path.is_empty()) => Err(ApiError::conflict(
-            format!("machine {} is offline", machine.short()),
-        )),
+        (false, true) if all.iter().any(|volume| volume.path.is_empty()) => Err(
+            ApiError::conflict(format!("machine {} is offline", machine.short())),
+        ),
         (false, _) => Ok(Choice::Forget(name, machine)),
     }
 }

@@ -31,7 +31,10 @@ pub(crate) async fn put(
     body: JsonBody<BackupTarget>,
 ) -> Result<Json<BackupTarget>, ApiError> {
     let mut target = body.read().await?;
-    if !target.repository.is_empty() && !PREFIXES.iter().any(|it| target.repository.starts_with(it))
+    if !target.repository.is_empty()
+        && !PREFIXES
+            .iter()
+            .any(|prefix| target.repository.starts_with(prefix))
     {
         let message = "expected an absolute path, or a location such as s3:HOST/BUCKET or sftp:USER@HOST:/PATH";
         return Err(ApiError::bad_request(message));
@@ -43,7 +46,7 @@ pub(crate) async fn put(
     }
     target.former_keys = present.former_keys;
     target.former_keys.push(present.key);
-    target.former_keys.retain(|it| *it != target.key);
+    target.former_keys.retain(|key| *key != target.key);
     if !target.repository.is_empty() {
         volumes.test_backup_target(&target).await.map_err(failed)?;
     }

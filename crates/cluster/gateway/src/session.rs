@@ -37,7 +37,10 @@ impl Session {
         let (key, end) = keyspace.range(&range.key, &range.range_end)?;
         let options = GetOptions::new().with_range(end);
         let found = self.client.get(key, Some(options)).await?;
-        let records = found.kvs().iter().map(|it| response::record(keyspace, it));
+        let records = found
+            .kvs()
+            .iter()
+            .map(|record| response::record(keyspace, record));
         Ok(object([
             header(found.header()),
             ("kvs", records.collect()),
@@ -60,9 +63,9 @@ impl Session {
         }
         let login = self.login.clone();
         let _turn = login.turn_to_write().await?;
-        // no ID is longer
-        let key = login.keyspace.lease_key(i64::MIN);
-        self.usage().await?.add(&key, 0)?;
+        // check the quota before the lease exists, with the ID that makes the longest key
+        let longest_key = login.keyspace.lease_key(i64::MIN);
+        self.usage().await?.add(&longest_key, 0)?;
         let lease = self.client.lease_grant(seconds, None).await?;
         let key = login.keyspace.lease_key(lease.id());
         let options = PutOptions::new().with_lease(lease.id());

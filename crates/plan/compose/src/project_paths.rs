@@ -129,16 +129,18 @@ impl Converter<'_> {
     }
 
     /// Whether a path has no files, and several containers or kinds of mounts see it, directly or
-    /// through a directory around it.
+    /// through a directory around it. Such a path becomes a volume.
+    ///
+    /// For example, an empty `./site/uploads` that `app` mounts is shared if `web` mounts `./site`.
     fn is_shared_data(&self, path: &str) -> bool {
         let around = Vec::from_iter(self.mounts_around(path));
         let readers = BTreeSet::from_iter(around.iter().flat_map(|(_, mount)| &mount.readers));
         let writers = BTreeSet::from_iter(around.iter().flat_map(|(_, mount)| &mount.writers));
         let is_empty = |path: &str| self.project.entry(path) == Entry::Nothing;
-        is_empty(path)
-            && (readers.len() + writers.len() > 1
-                || writers.iter().any(|writer| self.replicas(writer) > 1)
-                || !around.iter().all(|(path, _)| is_empty(path)))
+        let has_several_users = readers.len() + writers.len() > 1;
+        let has_replicated_writer = || writers.iter().any(|writer| self.replicas(writer) > 1);
+        let is_among_files = || !around.iter().all(|(path, _)| is_empty(path));
+        is_empty(path) && (has_several_users || has_replicated_writer() || is_among_files())
     }
 
     /// The mounted paths that contain a path, including itself.

@@ -74,7 +74,7 @@ impl<'a> Variables<'a> {
         }
         let own = || self.local.get(name).or(self.file.get(name)).cloned();
         let value = self
-            .spend(0)
+            .is_within_limit()
             .then(|| self.project.variable(name).or_else(own))?;
         value.filter(|value| self.spend(value.len()))
     }
@@ -82,16 +82,20 @@ impl<'a> Variables<'a> {
     /// Counts bytes, and returns whether the limit allows them.
     fn spend(&self, bytes: usize) -> bool {
         self.used.set(self.used.get().saturating_add(bytes));
+        self.is_within_limit()
+    }
+
+    fn is_within_limit(&self) -> bool {
         self.used.get() <= MAX_TOTAL
     }
 
-    /// Beyond the limit, variables have no values, so the conversion is void.
+    /// Fails if the limit was exceeded. Variables have had no values since then.
     pub(crate) fn check_limit(&self) -> Result<(), Problem> {
         let message = format!(
             "the variables expand to more than {} MiB; put large values into files",
             MAX_TOTAL >> 20
         );
-        self.spend(0)
+        self.is_within_limit()
             .then_some(())
             .ok_or(Problem { line: 1, message })
     }
@@ -146,7 +150,7 @@ impl<'a> Variables<'a> {
 
     fn expand(&self, mut text: &str, nesting: usize, result: &mut Expansion) {
         while let Some((before, after)) = text.split_once('$') {
-            if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH || !self.spend(0) {
+            if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH || !self.is_within_limit() {
                 return result
                     .problems
                     .push("the variables make this value too large".to_owned());

@@ -50,7 +50,8 @@ pub(crate) fn unmet_needs(
     problems
 }
 
-/// The other checks are about units that work. Their silence must not pass for good news about the rest.
+/// The launched units that are down. The other checks skip these units, which would otherwise seem
+/// to have passed them.
 pub(crate) fn down_units(cluster: &Cluster) -> impl Iterator<Item = Problem> {
     let is_down = |state: &UnitState| {
         state.current_state == DesiredState::Launched && state.readiness() == Readiness::Down
@@ -125,7 +126,10 @@ pub fn silent_backends(cluster: &Cluster, now: Duration) -> BTreeSet<UnitName> {
     silent.map(|probe| probe.copy.unit.clone()).collect()
 }
 
-/// The result of the unit's own machine tells a port without a listener from a blocked one.
+/// The problem of a unit's port, or `None` if all its clients reach it.
+///
+/// The result of the unit's own machine tells the causes apart. If the unit runs on m1, and only m2
+/// cannot connect, the port is blocked. If m1 is refused too, the program does not listen.
 pub(crate) fn judge_endpoint(
     cluster: &Cluster,
     probe: &EndpointProbe<'_>,

@@ -53,7 +53,9 @@ pub(super) async fn problems(
         };
         problems.extend(findings.into_iter().map(|(option, message)| FileProblem {
             error: matches!(tree, Some(Err(_))),
-            ..places.warning(name, message, |it| is_same(it, option).into())
+            ..places.warning(name, message, |written| {
+                is_same(written, option).then_some(())
+            })
         }));
     }
     problems

@@ -15,7 +15,7 @@ pub(super) struct Places<'a>(BTreeMap<&'a str, Vec<&'a SourceFile>>);
 impl<'a> Places<'a> {
     pub(super) fn new(sources: &'a [SourceFile]) -> Self {
         let mut files: BTreeMap<&str, Vec<&SourceFile>> = BTreeMap::new();
-        for source in sources.iter().filter(|it| !is_added_drop_in(it)) {
+        for source in sources.iter().filter(|file| !is_added_drop_in(file)) {
             let target = match &source.kind {
                 FileKind::Unit(name) => name.as_str(),
                 FileKind::DropIn { target, .. } => target,
@@ -31,16 +31,18 @@ impl<'a> Places<'a> {
         self.0.contains_key(unit.as_str())
     }
 
-    /// A warning at the option of a unit with the highest `rank` above zero. Among equals, it is at
-    /// the last one that the author wrote.
-    pub(super) fn warning(
+    /// A warning at the option of a unit with the highest `rank`. Among equals, it is at the last
+    /// one that the author wrote. If no option has a rank, the warning names only the unit.
+    pub(super) fn warning<Rank: Ord>(
         &self,
         unit: &UnitName,
         message: String,
-        rank: impl Fn(&UnitOption) -> u8,
+        rank: impl Fn(&UnitOption) -> Option<Rank>,
     ) -> FileProblem {
         let targets = drop_in_targets(unit);
-        let files = targets.iter().filter_map(|it| self.0.get(it.as_str()));
+        let files = targets
+            .iter()
+            .filter_map(|target| self.0.get(target.as_str()));
         let lines = files.flatten().flat_map(|file| {
             let lines = parse_source(&file.content).unwrap_or_default().into_iter();
             lines.map(|source| {
@@ -49,7 +51,7 @@ impl<'a> Places<'a> {
             })
         });
         let (path, line) = match lines.max() {
-            Some((1.., _, path, line)) => (path.display().to_string(), line),
+            Some((Some(_), _, path, line)) => (path.display().to_string(), line),
             _ => (unit.to_string(), 0),
         };
         FileProblem {
@@ -78,17 +80,28 @@ pub(super) fn at_origin(files: &[SourceFile], problem: FileProblem) -> FileProbl
     }
 }
 
-/// Ranks the options of `[X-Fleet]`: first by whether `text` has their name, then by whether it has
-/// their value, and last by whether it begins with their name.
-pub(super) fn named_in(text: &str) -> impl Fn(&UnitOption) -> u8 {
+/// How clearly a text refers to an option. An earlier field outweighs all later ones.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Mention {
+    has_name: bool,
+    has_value: bool,
+    begins_with_name: bool,
+}
+
+/// Ranks the options of `[X-Fleet]` by how clearly `text` refers to them. For the text
+/// `Port=80 is taken`, the order is `Port=80`, `Port=443`, `Global=true`.
+pub(super) fn named_in(text: &str) -> impl Fn(&UnitOption) -> Option<Mention> {
     |option| {
         let mut words = text.split(|c: char| !c.is_alphanumeric() && c != '-');
-        let is_named = words.any(|word| word == option.name);
+        let has_name = words.any(|word| word == option.name);
         let has_value = !option.value.is_empty() && text.contains(&option.value);
-        let is_subject = text
+        let begins_with_name = text
             .split_once('=')
             .is_some_and(|(name, _)| name == option.name);
-        let rank = 1 + 4 * u8::from(is_named) + 2 * u8::from(has_value) + u8::from(is_subject);
-        if option.section == SECTION { rank } else { 0 }
+        (option.section == SECTION).then_some(Mention {
+            has_name,
+            has_value,
+            begins_with_name,
+        })
     }
 }

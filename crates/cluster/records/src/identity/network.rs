@@ -1,4 +1,4 @@
-//! The record of the network, and the places of the members in it.
+//! The record of the network, and the members as its WireGuard peers.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -12,7 +12,8 @@ use super::{AccessList, IdentityRecords, NETWORK, NETWORK_CHANGED, put};
 use crate::{RecordKind, Registry, compare};
 
 impl AccessList {
-    /// The place of a member in the present network.
+    /// A member's address and key in the present network. `None` if its address is no host address
+    /// of the network's range.
     pub fn peer(&self, id: &MachineId) -> Option<&Peer> {
         let (network, peer) = (self.network?, self.members.get(id)?.peer.as_ref()?);
         let is_inside = network.range.contains(peer.address)
@@ -34,11 +35,12 @@ impl IdentityRecords {
         network: Option<Network>,
     ) -> Result<bool, Error> {
         let now = os::time::unix_millis(SystemTime::now());
-        let changed = Some(now).max(
+        // each change gets a later time than the previous one, even if this clock is behind
+        let changed_at = Some(now).max(
             list.network_changed
                 .map(|earlier| earlier.saturating_add(1)),
         );
-        self.write_network(list, network, changed).await
+        self.write_network(list, network, changed_at).await
     }
 
     /// Ends the trial of a network, unless the record has changed.
@@ -73,7 +75,7 @@ impl IdentityRecords {
         &self,
         list: &AccessList,
         network: Network,
-        changed: Option<u64>,
+        changed_at: Option<u64>,
         peers: &BTreeMap<MachineId, Peer>,
     ) -> Result<(), Error> {
         for (id, member) in list
@@ -95,7 +97,7 @@ impl IdentityRecords {
                 return Ok(());
             }
         }
-        self.write_network(list, Some(network), changed)
+        self.write_network(list, Some(network), changed_at)
             .await
             .map(drop)
     }
@@ -104,14 +106,14 @@ impl IdentityRecords {
         &self,
         list: &AccessList,
         network: Option<Network>,
-        changed: Option<u64>,
+        changed_at: Option<u64>,
     ) -> Result<bool, Error> {
         let (key, time_key) = (
             self.network_key(),
             format!("{}{NETWORK_CHANGED}", self.prefix),
         );
         let txn = Txn::new().when([unchanged(&key, list), unchanged(&time_key, list)]);
-        let mut writes = Vec::from_iter(changed.map(|time| put(time_key, &time)));
+        let mut writes = Vec::from_iter(changed_at.map(|time| put(time_key, &time)));
         writes.push(match network {
             Some(network) => put(key, &network),
             None => TxnOp::delete(key, None),
@@ -124,7 +126,7 @@ impl IdentityRecords {
     }
 
     /// Records the key of a member, and gives the member an address that no other one and no unit has.
-    /// Returns the new list. The member has no [place](AccessList::peer) in it if the range is full.
+    /// Returns the new list. The member has no [peer](AccessList::peer) in it if the range is full.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.

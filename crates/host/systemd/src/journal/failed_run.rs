@@ -19,13 +19,14 @@ const WARNING: u8 = 4;
 ///
 /// `has_stop_commands` tells whether the unit has `ExecStop=` or `ExecStopPost=`.
 pub(super) fn explain(name: &UnitName, run: &[&Entry], has_stop_commands: bool) -> Vec<String> {
-    let exit = run.iter().position(|entry| is_failed_exit(entry));
+    let exit_index = run.iter().position(|entry| is_failed_exit(entry));
     let mut texts = Vec::new();
     let mut start_failure = None;
     let mut is_last_by_systemd = false;
-    for (entry, is_by_program) in relevant_entries(name, run, exit, has_stop_commands) {
+    for entry in relevant_entries(name, run, exit_index, has_stop_commands) {
+        let is_by_program = !entry.is_by_systemd(name);
         let text = without_name(name, entry);
-        let is_start_failure = START_FAILURES.iter().any(|it| text.starts_with(it));
+        let is_start_failure = START_FAILURES.iter().any(|prefix| text.starts_with(prefix));
         if !is_by_program && is_start_failure {
             start_failure = Some(text);
         } else {
@@ -33,18 +34,18 @@ pub(super) fn explain(name: &UnitName, run: &[&Entry], has_stop_commands: bool) 
             texts.push(text);
         }
     }
-    let exit = exit.map(|exit| describe_exit(name, run[exit]));
+    let exit_message = exit_index.map(|index| describe_exit(name, run[index]));
     let output: Vec<&str> = texts.iter().map(String::as_str).collect();
     let explanation = program_output::explain(&output);
-    // the last words of a program that was killed have nothing to do with that
-    let is_killed = exit
+    // a program's ordinary output does not explain why it was killed
+    let is_killed = exit_message
         .as_ref()
-        .is_some_and(|exit| exit.contains("code=killed") || exit.contains("code=dumped"));
+        .is_some_and(|text| text.contains("code=killed") || text.contains("code=dumped"));
     let says_why = explanation.is_error || is_last_by_systemd || !is_killed;
     if !explanation.lines.is_empty() && says_why {
         return explanation.lines.into_iter().map(str::to_owned).collect();
     }
-    start_failure.or(exit).into_iter().collect()
+    start_failure.or(exit_message).into_iter().collect()
 }
 
 /// Whether systemd reports that a process has failed, and that the unit fails with it.
@@ -52,19 +53,18 @@ fn is_failed_exit(entry: &Entry) -> bool {
     entry.id == PROCESS_EXITED && entry.command() != "ExecReload"
 }
 
-/// The messages of the failed process, and systemd's about problems, each with whether a program
-/// wrote it.
+/// The messages of the failed process, and systemd's about problems.
 ///
 /// After the failure, systemd stops the unit: its other processes end, and `ExecStopPost=` runs. Their
 /// messages explain nothing. Some of the failed process may still arrive in between.
 fn relevant_entries<'a>(
     name: &UnitName,
     run: &[&'a Entry],
-    exit: Option<usize>,
+    exit_index: Option<usize>,
     has_stop_commands: bool,
-) -> Vec<(&'a Entry, bool)> {
+) -> Vec<&'a Entry> {
     let is_by_program = |entry: &Entry| !entry.is_by_systemd(name);
-    let (before, after) = run.split_at(exit.unwrap_or(run.len()));
+    let (before, after) = run.split_at(exit_index.unwrap_or(run.len()));
     let last_before = before.iter().rev().find(|entry| is_by_program(entry));
     let first_after = after.iter().find(|entry| is_by_program(entry));
     let failed_process = last_before
@@ -80,14 +80,17 @@ fn relevant_entries<'a>(
     let entries = run.iter().enumerate();
     entries
         .filter(|(index, entry)| is_relevant(*index, entry))
-        .map(|(_, entry)| (*entry, is_by_program(entry)))
+        .map(|(_, entry)| *entry)
         .collect()
 }
 
 /// Whether a message of systemd is about a problem of the run, and not about the unit file.
 fn is_problem(name: &UnitName, entry: &Entry) -> bool {
     let is_about_run = entry.text().starts_with(&format!("{name}: "));
-    let is_severe = entry.priority.parse().is_ok_and(|it: u8| it <= WARNING);
+    let is_severe = entry
+        .priority
+        .parse()
+        .is_ok_and(|priority: u8| priority <= WARNING);
     let is_routine = entry.id == PROCESS_EXITED || ROUTINE_MESSAGES.contains(&&*entry.id);
     // such as "Failed to read pids.max attribute of root cgroup, ignoring: No such file or directory"
     let is_ignored = entry.text().contains(", ignoring");

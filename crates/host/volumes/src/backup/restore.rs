@@ -26,8 +26,13 @@ impl Volumes {
         Ok(describe(catalog.select(id)?.0))
     }
 
-    /// Gives `unit` a backup of the unit `from`. After the fetch, `is_wanted` can still call the
-    /// restore off.
+    /// Gives `unit` a backup of the unit `from`. The unit's data changes only in the last step:
+    ///
+    /// 1. Fetch the backup. This is the slow step, and the unit keeps its data if it fails.
+    /// 2. Await `is_wanted`, which can still call the restore off.
+    /// 3. Update the record of the backups, so that those of the replaced data do not expire. After
+    ///    a restore of Monday's backup, the operator may still need Tuesday's.
+    /// 4. Claim the volumes, which installs the fetched data.
     pub(crate) async fn restore(
         &self,
         unit: &UnitName,

@@ -11,6 +11,7 @@ use crate::time::Time;
 use crate::unit::Unit;
 use crate::unit::attempt::Operation;
 use crate::unit::launch::{Crash, Launch};
+use crate::unit::reload::InPlace;
 
 /// Records in `state` that the actions of a plan have begun. `starts` are the units that the batch
 /// prepares for a start.
@@ -75,7 +76,11 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
             Operation::Start { is_revoked: false }
         }
         Action::KeepRunning { must_reload } => {
-            unit.reload.follows_write = Some(*must_reload);
+            unit.reload.in_place = Some(if *must_reload {
+                InPlace::Reload
+            } else {
+                InPlace::Keep
+            });
             unit.reload.is_marked |= must_reload;
             return;
         }

@@ -26,6 +26,7 @@ use crate::state::State;
 use crate::unit::Unit;
 use crate::unit::attempt::Operation;
 use crate::unit::launch::Crash;
+use crate::unit::reload::InPlace;
 use crate::wait::Wait;
 use draft::Draft;
 use start::{Gate, SocketService, Stopping};
@@ -239,7 +240,8 @@ fn change_unit(
         None if may_start => draft.act(name, Action::CheckFile),
         None => {}
     }
-    if let Some(must_reload) = change.in_place {
+    if let Some(in_place) = change.in_place {
+        let must_reload = in_place == InPlace::Reload;
         draft.act(name, Action::KeepRunning { must_reload });
     }
     if let Some((version, assignment)) = &start

@@ -8,6 +8,7 @@ use unitfile::{Hash, UnitName};
 
 use crate::intent::Intent;
 use crate::unit::attempt::Operation;
+use crate::unit::reload::InPlace;
 use crate::unit::{Unit, Units};
 use crate::version::{FileState, Version};
 
@@ -43,8 +44,8 @@ pub(crate) struct Change {
     pub(crate) write: Option<Arc<Version>>,
     pub(crate) restart: bool,
     pub(crate) start: bool,
-    /// Set if the unit keeps running with its new version: whether it must reload then.
-    pub(crate) in_place: Option<bool>,
+    /// Set if the unit keeps running with its new version.
+    pub(crate) in_place: Option<InPlace>,
 }
 
 impl Need {
@@ -126,7 +127,11 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         let must_reload = action == UpdateAction::Reload || unit.reload.read_version.is_some();
         return Need::Change(Change {
             write: Some(Arc::clone(version)),
-            in_place: Some(must_reload),
+            in_place: Some(if must_reload {
+                InPlace::Reload
+            } else {
+                InPlace::Keep
+            }),
             ..Change::default()
         });
     }

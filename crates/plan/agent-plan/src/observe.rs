@@ -18,6 +18,7 @@ use crate::unit::attempt::Operation;
 use crate::unit::health::HealthState;
 use crate::unit::launch::{Activation, Crash, Launch};
 use crate::unit::orders::Orders;
+use crate::unit::reload::InPlace;
 use crate::unit::restart_backoff::RestartBackoff;
 use crate::unit::{Origin, Unit};
 use crate::version::{FileState, Version};
@@ -218,7 +219,7 @@ fn update_other_units(state: &mut State, name: &UnitName, event: &UnitEvent) {
 /// Whether an event says that a service has got another version, with which it starts next.
 fn is_replacement(state: &State, name: &UnitName, event: &UnitEvent) -> bool {
     let is_replaced = |unit: &Unit| {
-        unit.reload.follows_write.is_none() && unit.spec().is_some_and(|spec| !spec.kind.is_job())
+        unit.reload.in_place.is_none() && unit.spec().is_some_and(|spec| !spec.kind.is_job())
     };
     matches!(
         event,
@@ -323,7 +324,7 @@ fn changed(
     let Some(Operation::Change { write, then_start }) = unit.attempt.operation.clone() else {
         return Ok(());
     };
-    let in_place = unit.reload.follows_write.take();
+    let in_place = unit.reload.in_place.take();
     match (change, write) {
         (FileChange::Removed, _) => {
             *unit = Unit {
@@ -337,7 +338,7 @@ fn changed(
                 .reload
                 .read_version
                 .or(unit.file.version().map(|version| version.hash));
-            unit.reload.read_version = previous.filter(|_| in_place == Some(true));
+            unit.reload.read_version = previous.filter(|_| in_place == Some(InPlace::Reload));
             if unit.health_check() != version.spec.requirements.health_check.as_deref() {
                 unit.health.check_again();
             }

@@ -6,7 +6,7 @@ mod check_tally;
 pub(crate) mod health;
 pub(crate) mod launch;
 pub(crate) mod orders;
-mod reload;
+pub(crate) mod reload;
 mod report;
 pub(crate) mod restart_backoff;
 mod seen;

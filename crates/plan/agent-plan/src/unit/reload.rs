@@ -8,11 +8,20 @@ use super::launch::{Activation, Crash};
 use crate::time::Time;
 use crate::version::Version;
 
+/// What the processes of a unit do when it gets a new version without a restart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum InPlace {
+    /// They read the new files with `ExecReload=`.
+    Reload,
+    /// They continue as they are.
+    Keep,
+}
+
 /// How far the processes of a unit are behind its files.
 #[derive(Debug, Default)]
 pub(crate) struct Reload {
-    /// Set while a batch replaces the version of the running unit: whether a reload follows.
-    pub(crate) follows_write: Option<bool>,
+    /// Set while a batch replaces the version of the running unit.
+    pub(crate) in_place: Option<InPlace>,
     /// The version that the processes have read, while the files of another one are in place.
     pub(crate) read_version: Option<Hash>,
     /// The version and the order for which `ExecReload=` runs at present. That is no operation of the

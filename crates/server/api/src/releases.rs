@@ -30,6 +30,11 @@ pub(crate) fn left_to_client(unsupported: Unsupported) -> ApiError {
     ApiError::new(StatusCode::NOT_IMPLEMENTED, unsupported)
 }
 
+/// Whether this version of fleetctl guards sticky units itself, and does not pass `--sticky` on.
+pub(crate) fn guards_sticky_units(fleetctl: Option<&str>) -> bool {
+    fleetctl.is_some_and(|version| version.starts_with("1.4."))
+}
+
 impl Api {
     /// Reads the machines, and returns what all of them support.
     pub(crate) async fn capabilities(&self) -> Result<Capabilities, ApiError> {

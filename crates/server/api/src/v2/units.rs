@@ -210,12 +210,7 @@ pub(crate) async fn put_machine(
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine, force))
         .await??;
-    // fleetctl 1.4 guards sticky units itself, and does not pass its --sticky on
-    let sticky = sticky
-        || judge
-            .fleetctl
-            .as_ref()
-            .is_some_and(|version| version.starts_with("1.4."));
+    let sticky = sticky || crate::releases::guards_sticky_units(judge.fleetctl.as_deref());
     let change = Change::of([Edit::Move(unit.clone(), machine.clone())]);
     judge.admit(Change { sticky, ..change }).await?;
     let step = Step::new(unit.clone(), Action::Move).on(Some(&machine));

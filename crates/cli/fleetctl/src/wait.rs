@@ -9,7 +9,7 @@
 //! | `services` | a deployment on a terminal: one line for each service |
 //! | `operation` | any operation, as the leader records it |
 //! | `turn` | holds a command back while a deployment has yet to change its units |
-//! | `held` | units whose restart waits at the gate |
+//! | `held` | units whose restart waits for the disruption budget |
 //! | `stalls`, `failure`, `restored` | messages during and after the wait |
 
 mod deployment;

@@ -28,7 +28,7 @@ pub struct TestCluster {
     pub changes: ChangeSet,
     /// The time and the options of the next plan.
     pub context: PlanContext,
-    /// Remembers how long stops have waited at the gate.
+    /// Remembers how long stops have waited for the disruption budget.
     planner: scheduler::Planner,
     lines: Vec<String>,
 }

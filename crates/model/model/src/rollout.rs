@@ -70,7 +70,8 @@ pub struct Rollout {
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<Pause>,
     /// Whether the targets serve no clients: their doubles have taken over, or their server has a
-    /// later value of a credential. They change as fast as the gate allows, and without `StopDelaySec=`.
+    /// later value of a credential. They change as fast as the disruption budget allows, and
+    /// without `StopDelaySec=`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub urgent: bool,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that

@@ -1,4 +1,4 @@
-//! What stops a unit, and how an operator overrides the gate for it.
+//! What stops a unit, and how an operator overrides the budget for it.
 
 use std::time::Duration;
 

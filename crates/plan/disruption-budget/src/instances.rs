@@ -190,7 +190,7 @@ impl<'a> Instances<'a> {
     }
 
     /// Whether a stop is on its way to a unit, or its version is on trial. The unit's record says
-    /// nothing about that: its change may be waiting at the gate.
+    /// nothing about that: its change may be waiting for the budget.
     fn is_changing(self, unit: &UnitName, machine: &MachineId, state: &UnitState) -> bool {
         let Some(assignment) = self
             .cluster

@@ -1,16 +1,17 @@
 //! Decides whether a planned stop may happen now.
 //!
 //! Updates, restarts, rollbacks, renames, moves, evictions, drains and reboots all ask
-//! [`Gate::may_stop`]. It reads the records of all operations, so an instance that one of them is about
-//! to stop does not count as ready for another. The leader writes each plan before it makes the next one.
+//! [`DisruptionBudget::may_stop`]. It reads the records of all operations, so an instance that one
+//! of them is about to stop does not count as ready for another. The leader writes each plan before
+//! it makes the next one.
 //!
-//! The gate never lets the last ready instance of a service stop while another one could become ready.
-//! `MinReady=` asks for more. A machine that shuts down and a unit that an operator stops do not ask
-//! the gate.
+//! The budget never lets the last ready instance of a service stop while another one could become
+//! ready. `MinReady=` asks for more. A machine that shuts down and a unit that an operator stops do
+//! not ask the budget.
 //!
 //! | file | question |
 //! |---|---|
-//! | `cause` | What stops a unit, and has the operator overridden the gate? |
+//! | `cause` | What stops a unit, and has the operator overridden the budget? |
 //! | `dependencies` | Which other units does systemd stop with it? |
 //! | `instances` | Which instances does a service have, and can the service count on them? |
 //! | `jobs` | Which job must end before its machine reboots? |
@@ -41,22 +42,22 @@ pub use wait::Wait;
 
 /// The records on which stops are decided.
 #[derive(Clone, Copy)]
-pub struct Gate<'a> {
+pub struct DisruptionBudget<'a> {
     cluster: &'a Cluster,
     planned: Planned<'a>,
     admitted: Option<&'a Stops>,
 }
 
-impl<'a> Gate<'a> {
-    /// The gate for the records as they are.
+impl<'a> DisruptionBudget<'a> {
+    /// The budget for the records as they are.
     pub fn new(cluster: &'a Cluster) -> Self {
-        Gate::with_plan(cluster, &|_| None)
+        DisruptionBudget::with_plan(cluster, &|_| None)
     }
 
-    /// The gate for a plan in the making. `planned` returns the readiness that a unit has after the
-    /// plan, if the plan changes it.
+    /// The budget for a plan in the making. `planned` returns the readiness that a unit has after
+    /// the plan, if the plan changes it.
     pub fn with_plan(cluster: &'a Cluster, planned: Planned<'a>) -> Self {
-        Gate {
+        DisruptionBudget {
             cluster,
             planned,
             admitted: None,

@@ -6,7 +6,7 @@ use model::MachineId;
 use unitfile::UnitName;
 
 use crate::instances::Stops;
-use crate::{Cause, Gate, Timers, Wait};
+use crate::{Cause, DisruptionBudget, Timers, Wait};
 
 /// The stops that one plan has admitted, and how long the others have waited.
 #[derive(Debug, Default)]
@@ -22,26 +22,26 @@ impl Turns {
         self.timers.begin_plan(now);
     }
 
-    /// Returns a gate that knows the stops which this plan has admitted.
-    pub fn inform<'a>(&'a self, gate: Gate<'a>) -> Gate<'a> {
-        Gate {
+    /// Returns a budget that knows the stops which this plan has admitted.
+    pub fn inform<'a>(&'a self, budget: DisruptionBudget<'a>) -> DisruptionBudget<'a> {
+        DisruptionBudget {
             admitted: Some(&self.admitted),
-            ..gate
+            ..budget
         }
     }
 
-    /// Admits a stop if the gate agrees, or if the wait has reached its limit.
+    /// Admits a stop if the budget agrees, or if the wait has reached its limit.
     ///
     /// # Errors
     /// What the stop waits for.
     pub fn admit(
         &mut self,
-        gate: Gate<'_>,
+        budget: DisruptionBudget<'_>,
         machine: &MachineId,
         units: &[&UnitName],
         cause: Cause<'_>,
     ) -> Result<(), Wait> {
-        if let Err(wait) = self.inform(gate).may_stop(machine, units, cause)
+        if let Err(wait) = self.inform(budget).may_stop(machine, units, cause)
             && !self
                 .timers
                 .has_reached((machine.clone(), wait.unit().clone()), wait.limit())

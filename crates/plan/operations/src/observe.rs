@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use diagnosis::Backends;
-use disruption_budget::{Cause, Gate, Timers, Turns};
+use disruption_budget::{Cause, DisruptionBudget, Timers, Turns};
 use model::deployment::Failure;
 use model::domain::Domain;
 use model::rollout::{TargetId, TargetUpdate};
@@ -44,7 +44,7 @@ type Attempt = (TargetId, Hash, Option<u64>);
 enum Wait {
     Machine,
     EndOfJob,
-    Gate,
+    Budget,
     Holder,
 }
 
@@ -263,22 +263,23 @@ impl<'c> Observer<'c> {
         is_running && !self.has_waited(&unit.name, Wait::EndOfJob, limit)
     }
 
-    /// Whether this plan may stop a unit: the gate agrees, or the stop has waited for as long as it may.
+    /// Whether this plan may stop a unit: the disruption budget agrees, or the stop has waited for
+    /// as long as it may.
     pub(crate) fn admit(&mut self, machine: &MachineId, unit: &UnitName, cause: Cause<'_>) -> bool {
-        let gate = Gate::new(self.cluster);
+        let budget = DisruptionBudget::new(self.cluster);
         self.memory
             .turns
-            .admit(gate, machine, &[unit], cause)
+            .admit(budget, machine, &[unit], cause)
             .is_ok()
     }
 
     /// Whether a stop that the scheduler holds back has waited for as long as it may.
-    pub(crate) fn has_waited_at_gate(
+    pub(crate) fn has_waited_for_budget(
         &mut self,
         unit: &UnitName,
         wait: &disruption_budget::Wait,
     ) -> bool {
-        self.has_waited(unit, Wait::Gate, wait.limit())
+        self.has_waited(unit, Wait::Budget, wait.limit())
     }
 
     /// Whether a time has come. If not, the leader plans again at that time.

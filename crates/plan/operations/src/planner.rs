@@ -21,8 +21,8 @@ pub struct Planner {
     memory: Memory,
 }
 
-/// A part of the leader's round. Each is written before the next is planned, so that the gate sees
-/// every stop that it has allowed.
+/// A part of the leader's round. Each is written before the next is planned, so that the
+/// disruption budget sees every stop that it has allowed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// Replaces the round after the records were restored: that must move, stop and destroy no unit.

@@ -15,7 +15,8 @@
 //!
 //! A target is a unit, or a global unit on one machine. A template is a target that never runs, so that it
 //! has the same version as its instances in the end. At most `UpdateParallelism=` targets are
-//! `InProgress` or `RollingBack` at a time, and each passes the gate before it stops (`turn`).
+//! `InProgress` or `RollingBack` at a time, and each asks the disruption budget before it stops
+//! (`turn`).
 //!
 //! A rollout with a [pause](model::rollout::Pause) changes one running target, its canary. The template,
 //! and targets that are stopped, pending or lost, keep their version as well.
@@ -134,8 +135,8 @@ fn plan_together(
             update.fail_with(failure);
         }
     }
-    // Advance tied services only once the states of all their targets are recorded. The gate reads
-    // those records, and with outdated ones would admit only a part of a slot.
+    // Advance tied services only once the states of all their targets are recorded. The disruption
+    // budget reads those records, and with outdated ones would admit only a part of a slot.
     let is_recorded = services.len() == 1
         || updates
             .iter()

@@ -1,10 +1,11 @@
-//! The stage `admit`: stops that follow from a changed record wait for their turn at the gate.
+//! The stage `admit`: stops that follow from a changed record wait until the disruption budget
+//! admits them.
 //!
 //! A machine stops a unit only because of its schedule, so this covers every request and every client.
 //! A unit that waits keeps its machine and its assignment. Rollouts, moves and drains have asked the
-//! gate before.
+//! disruption budget before.
 
-use disruption_budget::{Cause, Gate, Wait};
+use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::graph::reachable;
 use model::{Assignment, DesiredState, Readiness, Refusal, Rollout, UnitState, UpdateAction, Verb};
 use unitfile::UnitName;
@@ -13,7 +14,7 @@ use crate::pass::Pass;
 use crate::snapshot::{MachineKey, UnitKey};
 
 impl Pass<'_> {
-    /// Holds back the new versions and the restarts that the gate does not admit yet.
+    /// Holds back the new versions and the restarts that the disruption budget does not admit yet.
     pub(crate) fn admit_restarts(&mut self) {
         let mut restarts = Vec::new();
         for &unit in &self.work.units {
@@ -61,7 +62,8 @@ impl Pass<'_> {
         !is_planned || self.admit(unit, machine, Cause::Eviction)
     }
 
-    /// What a machine should do for a unit that is placed there, as far as the gate has admitted it.
+    /// What a machine should do for a unit that is placed there, as far as the disruption budget
+    /// has admitted it.
     pub(crate) fn admitted_assignment(
         &self,
         unit: UnitKey,
@@ -99,14 +101,14 @@ impl Pass<'_> {
     }
 
     fn admit(&mut self, unit: UnitKey, machine: MachineKey, cause: Cause<'static>) -> bool {
-        let wait = self.wait_at_gate(unit, machine, cause);
+        let wait = self.wait_for_budget(unit, machine, cause);
         let is_admitted = wait.is_none();
         self.waits
             .extend(wait.map(|wait| ((machine, unit), (cause, wait))));
         is_admitted
     }
 
-    fn wait_at_gate(
+    fn wait_for_budget(
         &mut self,
         unit: UnitKey,
         machine: MachineKey,
@@ -134,7 +136,11 @@ impl Pass<'_> {
             })
         });
         let is_stopped = next.desired < present.desired;
-        if self.ignores_gate || has_had_turn || is_stopped || !host.is_member() || host.is_leaving()
+        if self.ignores_budget
+            || has_had_turn
+            || is_stopped
+            || !host.is_member()
+            || host.is_leaving()
         {
             return None;
         }
@@ -158,7 +164,7 @@ impl Pass<'_> {
         let names = Vec::from_iter(group.into_iter().map(|key| &units[key].name));
         self.turns
             .admit(
-                Gate::with_plan(self.cluster, &moved),
+                DisruptionBudget::with_plan(self.cluster, &moved),
                 &host.id,
                 &names,
                 cause,

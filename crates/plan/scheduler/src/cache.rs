@@ -4,7 +4,7 @@
 //! snapshot and the placements, and works out from the changed records what the next plan has to look
 //! at ([`Work`]): usually one unit and one machine, which takes a tenth of a millisecond. No other
 //! file knows about earlier plans, and planning from nothing gives the same result, except that the
-//! waits at the gate begin again.
+//! waits for the disruption budget begin again.
 //!
 //! Each plan checks again, from the records alone, the units of every machine that may differ from
 //! the previous plan:
@@ -14,7 +14,7 @@
 //! - a unit there asks for something else, or appears or disappears and another unit's `MachineOf=all:`
 //!   or `Replaces=` concerns it;
 //! - a unit there waits for a volume;
-//! - the stop of a unit there waits at the gate;
+//! - the stop of a unit there waits for the disruption budget;
 //! - the machine is lost or leaving.
 //!
 //! A machine that may accept more than before is offered to all pending and global units.

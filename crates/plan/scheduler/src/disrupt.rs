@@ -13,7 +13,8 @@
 //! Units tied by `MachineOf=` move together, to a machine that is feasible for all of them. A move
 //! never evicts other units: without such a machine the units stay.
 //!
-//! Requests and drains are planned stops, and pass the [`Gate`]. The other causes repair a unit.
+//! Requests and drains are planned stops, and ask the [`DisruptionBudget`]. The other causes repair
+//! a unit.
 
 mod group;
 mod rebalance;
@@ -21,7 +22,7 @@ mod skipped;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use disruption_budget::{Cause, Gate, Turns, Wait};
+use disruption_budget::{Cause, DisruptionBudget, Turns, Wait};
 use model::pending_reason;
 use model::{Cluster, MachineId, Readiness, Refusal};
 use unitfile::UnitName;
@@ -308,7 +309,8 @@ impl Snapshot {
 }
 
 impl View<'_> {
-    /// Asks the gate whether a group may leave its machine, after the moves of this plan so far.
+    /// Asks the disruption budget whether a group may leave its machine, after the moves of this
+    /// plan so far.
     pub(crate) fn may_stop(
         self,
         cluster: &Cluster,
@@ -331,7 +333,7 @@ impl View<'_> {
         let names = Vec::from_iter(group.iter().map(|&unit| &units[unit].name));
         let machine = &self.snapshot.machines[machine].id;
         turns
-            .inform(Gate::with_plan(cluster, &planned))
+            .inform(DisruptionBudget::with_plan(cluster, &planned))
             .may_stop(machine, &names, cause)
     }
 

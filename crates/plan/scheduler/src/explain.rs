@@ -91,7 +91,7 @@ impl Explainer {
         moving
     }
 
-    /// The units that a drain could take off a machine, and that wait at the gate.
+    /// The units that a drain could take off a machine, and that wait for the disruption budget.
     pub fn drain_waits(&self, cluster: &Cluster, machine: &MachineId) -> BTreeMap<UnitName, Wait> {
         let (view, mut waits) = (self.view(), BTreeMap::new());
         let Some(machine) = view.snapshot.machines.find(machine) else {

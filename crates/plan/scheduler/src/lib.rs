@@ -8,7 +8,7 @@
 //! retain     which units stay where they are
 //! place      finds machines for pending units
 //! disrupt    moves running units: requested moves, problems, drains
-//! admit      holds back evictions and restarts until the gate admits them
+//! admit      holds back evictions and restarts until the disruption budget admits them
 //! diff       placements -> changes to the records
 //! ```
 //!
@@ -18,7 +18,7 @@
 //!
 //! The crate is pure: no clock, no randomness, no I/O. Everything is visited in order of unit name and
 //! machine id, so one cluster has one plan, and planning its outcome again changes nothing, unless
-//! a stop waits at the gate.
+//! a stop waits for the disruption budget.
 
 mod admit;
 mod cache;

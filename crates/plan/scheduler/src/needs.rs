@@ -242,7 +242,7 @@ impl Pass<'_> {
         let mut needs = group.iter().flat_map(|&unit| self.snapshot.needs_of(unit));
         needs.any(|need| {
             need.is_certain
-                && !self.ignores_gate
+                && !self.ignores_budget
                 && self
                     .cluster
                     .is_checking(&self.snapshot.machines[machine].id, &need.subject)

@@ -12,7 +12,7 @@ use crate::placements::Placements;
 use crate::queue::PlacementQueue;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 
-/// The evictions and restarts that wait at the gate.
+/// The evictions and restarts that wait for the disruption budget.
 pub(crate) type Waits = BTreeMap<(MachineKey, UnitKey), (Cause<'static>, Wait)>;
 
 /// The state that the stages share.
@@ -32,8 +32,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) turns: &'a mut Turns,
     pub(crate) waits: Waits,
     /// Whether to plan the state after all evictions and restarts.
-    pub(crate) ignores_gate: bool,
-    /// Units whose requested move waits at the gate.
+    pub(crate) ignores_budget: bool,
+    /// Units whose requested move waits for the disruption budget.
     pub(crate) postponed_moves: BTreeSet<UnitKey>,
     /// Machines that units have left since their followers were checked.
     pub(crate) vacated_machines: BTreeSet<MachineKey>,
@@ -89,7 +89,7 @@ impl<'a> Pass<'a> {
             snapshot,
             turns,
             waits: Waits::new(),
-            ignores_gate: false,
+            ignores_budget: false,
             placements,
             work,
             checked_machines: Vec::new(),

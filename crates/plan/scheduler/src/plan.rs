@@ -43,6 +43,7 @@ pub struct Plan {
     pub replan_at: Option<Duration>,
     /// Whether the mass-failure protection keeps units on lost machines.
     pub mass_failure: bool,
-    /// What evictions and restarts wait for at the gate, in the words that follow "waiting for".
+    /// Why the disruption budget holds back evictions and restarts, in the words that follow
+    /// "waiting for".
     pub waits: BTreeSet<String>,
 }

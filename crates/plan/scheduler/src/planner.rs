@@ -18,7 +18,7 @@ use crate::{Plan, PlanContext};
 pub struct Planner {
     cache: Cache,
     /// Whether to plan the state after all evictions and restarts.
-    pub(crate) ignores_gate: bool,
+    pub(crate) ignores_budget: bool,
 }
 
 impl Planner {
@@ -26,7 +26,7 @@ impl Planner {
     /// plan. The result is the same as that of [`plan`](crate::plan()).
     pub fn plan(&mut self, cluster: &Cluster, changes: &ChangeSet, context: &PlanContext) -> Plan {
         let mut pass = self.cache.start(cluster, changes, context);
-        pass.ignores_gate = self.ignores_gate;
+        pass.ignores_budget = self.ignores_budget;
         pass.retain();
         pass.place_pending();
         pass.disrupt();

@@ -89,7 +89,7 @@ fn drop_evicted(cluster: &Cluster, context: &PlanContext, moves: &mut Vec<Change
         after.apply(record);
     }
     let mut planner = Planner::default();
-    planner.ignores_gate = true;
+    planner.ignores_budget = true;
     for change in planner.plan(&after, &ChangeSet::All, context).changes {
         if matches!(change, Change::Move { .. } | Change::Unassign { .. }) {
             moves.retain(|back| back.unit() != change.unit());

@@ -36,7 +36,7 @@ pub fn simulate(
         }
     }
     let mut planner = Planner::default();
-    planner.ignores_gate = true;
+    planner.ignores_budget = true;
     let plan = planner.plan(&simulated, &ChangeSet::All, context);
     (simulated, plan)
 }

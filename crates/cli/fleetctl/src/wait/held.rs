@@ -1,4 +1,5 @@
-//! Units whose restart waits at the gate. That time does not count against `--block-attempts`.
+//! Units whose restart waits for the disruption budget. That time does not count against
+//! `--block-attempts`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +17,7 @@ const INTERVAL: Duration = Duration::from_secs(1);
 /// How many units are asked for. The leader admits them in order of name, so these are the last ones.
 const MAX_ASKED: usize = 3;
 
-/// What the server has said about the gate.
+/// What the server has said about the disruption budget.
 #[derive(Default)]
 pub(super) struct Held {
     /// The units that ran before the command.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use disruption_budget::{Cause, Gate, Wait};
+use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::event::{Event, EventKind};
 use model::maintenance::{Displaced, Reboot, RebootStep, Turn};
 use model::operation::Edit;
@@ -24,7 +24,7 @@ enum Obstacle {
     /// What it waits for.
     Wait(String),
     /// A unit of the machine may not stop yet.
-    Gate(Wait),
+    Budget(Wait),
     Failure(String),
 }
 
@@ -90,7 +90,7 @@ impl<'a> Planning<'a> {
             Ok(()) => self.take_next_step(),
             Err(Obstacle::Failure(reason)) => self.fail(reason),
             Err(Obstacle::Wait(awaited)) => self.keep_waiting(awaited, limit, ""),
-            Err(Obstacle::Gate(wait)) => {
+            Err(Obstacle::Budget(wait)) => {
                 let remedy = match wait {
                     Wait::JobRunning { .. } => "",
                     _ => "; \"fleetctl reboot --force\" does not wait",
@@ -123,9 +123,10 @@ impl<'a> Planning<'a> {
         } else if !can_lose_machine() {
             wait("the cluster to be able to lose a machine; see \"fleetctl cluster status\"")
         } else {
-            // check the gate first, so that no unit moves for a reboot that would have to give up
+            // check the disruption budget first, so that no unit moves for a reboot that would have
+            // to give up
             let stalled = self.may_stop(Cause::Drain).err().filter(Wait::is_stalled);
-            stalled.map_or(Ok(()), |wait| Err(Obstacle::Gate(wait)))
+            stalled.map_or(Ok(()), |wait| Err(Obstacle::Budget(wait)))
         }
     }
 
@@ -151,18 +152,18 @@ impl<'a> Planning<'a> {
             .min_by_key(|unit| waits.contains_key(*unit))
         {
             Some(unit) => match waits.remove(unit) {
-                Some(wait) => Err(Obstacle::Gate(wait)),
+                Some(wait) => Err(Obstacle::Budget(wait)),
                 None => wait(format!("{unit} to move")),
             },
             None => {
                 let waited = self.context.now.saturating_sub(self.turn.since);
                 self.may_stop(Cause::Reboot { waited })
-                    .map_err(Obstacle::Gate)
+                    .map_err(Obstacle::Budget)
             }
         }
     }
 
-    /// Asks the gate about all units of the machine.
+    /// Asks the disruption budget about all units of the machine.
     fn may_stop(&self, cause: Cause<'_>) -> Result<(), Wait> {
         let assigned = self
             .cluster
@@ -171,7 +172,7 @@ impl<'a> Planning<'a> {
             .into_iter()
             .flatten();
         let units = Vec::from_iter(assigned.map(|(unit, _)| unit));
-        Gate::new(self.cluster).may_stop(self.machine, &units, cause)
+        DisruptionBudget::new(self.cluster).may_stop(self.machine, &units, cause)
     }
 
     fn has_rebooted(&self) -> Result<(), Obstacle> {

@@ -132,7 +132,7 @@ pub(super) fn give_up(
             let reason = match (drain_of(cluster, machine), waits.get(&step.unit)) {
                 (None, _) => Some("another client has ended the drain".to_owned()),
                 (Some(Cordon { deadline: None, .. }), Some(wait)) => observer
-                    .has_waited_at_gate(&step.unit, wait)
+                    .has_waited_for_budget(&step.unit, wait)
                     .then(|| format!("the drain waits for {wait}; --deadline ends the wait")),
                 _ => blocked.remove(&step.unit),
             };

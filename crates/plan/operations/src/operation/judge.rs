@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use disruption_budget::{Cause, Gate};
+use disruption_budget::{Cause, DisruptionBudget};
 use model::operation::{Action, Kind, Operation, Step};
 use model::requirements::UpdatePolicy;
 use model::{DesiredState, Ending, FailedAttempt, MachineId, Progress, Unit};
@@ -132,9 +132,9 @@ fn missed_move(
     }
     let target = observer.cluster.targets.get(&unit.name);
     (target != Some(to)).then(|| {
-        let gate = Gate::new(observer.cluster);
+        let budget = DisruptionBudget::new(observer.cluster);
         let wait =
-            target.and_then(|machine| gate.may_stop(machine, &[&unit.name], Cause::Move).err());
+            target.and_then(|machine| budget.may_stop(machine, &[&unit.name], Cause::Move).err());
         let reason = wait.map(|wait| {
             format!("it must wait for {wait}; \"fleetctl move --force\" does not wait")
         });

@@ -86,7 +86,7 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
     };
     match step.action {
         Action::Remove => return remove_instances(cluster, operation, edit, now),
-        Action::Replace if !passes_gate(observer, step) => return,
+        Action::Replace if !is_within_budget(observer, step) => return,
         Action::Move => {
             // request the move only if it is still needed: the unit may have followed another one,
             // or may be gone
@@ -108,7 +108,7 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
 
 /// Whether the unit of a step may stop now. Like an update, the step goes ahead when the other
 /// instances stay down, because it may be what repairs them.
-fn passes_gate(observer: &mut Observer<'_>, Step { unit, .. }: &Step) -> bool {
+fn is_within_budget(observer: &mut Observer<'_>, Step { unit, .. }: &Step) -> bool {
     let machine = observer.cluster.targets.get(unit);
     machine.is_none_or(|machine| observer.admit(machine, unit, Cause::Restore))
 }

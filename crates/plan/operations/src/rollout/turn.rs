@@ -1,6 +1,6 @@
-//! Whose turn it is in a rollout: the order of the targets, and their passage through the gate.
+//! Whose turn it is in a rollout: the order of the targets, and what the disruption budget allows.
 
-use disruption_budget::{Cause, Gate, Wait};
+use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::rollout::{RolloutPhase, TargetId};
 use model::{Cluster, MachineId, Readiness, Requirements, Rollout, UnitState, UpdateAction, Verb};
 
@@ -12,13 +12,13 @@ pub(super) fn readiness(cluster: &Cluster, id: &TargetId) -> Readiness {
     state_of(cluster, id).map_or(Readiness::Idle, UnitState::readiness)
 }
 
-/// Asks the gate whether a target may get its next version or its order.
+/// Asks the disruption budget whether a target may get its next version or its order.
 ///
 /// # Errors
 /// What the target waits for.
 pub fn may_change(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Result<(), Wait> {
     place_of_stop(cluster, rollout, id).map_or(Ok(()), |machine| {
-        Gate::new(cluster).may_stop(machine, &[&id.unit], Cause::Rollout(rollout))
+        DisruptionBudget::new(cluster).may_stop(machine, &[&id.unit], Cause::Rollout(rollout))
     })
 }
 

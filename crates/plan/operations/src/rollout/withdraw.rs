@@ -46,7 +46,8 @@ impl Step<'_> {
                     restoring += 1;
                     self.set_version(&id, from, Progress::RollingBack);
                 } else if state == Progress::InProgress {
-                    // the gate protects this target, so free its turn for a target that is down
+                    // the disruption budget protects this target, so free its turn for a target
+                    // that is down
                     self.set_state(&id, Progress::Done);
                 }
             }

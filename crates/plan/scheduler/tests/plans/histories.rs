@@ -117,7 +117,7 @@ proptest! {
 /// Plays the lines of each round, plans, and carries out the plan.
 fn check_plans(mut test: TestCluster, rounds: Vec<Vec<String>>) -> Result<(), TestCaseError> {
     let mut planner = Planner::default();
-    // it keeps only the times of the waits at the gate
+    // it keeps only the times of the waits for the disruption budget
     let mut fresh = Planner::default();
     fresh.plan(&test.cluster, &ChangeSet::All, &test.context);
     planner.plan(&test.cluster, &ChangeSet::All, &test.context);

@@ -23,7 +23,7 @@ use crate::response::{Either, Encoded, Json, Lines, NoContent};
 use crate::snapshot::Snapshot;
 use crate::{Api, clock, releases};
 
-/// For how many open steps of an operation the gate is asked.
+/// For how many open steps of an operation the disruption budget is asked.
 const MAX_EXPLAINED: usize = 10;
 
 /// `GET /fleet/v2/operations`

@@ -1,7 +1,8 @@
-//! What the planned stop of a unit waits for, as the leader's planners learn it from the gate.
+//! What the planned stop of a unit waits for, as the leader's planners learn it from the disruption
+//! budget.
 
 use api_types::v2::StopWait;
-use disruption_budget::{Cause, Gate, Wait};
+use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::deployment::GroupState;
 use model::maintenance::RebootStep;
 use model::operation::Action;
@@ -34,7 +35,7 @@ pub(super) fn of_unit(
 pub(super) fn of_move(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> Option<Wait> {
     let machine = cluster.targets.get(unit)?;
     let group = explainer.affinity_group(unit, machine);
-    Gate::new(cluster)
+    DisruptionBudget::new(cluster)
         .may_stop(machine, &group, Cause::Move)
         .err()
 }
@@ -70,7 +71,7 @@ fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
         .group?;
     let machine = cluster.targets.get(unit);
     let machine = machine.filter(|_| deployment.group_state(group) == GroupState::TakingOver)?;
-    let wait = Gate::new(cluster)
+    let wait = DisruptionBudget::new(cluster)
         .may_stop(machine, &[unit], Cause::Rename)
         .err()?;
     Some(describe(Cause::Rename, &wait))
@@ -95,7 +96,9 @@ fn of_reboot(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let waited = clock::unix_time().saturating_sub(turn.since);
     let cause = Cause::Reboot { waited };
     let units = Vec::from_iter(cluster.schedule.get(machine)?.keys());
-    let wait = Gate::new(cluster).may_stop(machine, &units, cause).err()?;
+    let wait = DisruptionBudget::new(cluster)
+        .may_stop(machine, &units, cause)
+        .err()?;
     (wait.unit() == unit).then(|| describe(cause, &wait))
 }
 
@@ -107,7 +110,7 @@ fn of_restore(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let mut due =
         own.filter_map(|operation| operation.steps.iter().find(|step| step.progress.is_open()));
     due.find(|step| (step.action, step.progress) == (Action::Replace, Progress::Waiting))?;
-    let wait = Gate::new(cluster)
+    let wait = DisruptionBudget::new(cluster)
         .may_stop(cluster.targets.get(unit)?, &[unit], Cause::Restore)
         .err()?;
     Some(describe(Cause::Restore, &wait))

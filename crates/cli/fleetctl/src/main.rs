@@ -8,6 +8,7 @@ mod connect;
 mod deployment;
 mod domains;
 mod earlier_release;
+mod front;
 mod handover;
 mod hosts;
 mod interruption;

@@ -1,8 +1,9 @@
 //! Errors of API requests.
 
-use api_types::v2::{STORE_UNAVAILABLE, Unsupported};
+use std::io;
+use std::time::Duration;
 
-use crate::HttpError;
+use api_types::v2::{STORE_UNAVAILABLE, Unsupported};
 
 /// A request that failed.
 #[derive(Debug, thiserror::Error)]
@@ -85,5 +86,60 @@ impl Wording {
             _ => format!("googleapi: Error {code}: {message}"),
         };
         ClientError::Api { code, message }
+    }
+}
+
+/// A request without a response.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    /// The request was not sent, because of a warning.
+    #[error("not carried out after a warning")]
+    Strict,
+    /// The connection could not be opened.
+    #[error("cannot reach fleetd at {endpoint}")]
+    Unreachable {
+        /// The endpoint as given.
+        endpoint: String,
+        /// The cause.
+        source: io::Error,
+    },
+    /// The server did not respond in time.
+    #[error("fleetd at {endpoint} did not respond within {}s (--request-timeout)", timeout.as_secs_f64())]
+    TimedOut {
+        /// The endpoint as given.
+        endpoint: String,
+        /// The limit.
+        timeout: Duration,
+    },
+    /// The connection broke, or the response is not HTTP.
+    #[error("connection to fleetd at {endpoint} failed")]
+    Broken {
+        /// The endpoint as given.
+        endpoint: String,
+        /// The cause.
+        source: hyper::Error,
+    },
+}
+
+impl HttpError {
+    /// How to make the server reachable. `None` for all other errors.
+    pub fn remedy(&self) -> Option<&'static str> {
+        let HttpError::Unreachable { source, .. } = self else {
+            return None;
+        };
+        Some(match source.kind() {
+            _ if identity::tls::AuthorityReplaced::has_caused(source) => {
+                "ask an admin for a new user file (fleetctl cluster user add); after an interrupted \
+                 replace-ca, use the file whose name ends in .new"
+            }
+            io::ErrorKind::PermissionDenied => "run fleetctl as root or as a member of group fleet",
+            io::ErrorKind::InvalidData => {
+                "check --cluster, or --ca-file, --cert-file and --key-file"
+            }
+            _ => {
+                "start fleetd (systemctl start fleet; on a new machine, fleetctl cluster init or join) or select \
+                 another server with --cluster or --endpoint"
+            }
+        })
     }
 }

@@ -1,6 +1,5 @@
 //! HTTP/1.1 with keep-alive.
 
-use std::io;
 use std::sync::Mutex;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use percent_encoding::percent_decode;
 use tokio::time::{Instant, timeout};
 
 use crate::servers::{Connection, RequestBody, Servers};
-use crate::{Endpoint, Strict};
+use crate::{Endpoint, HttpError, Strict};
 
 /// Connections that were idle for longer are not reused: fleetd closes them after 30 s.
 const MAX_IDLE: Duration = Duration::from_secs(20);
@@ -28,61 +27,6 @@ pub(crate) struct Http {
     on_warnings: fn(&[Warning]),
     /// Open connections, with the time at which each became idle.
     idle: Mutex<Vec<(Instant, Connection)>>,
-}
-
-/// A request without a response.
-#[derive(Debug, thiserror::Error)]
-pub enum HttpError {
-    /// The request was not sent, because of a warning.
-    #[error("not carried out after a warning")]
-    Strict,
-    /// The connection could not be opened.
-    #[error("cannot reach fleetd at {endpoint}")]
-    Unreachable {
-        /// The endpoint as given.
-        endpoint: String,
-        /// The cause.
-        source: io::Error,
-    },
-    /// The server did not respond in time.
-    #[error("fleetd at {endpoint} did not respond within {}s (--request-timeout)", timeout.as_secs_f64())]
-    TimedOut {
-        /// The endpoint as given.
-        endpoint: String,
-        /// The limit.
-        timeout: Duration,
-    },
-    /// The connection broke, or the response is not HTTP.
-    #[error("connection to fleetd at {endpoint} failed")]
-    Broken {
-        /// The endpoint as given.
-        endpoint: String,
-        /// The cause.
-        source: hyper::Error,
-    },
-}
-
-impl HttpError {
-    /// How to make the server reachable. `None` for all other errors.
-    pub fn remedy(&self) -> Option<&'static str> {
-        let HttpError::Unreachable { source, .. } = self else {
-            return None;
-        };
-        Some(match source.kind() {
-            _ if identity::tls::AuthorityReplaced::has_caused(source) => {
-                "ask an admin for a new user file (fleetctl cluster user add); after an interrupted \
-                 replace-ca, use the file whose name ends in .new"
-            }
-            io::ErrorKind::PermissionDenied => "run fleetctl as root or as a member of group fleet",
-            io::ErrorKind::InvalidData => {
-                "check --cluster, or --ca-file, --cert-file and --key-file"
-            }
-            _ => {
-                "start fleetd (systemctl start fleet; on a new machine, fleetctl cluster init or join) or select \
-                 another server with --cluster or --endpoint"
-            }
-        })
-    }
 }
 
 impl Http {

@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use records::Registry;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
 
-use crate::upload::Reservation;
 use crate::{ContentStore, PartReader, Usage};
 
 /// What a machine needs to keep contents.
@@ -143,4 +143,14 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
         // the runtime shuts down
         Err(_) => std::future::pending().await,
     }
+}
+
+/// A client is about to name a manifest in a unit file.
+pub(crate) struct Reservation {
+    pub(crate) until: Instant,
+    /// Whether a unit file has named the manifest since the last request.
+    pub(crate) is_fulfilled: bool,
+    /// Cancelled when the other machines have sent the contents that they have. `None` before they
+    /// are asked.
+    pub(crate) gathered: Option<CancellationToken>,
 }

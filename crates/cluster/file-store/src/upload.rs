@@ -13,6 +13,7 @@ use model::files::Manifest;
 use tokio::time::{Instant, timeout_at};
 use tokio_util::sync::CancellationToken;
 
+use crate::contents::Reservation;
 use crate::fetch::total_bytes;
 use crate::store::check_manifest_size;
 use crate::{Contents, Error, plan};
@@ -22,16 +23,6 @@ const RESERVATION: Duration = Duration::from_secs(600);
 
 /// How long a request waits for other machines. Clients wait for three seconds by default.
 const MAX_WAIT: Duration = Duration::from_secs(2);
-
-/// A client is about to name a manifest in a unit file.
-pub(crate) struct Reservation {
-    pub(crate) until: Instant,
-    /// Whether a unit file has named the manifest since the last request.
-    pub(crate) is_fulfilled: bool,
-    /// Cancelled when the other machines have sent the contents that they have. `None` before they
-    /// are asked.
-    gathered: Option<CancellationToken>,
-}
 
 impl Contents {
     /// Begins or continues the upload of a manifest, and says what the client does next.

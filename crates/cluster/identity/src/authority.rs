@@ -11,10 +11,8 @@ use rustls::pki_types::pem::PemObject;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use crate::lineage::CA_NAME;
+use crate::subject::NEVER;
 use crate::{Error, Fingerprint, JoinToken, Lineage, Subject};
-
-/// The end of certificates that never expire, 9999-12-31, in seconds since the Unix epoch.
-pub(crate) const NEVER: u64 = 253_402_214_400;
 
 /// The cluster's certificate authority: its certificate and private key.
 pub struct Authority {

@@ -6,8 +6,10 @@ use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 use x509_parser::prelude::{AttributeTypeAndValue, FromDer, X509Certificate, X509Name};
 
-use crate::authority::NEVER;
 use crate::{Error, Fingerprint, Lineage};
+
+/// The end of certificates that never expire, 9999-12-31, in seconds since the Unix epoch.
+pub(crate) const NEVER: u64 = 253_402_214_400;
 
 /// The DNS name in the certificate of every machine. Clients that accept any member verify it.
 pub const MEMBER_NAME: &str = "member.fleet.internal";

@@ -34,7 +34,7 @@ use model::{Machine, MachineId};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-use crate::unit_states::WriteSequence;
+use crate::membership::WriteSequence;
 use crate::{InheritedLease, JoinError, Membership, RecordKind, Registry, compare, records};
 
 const JOINING: &str = "registering the machine";

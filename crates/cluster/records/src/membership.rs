@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::{Duration, SystemTime};
 
 use etcd_access::{Error, LeaseExpired};
@@ -14,7 +15,6 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
-use crate::unit_states::WriteSequence;
 use crate::{Registry, records};
 
 /// The right to write in the name of a machine, for as long as the machine's lease lives.
@@ -139,5 +139,26 @@ impl Membership {
     pub(crate) fn is_registered(&self) -> Compare {
         let key = self.registry.machine_key(&self.machine.id);
         Compare::lease(key, CompareOp::Equal, self.lease)
+    }
+}
+
+/// What this machine knows about its [`records::Sequence`].
+#[derive(Debug, Default)]
+pub(crate) struct WriteSequence {
+    /// Mod-revision of the record; 0 if it does not exist.
+    pub(crate) revision: AtomicI64,
+    /// Number of indeterminate requests when the record was written. If there are more now, it must
+    /// be written again.
+    pub(crate) indeterminate_requests: AtomicU64,
+}
+
+impl WriteSequence {
+    /// The sequence must be written before the first states: a request of the earlier process may
+    /// still arrive.
+    pub(crate) fn after_earlier_process() -> Self {
+        WriteSequence {
+            revision: AtomicI64::new(0),
+            indeterminate_requests: AtomicU64::new(u64::MAX),
+        }
     }
 }

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicI64, AtomicU64};
 
 use etcd_access::txn_records;
 use etcd_client::{KeyValue, Txn, TxnOp};
@@ -151,26 +150,5 @@ impl Registry {
             .iter()
             .filter_map(|key| self.keyspace.id::<UnitState>(key));
         ids.map(|(unit, _)| unit).collect()
-    }
-}
-
-/// What this machine knows about its [`records::Sequence`].
-#[derive(Debug, Default)]
-pub(crate) struct WriteSequence {
-    /// Mod-revision of the record; 0 if it does not exist.
-    revision: AtomicI64,
-    /// Number of indeterminate requests when the record was written. If there are more now, it must
-    /// be written again.
-    indeterminate_requests: AtomicU64,
-}
-
-impl WriteSequence {
-    /// The sequence must be written before the first states: a request of the earlier process may
-    /// still arrive.
-    pub(crate) fn after_earlier_process() -> Self {
-        WriteSequence {
-            revision: AtomicI64::new(0),
-            indeterminate_requests: AtomicU64::new(u64::MAX),
-        }
     }
 }

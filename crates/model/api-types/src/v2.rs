@@ -61,7 +61,7 @@ pub use deployment::{
     Plan, PromoteRequest, Set, SetDiff, UndoRequest,
 };
 pub use event::{Event, Revision};
-pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal, StopWait};
+pub use explanation::{Explanation, FenceClaim, MachineFit, Refusal};
 pub use extensible::Extensible;
 pub use front::{DomainStatus, FrontMachine, FrontSettings, FrontStatus, SiteChange};
 pub use journal::{JournalLine, JournalRequest, UnitReport};
@@ -75,7 +75,7 @@ pub use model::endpoints::Endpoint;
 pub use model::names::{NamedUnit, Resolution};
 pub use network::{NetworkMachine, NetworkRequest, NetworkStatus};
 pub use operation::{
-    Operation, OperationStep, OperationWait, Rebalancing, ScaleRequest, Scaled, WaitKind,
+    Operation, OperationStep, OperationWait, Rebalancing, ScaleRequest, Scaled, StopWait, WaitKind,
 };
 pub use order::{OrderRequest, OrderResponse};
 pub use overrides::{Override, Overrides};

@@ -34,10 +34,10 @@ use crate::quadlet::PodmanVersion;
 use crate::volume::{VolumeMode, VolumeName, Volumes};
 use crate::{MachineId, Namespace, Resources};
 
-pub use error::RequirementsError;
+pub use error::{FilesError, RequirementsError, VolumeError};
 pub use exposure::Exposure;
 pub use expression::{Expression, ExpressionError};
-pub use files::{FilesError, check_named_paths};
+pub use files::check_named_paths;
 pub use health_check::{HealthAction, HealthCheck, Probe, ProbeAddress};
 pub use instances::{instance_file, instances, with_instances};
 pub use option::{FleetOption, Property, Syntax};
@@ -52,7 +52,6 @@ pub use update_action::{UpdateAction, can_reload};
 pub use update_policy::UpdatePolicy;
 pub use validate::{required_releases, validate};
 pub use values::{DEFAULT_WEIGHT, MAX_INSTANCES, MAX_SETTLE_TIME};
-pub use volumes::VolumeError;
 pub(crate) use volumes::is_replicated;
 
 /// The options of a unit's `[X-Fleet]` section, with specifiers expanded.

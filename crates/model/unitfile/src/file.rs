@@ -4,18 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use crate::parse::parse_source;
-use crate::{Hash, ParseError, ParseErrorKind, canonical, syntax};
-
-/// A `name=value` line of a unit file.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct UnitOption {
-    /// The name of the section, without brackets.
-    pub section: String,
-    /// The name of the option.
-    pub name: String,
-    /// The value. In the options of a file, continued lines keep their backslash and line feed.
-    pub value: String,
-}
+use crate::{Hash, ParseError, ParseErrorKind, UnitOption, canonical, syntax};
 
 /// A unit file: its options in order, without comments and layout.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

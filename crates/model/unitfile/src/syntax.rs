@@ -1,6 +1,17 @@
 //! The syntax of unit files, as systemd reads them; see systemd.syntax(7).
 
-use crate::{ParseError, ParseErrorKind, UnitOption};
+use crate::{ParseError, ParseErrorKind};
+
+/// A `name=value` line of a unit file.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct UnitOption {
+    /// The name of the section, without brackets.
+    pub section: String,
+    /// The name of the option.
+    pub name: String,
+    /// The value. In the options of a file, continued lines keep their backslash and line feed.
+    pub value: String,
+}
 
 /// The maximum length of a line in bytes, with the lines that continue it.
 pub const MAX_LINE_LENGTH: usize = 1024 * 1024 - 1;

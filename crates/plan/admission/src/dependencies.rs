@@ -6,7 +6,7 @@ use model::Cluster;
 use model::requirements::stop_dependencies;
 use unitfile::{UnitFile, UnitName, expand_specifiers};
 
-use crate::effects::file;
+use crate::file;
 
 /// How one unit acts on another on the same machine.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -9,8 +9,7 @@ use model::{Assignment, Cluster, DesiredState, MachineId, UnitState};
 use unitfile::UnitName;
 
 use crate::dependencies::{Dependencies, Relation};
-use crate::effects::file;
-use crate::{Change, Edit};
+use crate::{Change, Edit, file};
 
 #[derive(Default)]
 pub(crate) struct Disruption {

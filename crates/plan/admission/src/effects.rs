@@ -81,11 +81,6 @@ pub(crate) fn options<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a R
     cluster.units.get(unit)?.requirements.as_deref()
 }
 
-/// The file of a unit.
-pub(crate) fn file<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a UnitFile> {
-    Some(&cluster.files.get(&cluster.units.get(unit)?.hash)?.file)
-}
-
 /// Returns the records when the leader has done all that they ask for.
 fn settled(cluster: &Cluster, context: &PlanContext) -> Cluster {
     let (mut cluster, plan) = scheduler::simulate(cluster, &[], context);

@@ -33,6 +33,7 @@ mod tests;
 use api_types::warning::Finding;
 use model::Cluster;
 use scheduler::PlanContext;
+use unitfile::{UnitFile, UnitName};
 
 pub use change::{Change, Edit, Source};
 pub use closed_volumes::ClosedVolume;
@@ -70,4 +71,9 @@ pub fn judge(cluster: &Cluster, change: &Change, context: &PlanContext) -> Judgm
         findings: GUARDS.iter().flat_map(|guard| guard(&effects)).collect(),
         closed_volumes: closed_volumes::find(&effects),
     }
+}
+
+/// The file of a unit.
+fn file<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a UnitFile> {
+    Some(&cluster.files.get(&cluster.units.get(unit)?.hash)?.file)
 }

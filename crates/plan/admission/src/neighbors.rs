@@ -12,7 +12,8 @@ use unit_directory::Boundary;
 use unitfile::{UnitFile, UnitName};
 
 use crate::dependencies::names;
-use crate::effects::{Effects, file, options};
+use crate::effects::{Effects, options};
+use crate::file;
 use crate::{Edit, Source};
 
 /// A unit would have a name, a path or a port of a unit in another namespace. The files tell most of that,

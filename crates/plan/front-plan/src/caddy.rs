@@ -14,9 +14,8 @@ use model::names;
 use model::routing::Balance;
 use serde_json::{Value, json};
 
-use self::proxies::Proxies;
+use self::proxies::{Proxies, complete_proxies};
 pub use self::reporting::access_log_mark;
-use crate::directives::complete_proxies;
 use crate::routes::HEALTH_NAME;
 use crate::{Site, Sites};
 
@@ -278,7 +277,7 @@ fn either(condition: &Value, matching: &[Value], otherwise: &Value) -> Value {
     json!({"handler": "subroute", "routes": [{"match": [condition], "handle": matching}, {"handle": [otherwise]}]})
 }
 
-pub(crate) fn resolver() -> Value {
+fn resolver() -> Value {
     json!({"addresses": [format!("{}:{}", names::ADDRESS, names::PORT)]})
 }
 

@@ -6,7 +6,7 @@
 //! | file | content |
 //! |---|---|
 //! | `goal` | what a request wants a unit to become |
-//! | `phase`, `global`, `order` | how far a unit is, judged from one status |
+//! | `phase`, `global`, `order`, `state` | how far a unit is, judged from one status |
 //! | `tracked_unit` | one unit from the request to the outcome |
 //! | `moves` | what has become of a unit that `move` or `drain` sends away |
 //! | `rollout` | what each change of a rollout means for the units of a request |
@@ -24,6 +24,7 @@ mod order;
 mod phase;
 mod reason;
 mod rollout;
+mod state;
 mod tracked_unit;
 
 pub use goal::Goal;

@@ -8,7 +8,8 @@ use std::collections::BTreeSet;
 use api_types::v2::{FailedAttempt, UnitStatus};
 use model::{Activity, DesiredState, Ending};
 
-use crate::phase::{Phase, current_state, phase};
+use crate::phase::{Phase, phase};
+use crate::state::current_state;
 use crate::{Goal, Machine, Reason, Success};
 
 /// How a move has ended: the unit has its desired state on the new machine, is skipped there, or has

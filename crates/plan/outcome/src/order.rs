@@ -4,7 +4,8 @@ use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{Order, Verb};
 
 use crate::Reason;
-use crate::phase::{Phase, state_on_its_machine};
+use crate::phase::Phase;
+use crate::state::state_on_its_machine;
 
 /// Corrects the phase of a unit: its state is that of an earlier run until the machine has carried out
 /// the order.

@@ -3,6 +3,7 @@
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState};
 
+use crate::state::{current_state, state_on_its_machine};
 use crate::{Goal, Machine, Reason, global};
 
 /// How far a unit is on its way to a [`Goal`].
@@ -175,18 +176,6 @@ fn unload_phase(status: &UnitStatus) -> Phase {
 
 fn failed(status: &UnitStatus, state: &MachineUnitState) -> Phase {
     Phase::Failed(Reason::problem(status, &state.problem))
-}
-
-/// The state on the unit's machine, if it is one of the current unit file.
-pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
-    state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
-}
-
-pub(crate) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
-    status
-        .states
-        .iter()
-        .find(|state| status.machine_id.is_empty() || state.machine_id == status.machine_id)
 }
 
 /// How far the start of a global unit is. Machines that skip it because of a condition do not count.

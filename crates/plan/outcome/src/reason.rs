@@ -3,7 +3,7 @@
 use api_types::v2::{Extensible, MachineUnitState, UnitStatus};
 use model::{Activity, DesiredState};
 
-use crate::phase::{current_state, state_on_its_machine};
+use crate::state::{current_state, state_on_its_machine};
 
 /// Writes a machine for the reader of a message: a person gets its name, a script its ID.
 pub type Naming = fn(&Machine) -> String;

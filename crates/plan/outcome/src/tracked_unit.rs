@@ -5,7 +5,8 @@ use std::time::Duration;
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{ActiveState, Activity, DesiredState, Order};
 
-use crate::phase::{Phase, current_state, phase};
+use crate::phase::{Phase, phase};
+use crate::state::current_state;
 use crate::{Goal, Reason, global, order};
 
 /// Time after which a phase that may be older than the request counts.

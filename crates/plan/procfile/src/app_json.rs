@@ -2,8 +2,10 @@
 
 use serde_json::Value;
 
-use crate::processes::{Check, Probe, Process, RELEASE, WEB};
-use crate::{Converter, Place, Postgres, Problem, cron, environment, read, safe_name};
+use crate::processes::{Check, Probe, Process};
+use crate::{
+    Converter, Place, Postgres, Problem, RELEASE, WEB, cron, environment, read, safe_name,
+};
 
 const FILE: &str = "app.json";
 

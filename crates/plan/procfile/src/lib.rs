@@ -36,6 +36,12 @@ use environment::Variables;
 use processes::Process;
 use runtime::Runtime;
 
+/// The process that gets `$PORT` and the visitors.
+const WEB: &str = "web";
+
+/// The process that runs once before each new version.
+const RELEASE: &str = "release";
+
 /// The directory of an application. Paths are relative to it.
 pub trait Project {
     /// Reads a text file; none if it does not exist.

@@ -1,14 +1,9 @@
 //! Reads the `Procfile`: one `NAME: COMMAND` on each line.
 
 use crate::runtime::Runtime;
-use crate::{Converter, Place, Problem, read, safe_name};
+use crate::{Converter, Place, Problem, RELEASE, WEB, read, safe_name};
 
 const FILE: &str = "Procfile";
-
-/// The process that gets `$PORT` and the visitors.
-pub(crate) const WEB: &str = "web";
-/// The process that runs once before each new version.
-pub(crate) const RELEASE: &str = "release";
 
 /// By convention, these are for `heroku run`. They end at once without a terminal.
 const INTERACTIVE: [&str; 3] = ["console", "rake", "shell"];

@@ -6,8 +6,7 @@ use model::files::check_path;
 use unitfile::quote_argument;
 
 use crate::command::container_arguments;
-use crate::processes::WEB;
-use crate::{Converter, Place, Problem, Project, read};
+use crate::{Converter, Place, Problem, Project, WEB, read};
 
 /// Where a service finds the project.
 const APP: &str = "/opt/fleet/%N/app";

@@ -1,8 +1,8 @@
 //! Writes the units of the application's processes.
 
-use crate::Converter;
-use crate::processes::{Probe, Process, RELEASE, WEB};
+use crate::processes::{Probe, Process};
 use crate::runtime::Runtime;
+use crate::{Converter, RELEASE, WEB};
 
 const WEB_INSTANCES: u64 = 2;
 

@@ -1,8 +1,8 @@
 //! The image of a Quadlet, and `ImageVersion=`, which pins it to a digest.
 
 use model::UnitSpec;
-use model::requirements::{IMAGE_VERSION, QUADLET, SECTION};
-use unitfile::{UnitFile, UnitName, UnitOption, expand_specifiers};
+use model::requirements::{IMAGE_VERSION, SECTION};
+use unitfile::{UnitName, expand_specifiers};
 
 use crate::environment::assignments;
 use crate::{Quadlet, QuadletKind, QuadletName, SentImage};
@@ -200,21 +200,4 @@ pub fn is_digest_reference(text: &str) -> bool {
             && digest.len() == 64
             && digest.chars().all(|c| c.is_ascii_hexdigit())
     })
-}
-
-/// The stored text of a Quadlet with the digest of its image. The option has a fixed place, so that the
-/// hash does not depend on when it was added.
-pub fn with_pinned_image(file: &UnitFile, reference: &str) -> UnitFile {
-    let mut options = file.without(SECTION, IMAGE_VERSION).options().to_vec();
-    let mark = options
-        .iter()
-        .rposition(|it| it.section == SECTION && it.name == QUADLET);
-    let pin = UnitOption {
-        section: SECTION.to_owned(),
-        name: IMAGE_VERSION.to_owned(),
-        value: reference.to_owned(),
-    };
-    options.insert(mark.map_or(options.len(), |index| index + 1), pin);
-    // a file that cannot be printed is refused when it is submitted
-    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
 }

@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `source` | the options of a Quadlet, and the other Quadlets that it names |
 //! | `mounts` | its volumes and bind mounts, and which of them hold data |
-//! | `image` | its image, and the digest that pins it |
+//! | `image`, `pin` | its image, and the digest that pins it |
 //! | `environment` | the variables of its service, which a pull needs too |
 //! | `context` | the files that a `.build` does not get |
 //! | `kube` | the relative paths that the manifests of a `.kube` mount |
@@ -42,6 +42,7 @@ mod kube;
 mod mounts;
 mod moved_mounts;
 mod names;
+mod pin;
 mod sent;
 mod source;
 mod uses;
@@ -50,7 +51,7 @@ pub use context::BuildContext;
 pub use engine_commands::{EngineCommand, containers_of, engine_commands, starts_with_names};
 pub use files_apart::{FILES_APART, with_files_apart};
 pub use health::check_command;
-pub use image::{Image, REGISTRY_LOGIN, is_digest_reference, with_pinned_image};
+pub use image::{Image, REGISTRY_LOGIN, is_digest_reference};
 pub use implied::{Implied, as_source, has_own_install};
 pub use input::{GeneratorInput, NAMES_NETWORK, SECRET_PREFIX};
 pub use installed::Installed;
@@ -58,6 +59,7 @@ pub use invocation::Invocation;
 pub use model::quadlet::{Mount, MountSource, PodmanVersion, QuadletKind, QuadletName};
 pub use model::volume::DATA_DIRECTORY;
 pub use names::NameServers;
+pub use pin::with_pinned_image;
 pub use sent::{IMAGE_DIRECTORY, SentImage};
 pub use source::{DEPENDENCIES, NETWORK_MODES, Quadlet};
 pub use uses::Used;

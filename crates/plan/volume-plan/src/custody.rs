@@ -6,8 +6,6 @@ use model::encoding::is_default;
 use model::volume::{State, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::Step;
-
 /// A machine's own knowledge of its directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -153,45 +151,6 @@ impl Custody {
         Custody {
             claim: self.claim.map(|claim| Claim { reason, ..claim }),
             ..self
-        }
-    }
-
-    /// The custody to note when a step has succeeded. A step can be repeated until that is on the disk.
-    pub fn after(self, step: &Step, record: Option<&VolumeRecord>, now: Duration) -> Custody {
-        match *step {
-            Step::Note(custody) => custody,
-            Step::Install(Claim {
-                stamp,
-                source,
-                branch,
-                ..
-            }) => Custody {
-                held: Some(stamp),
-                branch,
-                size: match source {
-                    Source::InPlace => self.size,
-                    Source::Replica { size } | Source::Subvolume { size } => Some(size),
-                    Source::Incoming | Source::Restored => None,
-                },
-                ..Custody::default()
-            },
-            Step::SetAside(_) => Custody {
-                claim: self.claim,
-                ..Custody::default()
-            },
-            Step::Pack(size) | Step::Grow(size) => Custody {
-                size: Some(size),
-                ..self
-            },
-            Step::Unpack => self
-                .claiming(Source::Restored, self.state(), record, now)
-                .because(Reason::Copy),
-            Step::Write(_)
-            | Step::Pull(_)
-            | Step::Discard
-            | Step::Mount
-            | Step::Open
-            | Step::Relocate => self,
         }
     }
 }

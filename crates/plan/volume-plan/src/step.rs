@@ -1,10 +1,12 @@
 //! What a machine does next with a volume.
 
+use std::time::Duration;
+
 use model::MachineId;
 use model::volume::{Access, OldKind, VolumeRecord};
 use serde::{Deserialize, Serialize};
 
-use crate::{Claim, Custody, Source};
+use crate::{Claim, Custody, Reason, Source};
 
 /// The result of planning.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -104,4 +106,45 @@ pub enum Pass {
     Live,
     /// The holder has released the volume.
     Final,
+}
+
+impl Custody {
+    /// The custody to note when a step has succeeded. A step can be repeated until that is on the disk.
+    pub fn after(self, step: &Step, record: Option<&VolumeRecord>, now: Duration) -> Custody {
+        match *step {
+            Step::Note(custody) => custody,
+            Step::Install(Claim {
+                stamp,
+                source,
+                branch,
+                ..
+            }) => Custody {
+                held: Some(stamp),
+                branch,
+                size: match source {
+                    Source::InPlace => self.size,
+                    Source::Replica { size } | Source::Subvolume { size } => Some(size),
+                    Source::Incoming | Source::Restored => None,
+                },
+                ..Custody::default()
+            },
+            Step::SetAside(_) => Custody {
+                claim: self.claim,
+                ..Custody::default()
+            },
+            Step::Pack(size) | Step::Grow(size) => Custody {
+                size: Some(size),
+                ..self
+            },
+            Step::Unpack => self
+                .claiming(Source::Restored, self.state(), record, now)
+                .because(Reason::Copy),
+            Step::Write(_)
+            | Step::Pull(_)
+            | Step::Discard
+            | Step::Mount
+            | Step::Open
+            | Step::Relocate => self,
+        }
+    }
 }

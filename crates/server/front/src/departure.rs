@@ -6,8 +6,7 @@ use dns::NameFiles;
 use os::command;
 use os::program::Run;
 
-use crate::follow::PATIENCE;
-use crate::{caddy, written_routes};
+use crate::{PATIENCE, caddy, written_routes};
 
 /// Why a machine leaves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -12,14 +12,12 @@ use records::{LeaderWatch, Registry};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 
-use crate::View;
 use crate::source::{Source, write_tables};
+use crate::{PATIENCE, View};
 
 /// The time between two confirmations. Those of the leader also renew the seal of its table.
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 const LEADER_INTERVAL: Duration = Duration::from_secs(1);
-/// Without a confirmation for this long, the records are out of reach.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(5);
 /// How long a machine waits for the table of the next leader, before it reads all records.
 const GRACE: Duration = Duration::from_secs(2);
 /// Changes are collected for twenty times as long as the previous ones took, within these limits.

@@ -18,9 +18,8 @@ use os::time::boot_time;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 
-use crate::caddy;
-use crate::follow::PATIENCE;
 use crate::router::{ANSWER_PATH, INTERVAL, MAX_ANSWER_BYTES, ask_all};
+use crate::{PATIENCE, caddy};
 
 /// How often the routes are looked at while fleetd renews them.
 const IDLE_INTERVAL: Duration = Duration::from_secs(2);

@@ -48,6 +48,9 @@ pub use keeper::RouteKeeper;
 pub use keys::{check_certificate, new_account};
 pub use router::{ANSWER_PATH, written_routes};
 
+/// Without a confirmation for this long, the records are out of reach.
+const PATIENCE: Duration = Duration::from_secs(5);
+
 /// How often Caddy is checked, and certificates that have become due are noticed.
 const INTERVAL: Duration = Duration::from_secs(10);
 

@@ -18,9 +18,9 @@ use records::Registry;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-use crate::follow::{Confirmed, PATIENCE};
+use crate::follow::Confirmed;
 use crate::server::{Duty, Task};
-use crate::{ThisMachine, View, caddy};
+use crate::{PATIENCE, ThisMachine, View, caddy};
 
 /// Where a machine gives its [`Answer`], on the cluster's port.
 pub const ANSWER_PATH: &str = "/fleet/v2/cluster/site-instances";

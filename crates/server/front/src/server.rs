@@ -17,8 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::caddy::Program;
-use crate::follow::PATIENCE;
-use crate::{INTERVAL, caddy, guard};
+use crate::{INTERVAL, PATIENCE, caddy, guard};
 
 /// After new sites, Caddy rests for twice as long as they took, up to this limit. The changes in that time
 /// share one reload.

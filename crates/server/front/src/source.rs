@@ -15,7 +15,7 @@ use records::{Mirror, Registry};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::follow::PATIENCE;
+use crate::PATIENCE;
 
 type TableWatch = records::TableWatch<Entry>;
 

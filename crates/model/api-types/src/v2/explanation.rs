@@ -4,7 +4,7 @@ use std::ops::Not;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Instability, StickyUnit, UnitStatus};
+use super::{Instability, StickyUnit, StopWait, UnitStatus};
 
 /// Why a unit is on its machine, or on none.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -46,22 +46,6 @@ pub struct Explanation {
     /// The units whose data a move of this one leaves behind: itself, and those that move with it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sticky_units: Vec<StickyUnit>,
-}
-
-/// What a planned stop waits for.
-#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "camelCase", default)]
-pub struct StopWait {
-    /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `eviction`,
-    /// `drain` or `reboot`.
-    pub cause: String,
-    /// `instance-starting`, `instance-down`, `too-few-ready` or `job-running`.
-    pub kind: String,
-    /// The wait in words, which follow "waiting for".
-    pub awaited: String,
-    /// For how many seconds such a wait may last.
-    pub limit_seconds: u64,
 }
 
 /// The claim of a machine that may still be running a fenced unit.

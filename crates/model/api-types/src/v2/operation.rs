@@ -199,3 +199,19 @@ impl Operation {
         self.state != State::Running
     }
 }
+
+/// What a planned stop waits for.
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase", default)]
+pub struct StopWait {
+    /// What is to stop the unit: `update`, `restart`, `rollback`, `rename`, `move`, `eviction`,
+    /// `drain` or `reboot`.
+    pub cause: String,
+    /// `instance-starting`, `instance-down`, `too-few-ready` or `job-running`.
+    pub kind: String,
+    /// The wait in words, which follow "waiting for".
+    pub awaited: String,
+    /// For how many seconds such a wait may last.
+    pub limit_seconds: u64,
+}

@@ -4,6 +4,7 @@ use unitfile::quote::quoted;
 
 use super::ExpressionError;
 use crate::fence::FenceError;
+use crate::files::PathError;
 use crate::limits::LimitExceeded;
 use crate::namespace::Namespace;
 
@@ -82,10 +83,10 @@ pub enum RequirementsError {
     Fence(#[from] FenceError),
     /// `Files=` that the unit cannot have.
     #[error(transparent)]
-    Files(#[from] super::FilesError),
+    Files(#[from] FilesError),
     /// Options about volumes that do not fit the unit.
     #[error(transparent)]
-    Volume(#[from] super::VolumeError),
+    Volume(#[from] VolumeError),
     /// A value that the option does not accept.
     #[error("invalid {option} {}: expected {expected}", quoted(value))]
     Value {
@@ -96,4 +97,41 @@ pub enum RequirementsError {
         /// What the option accepts.
         expected: &'static str,
     },
+}
+
+/// Why a unit cannot have its `Files=`.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum FilesError {
+    /// The unit would share its directory with the service of the same name.
+    #[error("Files= can only be used in a service")]
+    NotService,
+    /// fleetd has directories of its own with such names.
+    #[error("Files= cannot be used in a unit whose name begins with a dot")]
+    HiddenUnit,
+    /// A path is not allowed.
+    #[error("invalid Files {}: {}", quoted(_0), _1)]
+    Path(String, PathError),
+    /// The unit would run without its files.
+    #[error("Files= needs the files themselves: submit the unit with fleetctl 1.2 or later")]
+    NoVersion,
+}
+
+/// Options about volumes that do not fit the unit.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum VolumeError {
+    /// The unit has no volume.
+    #[error(
+        "{0}= needs a volume: StateDirectory=, VolumePath=, or a container's named volume or relative \
+         directory"
+    )]
+    NoVolume(&'static str),
+    /// The instances of a template would share a managed volume.
+    #[error("all instances would share one volume and its machine: add %i to its name")]
+    CommonToInstances,
+    /// An option that needs another one.
+    #[error("{0}= needs {1}")]
+    Needs(&'static str, &'static str),
+    /// The replicas of several volumes would be of different times.
+    #[error("VolumeMode=replicate takes one volume, and the unit has {0}: put its data into one")]
+    SeveralVolumes(usize),
 }

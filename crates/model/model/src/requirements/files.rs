@@ -3,25 +3,8 @@
 use unitfile::{UnitFile, UnitName, UnitType};
 
 use super::options::FILES_VERSION;
-use super::{RequirementsError, SECTION};
-use crate::files::{PathError, check_path, files_version, named_paths};
-
-/// Why a unit cannot have its `Files=`.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum FilesError {
-    /// The unit would share its directory with the service of the same name.
-    #[error("Files= can only be used in a service")]
-    NotService,
-    /// fleetd has directories of its own with such names.
-    #[error("Files= cannot be used in a unit whose name begins with a dot")]
-    HiddenUnit,
-    /// A path is not allowed.
-    #[error("invalid Files {}: {}", unitfile::quote::quoted(_0), _1)]
-    Path(String, PathError),
-    /// The unit would run without its files.
-    #[error("Files= needs the files themselves: submit the unit with fleetctl 1.2 or later")]
-    NoVersion,
-}
+use super::{FilesError, RequirementsError, SECTION};
+use crate::files::{check_path, files_version, named_paths};
 
 /// Checks the paths that a unit's `Files=` names.
 ///

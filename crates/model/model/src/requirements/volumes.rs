@@ -10,30 +10,10 @@ use super::options::{
 };
 use super::section::Section;
 use super::values::{BEFORE_DEPLOYMENT, MIN_SIZE, REPLICATE};
-use super::{Requirements, RequirementsError, SECTION};
+use super::{Requirements, RequirementsError, SECTION, VolumeError};
 use crate::files::words;
 use crate::quadlet::{Mount, MountSource, QuadletName};
 use crate::volume::{DATA_DIRECTORY, STATE_DIRECTORY, VolumeMode, VolumeName, Volumes};
-
-/// Options about volumes that do not fit the unit.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum VolumeError {
-    /// The unit has no volume.
-    #[error(
-        "{0}= needs a volume: StateDirectory=, VolumePath=, or a container's named volume or relative \
-         directory"
-    )]
-    NoVolume(&'static str),
-    /// The instances of a template would share a managed volume.
-    #[error("all instances would share one volume and its machine: add %i to its name")]
-    CommonToInstances,
-    /// An option that needs another one.
-    #[error("{0}= needs {1}")]
-    Needs(&'static str, &'static str),
-    /// The replicas of several volumes would be of different times.
-    #[error("VolumeMode=replicate takes one volume, and the unit has {0}: put its data into one")]
-    SeveralVolumes(usize),
-}
 
 pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
     let written = written_names(section);

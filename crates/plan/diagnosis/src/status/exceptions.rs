@@ -6,7 +6,7 @@ use model::text::names;
 
 use api_types::v2::{ClusterStatus, Problem, ProblemKind, Severity, Volume};
 
-use super::fault_tolerance::tolerated_failures;
+use super::votes::tolerated_failures;
 
 /// The end of the sentence that names the machines which may fail; empty if all units would continue.
 pub fn exceptions(status: &ClusterStatus) -> String {

@@ -1,7 +1,7 @@
 //! Says whether a cluster on an external etcd is writable.
 
 use super::exceptions::exceptions;
-use super::fault_tolerance::consequences;
+use super::outage::consequences;
 use api_types::v2::naming::{Naming, list};
 use api_types::v2::{ClusterStatus, Member};
 

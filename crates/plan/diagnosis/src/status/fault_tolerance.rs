@@ -1,49 +1,13 @@
 //! Describes what the next failure of a machine would cost.
 
 use api_types::v2::naming::{Naming, list};
-use api_types::v2::{ClusterStatus, LeaseBound, Member, StoreRole};
+use api_types::v2::{ClusterStatus, Member};
 use model::format_time_span;
 
 use super::exceptions::exceptions;
-use super::reports::{are_divided, is_on, writable_elsewhere};
-
-/// The number of addresses, and of fenced units, that an outage names.
-const MAX_LISTED: usize = 10;
-
-/// How many machines may fail at the same time, whichever they are, while the cluster stays writable.
-/// `None` with an external etcd, and until the answering machine has heard of all voters.
-pub fn tolerated_failures(status: &ClusterStatus) -> Option<usize> {
-    let votes = Votes::count(&status.members);
-    let spare = if status.writable {
-        votes.spare(status)
-    } else {
-        0
-    };
-    (votes.all() > 0 && votes.is_complete).then_some(spare)
-}
-
-/// Whether the cluster cannot elect a leader, because too many voters do not answer.
-pub fn lacks_voters(status: &ClusterStatus) -> bool {
-    let votes = Votes::count(&status.members);
-    let offline = votes.offline.iter().filter(|it| it.online == Some(false));
-    let has_leader = status.members.iter().any(|member| member.leader);
-    !status.writable && !has_leader && offline.count() * 2 >= votes.all().max(1)
-}
-
-/// Says why the cluster would not be writable if these machines failed at once.
-pub fn outage_without(status: &ClusterStatus, machines: &[&str]) -> Option<String> {
-    let votes = Votes::count(&status.members);
-    let mut left = votes.online.clone();
-    left.retain(|it| !machines.contains(&it.machine_id.as_str()));
-    (left.len() < votes.online.len() && !votes.survives(status, &left, 0)).then(|| {
-        format!(
-            "The cluster would not be writable: {} of {} voters would be online, and it needs {}. No \
-             unit would move until a voter returns, or until \"fleetctl cluster recover\". Addresses, \
-             fenced units and units with replicated volumes would be down.",
-            left.len(), votes.all(), votes.quorum()
-        )
-    })
-}
+use super::outage::consequences;
+use super::reports::{is_on, writable_elsewhere};
+use super::votes::Votes;
 
 /// Says whether the cluster is writable, and which machines may fail. `name` returns what people call the
 /// machine with an ID.
@@ -73,73 +37,6 @@ pub fn verdict(status: &ClusterStatus, name: impl Fn(&str) -> String) -> String 
         describe_outage(status, &votes, name)
     };
     text.trim_end().to_owned()
-}
-
-/// The members that vote.
-struct Votes<'a> {
-    /// Those that take part in decisions.
-    online: Vec<&'a Member>,
-    offline: Vec<&'a Member>,
-    is_complete: bool,
-}
-
-impl<'a> Votes<'a> {
-    fn count(members: &'a [Member]) -> Self {
-        let voters = members
-            .iter()
-            .filter(|member| member.store_role == Some(StoreRole::Voter));
-        let is_complete = voters.clone().all(|member| member.online.is_some());
-        let (online, offline) = voters.partition(|member| member.online == Some(true));
-        Votes {
-            online,
-            offline,
-            is_complete,
-        }
-    }
-
-    fn all(&self) -> usize {
-        self.online.len() + self.offline.len()
-    }
-
-    /// How many voters must be online.
-    fn quorum(&self) -> usize {
-        self.all() / 2 + 1
-    }
-
-    /// How many machines may fail at the same time, whichever they are.
-    fn spare(&self, status: &ClusterStatus) -> usize {
-        let survives = |count: &usize| self.survives(status, &self.online, *count);
-        (1..self.online.len()).take_while(survives).count()
-    }
-
-    /// The voters of which none may fail.
-    fn necessary(&self, status: &ClusterStatus) -> Vec<&'a Member> {
-        let is_necessary =
-            |voter: &&Member| !self.survives(status, &without(&self.online, voter), 0);
-        self.online.iter().copied().filter(is_necessary).collect()
-    }
-
-    /// Whether, after any `failures` of these voters, one remains that reaches a majority.
-    fn survives(&self, status: &ClusterStatus, voters: &[&Member], failures: usize) -> bool {
-        let can_lead = |leader: &&Member| {
-            let is_reached =
-                |it: &&&Member| !are_divided(status, &leader.machine_id, &it.machine_id);
-            voters.iter().filter(is_reached).count() >= self.quorum()
-        };
-        match failures {
-            0 => voters.iter().any(can_lead),
-            _ => voters
-                .iter()
-                .all(|failed| self.survives(status, &without(voters, failed), failures - 1)),
-        }
-    }
-}
-
-fn without<'a>(members: &[&'a Member], left_out: &Member) -> Vec<&'a Member> {
-    let others = members.iter().copied();
-    others
-        .filter(|it| it.machine_id != left_out.machine_id)
-        .collect()
 }
 
 fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) -> String {
@@ -249,30 +146,6 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
 fn is_from_client(status: &ClusterStatus) -> bool {
     let is_this_client = |it: &Member| it.machine_id == status.machine_id && it.store_client;
     status.members.iter().any(is_this_client)
-}
-
-/// What becomes of units while no lease can be renewed.
-pub(super) fn consequences(down: Option<&LeaseBound>) -> String {
-    let Some(down) = down else {
-        return "Any addresses and fenced units are down; other running units continue.".to_owned();
-    };
-    let listed = |kind: &str, all: &[String]| {
-        let text = all[..all.len().min(MAX_LISTED)].join(", ");
-        match all.len() {
-            0 => String::new(),
-            1..=MAX_LISTED => format!("{kind} that are down without a leader: {text}. "),
-            count => format!(
-                "{kind} that are down without a leader: {text} and {} more. ",
-                count - MAX_LISTED
-            ),
-        }
-    };
-    let down = listed("Addresses", &down.addresses) + &listed("Fenced units", &down.fenced_units);
-    if down.is_empty() {
-        "Running units continue.".to_owned()
-    } else {
-        format!("{down}Other running units continue.")
-    }
 }
 
 /// What to do about voters that do not answer.

@@ -184,3 +184,45 @@ fn matches(placeholder: &str, pattern: &str) -> Value {
 fn has_header(name: &str) -> Value {
     json!({"header": {name: ["*"]}})
 }
+
+/// Gives the proxies in a handler, including those of `forward_auth`, the cluster's names, its balancers
+/// and lasting WebSockets.
+pub(super) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, edition: Edition) {
+    let is_in_cluster = |name: &Value| {
+        name.as_str()
+            .is_some_and(|name| names::are_mentioned_in(name.as_bytes()))
+    };
+    if handler
+        .get("handler")
+        .is_some_and(|name| name == "reverse_proxy")
+    {
+        edition.keep_streams(handler);
+        if handler["trusted_proxies"].is_null() {
+            handler["trusted_proxies"] = json!(settings.trusted_proxies);
+        }
+        let is_dynamic = handler
+            .pointer("/dynamic_upstreams/name")
+            .is_some_and(is_in_cluster);
+        if is_dynamic {
+            handler["dynamic_upstreams"]["resolver"] = resolver();
+        }
+        // use the cluster's name server only if all upstreams are in the cluster, because it
+        // refuses other names
+        let upstreams = handler.get("upstreams").and_then(Value::as_array);
+        if upstreams.map_or(is_dynamic, |all| {
+            all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))
+        }) && handler
+            .pointer("/transport/protocol")
+            .is_none_or(|protocol| protocol == "http")
+        {
+            handler["transport"]["protocol"] = json!("http");
+            handler["transport"]["resolver"] = resolver();
+        }
+    }
+    let complete = |part| complete_proxies(part, settings, edition);
+    match handler {
+        Value::Array(parts) => parts.iter_mut().for_each(complete),
+        Value::Object(parts) => parts.values_mut().for_each(complete),
+        _ => {}
+    }
+}

@@ -162,7 +162,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 .await
                 .with_context(|| format!("Unable to change {host}"))?;
             let front =
-                domains::settled(client, |domain| domain.url.split('/').nth(2) == Some(host))
+                crate::front::settled(client, |domain| domain.url.split('/').nth(2) == Some(host))
                     .await?;
             output::print(&format!("Site {host} changed"));
             output::eprint(&domains::problem_lines(&front));
@@ -227,7 +227,7 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
         .set_front(&settings)
         .await
         .context("Unable to enable the front")?;
-    let front = domains::settled(client, |_| false).await?;
+    let front = crate::front::settled(client, |_| false).await?;
     ensure!(
         front.settings.ports() == settings.ports(),
         "The front keeps its ports: other ports need Flotilla 1.5.0 on all machines"

@@ -1,5 +1,8 @@
 //! Calls with timeouts, retries and fail-over.
 
+pub(crate) mod health;
+mod server_status;
+
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -11,13 +14,15 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use self::health::Health;
+use self::server_status::KnownLog;
 use crate::backoff::{Backoff, random_u64};
-use crate::health::Health;
 use crate::metrics::Metrics;
 use crate::rollback::RollbackDetector;
 use crate::server::{Server, is_not_v3};
-use crate::server_status::KnownLog;
 use crate::{Channel, Error, EtcdCause, OperationStats, Options, Range};
+
+pub use server_status::ServerStatus;
 
 /// The least time for a read of many records.
 const MIN_RANGE_TIMEOUT: Duration = Duration::from_secs(30);

@@ -34,11 +34,9 @@
 //! working. Only [`Etcd::compact`] and [`Etcd::server_statuses`] may need more than rights to keys.
 
 mod backoff;
-mod certificates;
 mod client;
 mod compaction;
 mod error;
-mod health;
 mod lease;
 mod list;
 mod metrics;
@@ -46,12 +44,11 @@ mod options;
 mod range;
 mod rollback;
 mod server;
-mod server_status;
 mod txn;
 mod watch;
 
 pub use backoff::{Backoff, random_u64};
-pub use client::Etcd;
+pub use client::{Etcd, ServerStatus};
 pub use error::{Error, EtcdCause};
 pub use etcd_client::Channel;
 pub use lease::{LeaseExpired, LeaseInfo};
@@ -59,6 +56,5 @@ pub use metrics::OperationStats;
 pub use options::Options;
 pub use range::Range;
 pub use rollback::{MAX_ADVANCE, RollbackDetector};
-pub use server_status::ServerStatus;
 pub use txn::txn_records;
 pub use watch::{KeyChange, RangeUpdate, RangeWatch};

@@ -1,5 +1,7 @@
 //! Options of a connection, and the servers that they describe.
 
+mod certificates;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,8 +12,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use serde::{Deserialize, Serialize};
 use tonic::transport::Endpoint;
 
+use self::certificates::reloading_channel;
 use crate::Error;
-use crate::certificates::reloading_channel;
 use crate::server::{Credentials, Server};
 
 /// Interval of keep-alive probes on an idle connection. etcd closes connections that are probed

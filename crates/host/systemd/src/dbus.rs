@@ -1,5 +1,8 @@
 //! Calls systemd's manager over D-Bus (org.freedesktop.systemd1(5)).
 
+pub(crate) mod ending;
+mod execution;
+mod hold;
 mod job_calls;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +26,13 @@ use crate::connection::{self, Bus, BusConnection, MANAGER, MANAGER_PATH, SYSTEMD
 use crate::journal::{self, Subject};
 use crate::references::References;
 use crate::{
-    ChangeQueue, Execution, Hold, Job, JobResult, RunEnd, Status, Systemd, SystemdError,
-    TimerStamps, instance_pattern, object_path,
+    ChangeQueue, Job, JobResult, Status, Systemd, SystemdError, TimerStamps, instance_pattern,
+    object_path,
 };
+
+pub use ending::RunEnd;
+pub use execution::Execution;
+pub use hold::Hold;
 
 /// Maximum number of concurrent start and stop calls. They keep PID 1 busy, and other clients still
 /// get replies in between.

@@ -5,8 +5,8 @@ use model::run::{Run, RunResult};
 use unitfile::UnitName;
 use zbus::{DeserializeDict, Type};
 
+use crate::dbus::ending::{Condition, describe_unmet};
 use crate::dbus::{DbusSystemd, PROPERTIES};
-use crate::ending::{Condition, describe_unmet};
 use crate::{SystemdError, object_path};
 
 /// Selects the properties of the unit and of the service in one call, so that they are consistent.

@@ -21,8 +21,8 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use super::{KeyChange, RangeUpdate};
+use crate::client::health::Activity;
 use crate::error::attempt;
-use crate::health::Activity;
 use crate::list::{Listing, list};
 use crate::server::Server;
 use crate::{Backoff, Error, Etcd, Range};

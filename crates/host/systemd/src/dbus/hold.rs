@@ -17,8 +17,8 @@ use tokio::time::timeout;
 use unitfile::UnitName;
 use zbus::Variant;
 
+use super::DbusSystemd;
 use crate::connection::{BusConnection, MANAGER, MANAGER_PATH, SYSTEMD};
-use crate::dbus::DbusSystemd;
 use crate::{JobResult, SystemdError};
 
 /// A hold that is not released, because fleetd has died, ends after this time and some more for each

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use unitfile::UnitName;
 
-use crate::dbus::{DbusSystemd, SERVICE, UNIT};
+use super::{DbusSystemd, SERVICE, UNIT};
 use crate::{SystemdError, object_path};
 
 /// The circumstances of a service's processes.

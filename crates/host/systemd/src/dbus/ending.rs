@@ -13,8 +13,8 @@ use model::{ActiveState, Ending};
 use unitfile::UnitName;
 use zbus::{DeserializeDict, OwnedObjectPath, Type};
 
+use super::{DbusSystemd, PROPERTIES, SERVICE, UNIT, UnitRow};
 use crate::connection::{MANAGER, MANAGER_PATH};
-use crate::dbus::{DbusSystemd, PROPERTIES, SERVICE, UNIT, UnitRow};
 use crate::{SystemdError, object_path};
 
 /// Units that depend on each other are stopped within this time, in microseconds.

@@ -335,15 +335,20 @@ fn print_triggered(kind: &str, goal: Goal, changes: &[&UnitChange]) {
     }
 }
 
-/// Deletes units and reports the results. Returns whether there was any, and whether all requests
-/// succeeded.
+/// The outcome of [`destroy_units`].
+pub(crate) struct Destroyed {
+    pub(crate) any_found: bool,
+    pub(crate) all_succeeded: bool,
+}
+
+/// Deletes units and reports the results.
 ///
 /// # Errors
 /// If the server cannot be reached.
 pub(crate) async fn destroy_units<'a>(
     client: &Client,
     names: impl Iterator<Item = &'a str>,
-) -> Result<(bool, bool), ClientError> {
+) -> Result<Destroyed, ClientError> {
     let deletions = names.map(async |name| (name, client.delete_unit(name).await));
     let mut results = stream::iter(deletions).buffered(CONCURRENT_REQUESTS);
     let (mut any_found, mut all_succeeded) = (false, true);
@@ -360,5 +365,8 @@ pub(crate) async fn destroy_units<'a>(
         }
         any_found = true;
     }
-    Ok((any_found, all_succeeded))
+    Ok(Destroyed {
+        any_found,
+        all_succeeded,
+    })
 }

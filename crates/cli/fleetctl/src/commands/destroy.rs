@@ -59,8 +59,8 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
     };
     crate::proposal::warn(client, &changes).await?;
     warnings::check(&[])?;
-    let (any_found, all_succeeded) = destroy_units(client, names).await?;
-    if !any_found {
+    let destroyed = destroy_units(client, names).await?;
+    if !destroyed.any_found {
         output::eprint("Units not found in registry");
     }
     for UnitArgument { name, .. } in &arguments {
@@ -68,7 +68,7 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
             report_instances(client, name, &instances).await?;
         }
     }
-    Ok(exit_code(all_succeeded))
+    Ok(exit_code(destroyed.all_succeeded))
 }
 
 async fn destroy_set(client: &Client, set: &str, blocking: &Blocking) -> anyhow::Result<ExitCode> {

@@ -30,13 +30,13 @@ pub(crate) async fn after_deployments(
     units: &[UnitArgument],
     blocking: &Blocking,
 ) {
-    let is_urgent = blocking.no_block || stderr().is_terminal();
+    let wait_for = if blocking.no_block || stderr().is_terminal() {
+        WaitFor::Creation
+    } else {
+        WaitFor::AnyChange
+    };
     for deployment in in_progress(client).await {
-        let _ = timeout(
-            limit(blocking),
-            after(client, &deployment, units, is_urgent),
-        )
-        .await;
+        let _ = timeout(limit(blocking), after(client, &deployment, units, wait_for)).await;
     }
 }
 
@@ -47,7 +47,11 @@ pub(crate) async fn until_created(client: &Client, units: &[UnitArgument]) {
         return;
     }
     for deployment in in_progress(client).await {
-        let _ = timeout(READ_LIMIT, after(client, &deployment, units, false)).await;
+        let _ = timeout(
+            READ_LIMIT,
+            after(client, &deployment, units, WaitFor::AnyChange),
+        )
+        .await;
     }
 }
 
@@ -99,35 +103,51 @@ async fn follow(client: &Client, set: &str, number: u64) -> Result<Watch<Deploym
     client.watch_deployment(set, number).await
 }
 
+/// When a command waits for a deployment.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum WaitFor {
+    /// The deployment is about to change one of the command's units.
+    AnyChange,
+    /// The deployment has yet to create one of them.
+    Creation,
+}
+
+/// A unit that a deployment has yet to change.
+struct OpenUnit {
+    is_new: bool,
+    progress: Option<Progress>,
+}
+
 async fn after(
     client: &Client,
     Deployment { set, number, .. }: &Deployment,
     units: &[UnitArgument],
-    is_urgent: bool,
+    wait_for: WaitFor,
 ) -> Result<(), ClientError> {
     let planned = client.deployment(set, *number).await?.units.into_iter();
-    // for each unit, whether it is new, and how far it is
-    let mut open: BTreeMap<String, (bool, Option<Progress>)> = planned
+    let mut open: BTreeMap<String, OpenUnit> = planned
         .filter(|unit| is_selected(client.namespace(), units, &unit.name))
         .filter(|unit| unit.action.known().is_some_and(Action::is_change))
         .map(|unit| {
-            (
-                unit.name,
-                (unit.action == Action::Add, unit.progress.known()),
-            )
+            let is_new = unit.action == Action::Add;
+            let progress = unit.progress.known();
+            (unit.name, OpenUnit { is_new, progress })
         })
         .collect();
     let mut watch = None;
     loop {
-        open.retain(|_, (_, progress)| {
-            matches!(progress, Some(Progress::Waiting | Progress::InProgress))
+        open.retain(|_, unit| {
+            matches!(
+                unit.progress,
+                Some(Progress::Waiting | Progress::InProgress)
+            )
         });
         // a command that also names a unit in progress may be what ends a hanging deployment
-        let is_missing = open.values().any(|(is_new, _)| *is_new)
+        let is_missing = open.values().any(|unit| unit.is_new)
             && open
                 .values()
-                .all(|(_, progress)| *progress == Some(Progress::Waiting));
-        if open.is_empty() || (is_urgent && !is_missing) {
+                .all(|unit| unit.progress == Some(Progress::Waiting));
+        if open.is_empty() || (wait_for == WaitFor::Creation && !is_missing) {
             return Ok(());
         }
         let watch = match &mut watch {
@@ -144,7 +164,7 @@ async fn after(
             }
             for unit in change.units {
                 open.entry(unit.name)
-                    .and_modify(|(_, progress)| *progress = unit.progress.known());
+                    .and_modify(|known| known.progress = unit.progress.known());
             }
         }
     }

@@ -318,6 +318,9 @@ fn machine_of<'a>(member: &Member, around: &Surroundings<'a>) -> Option<&'a Stri
 
 /// The lowest is the anchor. A group that runs keeps its anchor, so that it does not move. The anchor
 /// of a new group must be deployed first: the others have no machine without it.
+///
+/// For example, if `app` has `After=db.service` and both are new, `db` is the anchor. If `app` is
+/// placed already and `db` is added, `app` is the anchor.
 fn rank(member: &Member, group: &[UnitName], around: &Surroundings<'_>) -> impl Ord + use<> {
     let names_member = |file: &UnitFile, section, option| {
         let mut names = file.values(section, option).flat_map(str::split_whitespace);
@@ -328,18 +331,23 @@ fn rank(member: &Member, group: &[UnitName], around: &Surroundings<'_>) -> impl 
         .get(&member.service)
         .filter(|unit| unit.machine.is_some());
     let quadlet = &member.quadlet;
-    let is_guest = quadlet
+    let joins_container = quadlet
         .networks()
         .iter()
         .any(|network| network.starts_with("container:"));
+    let asks_to_follow = names_member(&quadlet.file, SECTION, "MachineOf");
+    let is_placed_sticky = placed.is_some_and(|unit| unit.file.is_enabled(SECTION, "Sticky"));
+    let is_present_anchor =
+        placed.is_some_and(|unit| !names_member(&unit.file, SECTION, "MachineOf"));
+    let starts_later = !quadlet.references().is_empty()
+        || joins_container
+        || names_member(&quadlet.file, "Unit", "After");
     (
-        names_member(&quadlet.file, SECTION, "MachineOf"),
-        !placed.is_some_and(|unit| unit.file.is_enabled(SECTION, "Sticky")),
-        placed.is_none_or(|unit| names_member(&unit.file, SECTION, "MachineOf")),
+        asks_to_follow,
+        !is_placed_sticky,
+        !is_present_anchor,
         placed.is_none(),
-        !quadlet.references().is_empty()
-            || is_guest
-            || names_member(&quadlet.file, "Unit", "After"),
+        starts_later,
         quadlet.name.clone(),
     )
 }

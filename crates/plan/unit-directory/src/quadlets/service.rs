@@ -25,7 +25,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     known.extend(
         networks
             .iter()
-            .map(|(name, (used, _))| (name.clone(), used.clone())),
+            .map(|(name, network)| (name.clone(), network.used.clone())),
     );
     let login = FileKind::Credential(REGISTRY_LOGIN.to_owned());
     let has_login = files.iter().any(|file| file.kind == login);
@@ -33,8 +33,8 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
         dependencies(member, &known);
         let references = member.quadlet.references();
         let joined = references.iter().filter_map(|name| networks.get(name));
-        let joined = joined.filter(|(_, is_global)| !is_global);
-        member.joined = joined.map(|(used, _)| used.service.clone()).collect();
+        let joined = joined.filter(|network| !network.is_global);
+        member.joined = joined.map(|network| network.used.service.clone()).collect();
         network_owner(member, &known);
         credentials(member, has_login);
         ports(member);
@@ -66,14 +66,20 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     }
 }
 
-/// The networks that a Quadlet may join, each with whether it is on all machines. Those of the
-/// directory's own namespace take precedence.
-fn networks_of_cluster(around: &Surroundings<'_>) -> BTreeMap<QuadletName, (Used, bool)> {
+/// A network that the cluster has already.
+struct ClusterNetwork {
+    used: Used,
+    is_global: bool,
+}
+
+/// The networks that a Quadlet may join. Those of the directory's own namespace take precedence.
+fn networks_of_cluster(around: &Surroundings<'_>) -> BTreeMap<QuadletName, ClusterNetwork> {
     let units = around.outside.iter().chain(around.present);
     let networks = units.filter_map(|(service, unit)| {
         let name = QuadletName::of(&unit.file).filter(|name| name.kind == QuadletKind::Network)?;
         let used = Used::new(&Quadlet::of(&unit.file)?, service);
-        Some((name, (used, unit.file.is_enabled(SECTION, "Global"))))
+        let is_global = unit.file.is_enabled(SECTION, "Global");
+        Some((name, ClusterNetwork { used, is_global }))
     });
     networks.collect()
 }

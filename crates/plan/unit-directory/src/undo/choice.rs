@@ -81,6 +81,9 @@ impl History {
 }
 
 /// Takes back the latest change of a service in all units that have had it. `None` if there is none.
+///
+/// A unit has had the change if its own last change has the same time or the same lines. If `web@1`
+/// got a new `ExecStart=` at noon and `web@2` the same one a minute later, both return.
 pub(super) fn previous(histories: &[History]) -> Option<Undo> {
     let changes: Vec<(&History, Option<Change<'_>>)> = histories
         .iter()
@@ -114,6 +117,10 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
 }
 
 /// Returns a service to the time of the version whose hash begins so. `None` if there is none.
+///
+/// The hash belongs to one unit, and each other unit needs a counterpart. If `web@2` differs from its
+/// template by `MemoryMax=1G`, it gets the version that differs from the template's old one by that
+/// line. Without such a version, the time of the submission decides.
 pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, UndoError>> {
     let template_first = histories.iter().filter(|history| history.is_template());
     let (model, target) = template_first.chain(histories).find_map(|unit| {

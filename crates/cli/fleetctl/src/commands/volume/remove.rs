@@ -37,7 +37,7 @@ Examples:
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
     let failed = || format!("Unable to remove {}", options.volume);
-    let (selected, only_old) = select(client, options).await.with_context(failed)?;
+    let selected = select(client, options).await.with_context(failed)?;
     for volume in &selected {
         let size = volume
             .size_bytes
@@ -65,12 +65,12 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     ) {
         let action = VolumeAction::Remove {
             volume: volume.clone(),
-            old: only_old,
+            old: options.old,
         };
         let note = volumes::request(client, action, machine)
             .await
             .with_context(failed)?;
-        let what = if only_old {
+        let what = if options.old {
             "Old directories of"
         } else {
             "Volume"
@@ -84,8 +84,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
-/// Returns the directories, and whether these are only old ones.
-async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volume>, bool)> {
+/// Returns the directories to remove.
+async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume>> {
     let (text, mut all) = (
         options.volume.trim_end_matches('/'),
         volumes::list(client, true).await?.volumes,
@@ -129,5 +129,5 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<(Vec<Volum
             "{units} uses it on machine {machine:.8}; destroy that first, or select others with --old or --machine"
         );
     }
-    Ok((all, options.old))
+    Ok(all)
 }

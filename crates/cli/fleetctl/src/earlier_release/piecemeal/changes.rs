@@ -43,7 +43,9 @@ pub(crate) async fn make_changes(
 ) -> anyhow::Result<bool> {
     let removals = Vec::from_iter(removals.iter().map(UnitName::as_str));
     if put_units(client, puts, blocking).await? {
-        return Ok(destroy_units(client, removals.into_iter()).await?.1);
+        return Ok(destroy_units(client, removals.into_iter())
+            .await?
+            .all_succeeded);
     }
     if !removals.is_empty() {
         let names = format::names(&removals);

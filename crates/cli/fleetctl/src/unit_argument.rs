@@ -14,7 +14,7 @@ use unitfile::{UnitName, UnitType};
 pub(crate) use former_names::{
     find_argument, find_arguments, possible_names, resolve_former_names,
 };
-pub(crate) use quadlets::{with_members, with_needed};
+pub(crate) use quadlets::{PodMembers, with_members, with_needed};
 
 /// The suffix of names without a type.
 const SERVICE: &str = ".service";

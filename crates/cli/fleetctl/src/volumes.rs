@@ -16,8 +16,8 @@ use crate::timestamp;
 ///
 /// # Errors
 /// If the request fails, or the server has an earlier release.
-pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Volumes> {
-    let listed = client.volumes(with_sizes).await;
+pub(crate) async fn list_with_sizes(client: &Client) -> anyhow::Result<Volumes> {
+    let listed = client.volumes_with_sizes().await;
     let mut listed = listed.context("Unable to list the volumes")?;
     if let Some(namespace) = client.namespace().get() {
         listed.volumes.retain(|volume| volume.is_in(namespace));
@@ -27,7 +27,7 @@ pub(crate) async fn list(client: &Client, with_sizes: bool) -> anyhow::Result<Vo
 
 /// All volumes, or none if the request fails: a remark must not end its command.
 pub(crate) async fn for_remark(client: &Client) -> Vec<Volume> {
-    client.volumes(false).await.unwrap_or_default().volumes
+    client.volumes().await.unwrap_or_default().volumes
 }
 
 async fn in_use(client: &Client) -> Vec<Volume> {
@@ -138,7 +138,7 @@ pub(crate) async fn describe_set_aside(client: &Client) -> String {
     }
     let mut sizes = BTreeMap::<String, Vec<Option<u64>>>::new();
     for volume in client
-        .volumes(true)
+        .volumes_with_sizes()
         .await
         .unwrap_or_default()
         .volumes

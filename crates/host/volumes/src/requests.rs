@@ -253,7 +253,7 @@ impl Volumes {
         let mut replicated = Vec::new();
         for name in subject
             .names()
-            .filter(|_| subject.options.mode.size().is_some())
+            .filter(|_| subject.options.mode.is_replicated())
         {
             replicated.push((self.count_replicas(&name).await?, name));
         }

@@ -102,7 +102,7 @@ impl Volumes {
             Session::Backups => (Task::KeepBackups, None),
             Session::SyncBackups => (Task::SyncBackups, None),
             Session::FindBackup(unit) => {
-                return Ok(serde_json::to_vec(&self.find_latest(&unit).await?)?.into());
+                return Ok(serde_json::to_vec(&self.why_latest_is_missing(&unit).await?)?.into());
             }
             Session::Writers(name) => {
                 return Ok(serde_json::to_vec(&self.find_other_writers(&name).await?)?.into());

@@ -232,7 +232,7 @@ impl Cluster {
     /// Whether a machine is of the kind that a unit needs, whatever runs there now.
     pub fn is_suitable(&self, machine: &Machine, requirements: &Requirements) -> bool {
         let volumes = requirements.managed_volumes();
-        let is_replicated = volumes.is_some_and(|it| it.mode.size().is_some());
+        let is_replicated = volumes.is_some_and(|it| it.mode.is_replicated());
         !machine.witness
             && (volumes.is_none() || machine.protocols.include(crate::protocol::VOLUMES))
             && (!is_replicated || self.volumes.can_replicate(&machine.id))

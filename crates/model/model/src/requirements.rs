@@ -198,7 +198,7 @@ impl Requirements {
     /// The unit's volumes if it has `VolumeMode=replicate`.
     pub fn replicated_volumes(&self) -> &[VolumeName] {
         let replicated = self.managed_volumes();
-        let replicated = replicated.filter(|volumes| volumes.mode.size().is_some());
+        let replicated = replicated.filter(|volumes| volumes.mode.is_replicated());
         replicated.map_or(&[], |volumes| &volumes.names)
     }
 

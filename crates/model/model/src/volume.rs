@@ -114,6 +114,11 @@ impl VolumeMode {
         matches!(self, VolumeMode::Follow | VolumeMode::Replicate { .. })
     }
 
+    /// Whether other machines keep replicas.
+    pub fn is_replicated(self) -> bool {
+        matches!(self, VolumeMode::Replicate { .. })
+    }
+
     /// The mode that counts for a volume whose units name these.
     pub fn strongest(modes: impl IntoIterator<Item = Self>) -> Option<Self> {
         modes

@@ -56,7 +56,7 @@ pub(crate) fn find(effects: &Effects<'_>) -> Vec<ClosedVolume> {
             };
             let target = effects.after.targets.get(unit);
             let leaves = target.is_some_and(|target| *target != record.machine);
-            let (had_image, gets_image) = (record.size.is_some(), volumes.mode.size().is_some());
+            let (had_image, gets_image) = (record.size.is_some(), volumes.mode.is_replicated());
             if is_replaced || leaves || had_image != gets_image {
                 let volume = ClosedVolume {
                     name: name.clone(),

@@ -79,7 +79,7 @@ impl Snapshot {
         let machine = self.machines.find(&record.machine).filter(|_| !record.lost);
         let machine = machine.map(|key| &self.machines[key]);
         machine.is_some_and(|machine| {
-            machine.is_member() && (!machine.is_leaving() || mode.size().is_some())
+            machine.is_member() && (!machine.is_leaving() || mode.is_replicated())
         })
     }
 
@@ -235,7 +235,7 @@ impl View<'_> {
         {
             return Err(Refusal::UnsupportedOption(VOLUME_MODE));
         }
-        if mode.size().is_some() && !self.snapshot.volumes.records.can_replicate(&machine.id) {
+        if mode.is_replicated() && !self.snapshot.volumes.records.can_replicate(&machine.id) {
             return refuse(VolumeRefusal::NoBtrfs);
         }
         Ok(())

@@ -16,7 +16,9 @@ use super::{exit_code, no_units, units_to_change};
 use crate::args::Blocking;
 use crate::namespace::GivenName;
 use crate::submission::Submission;
-use crate::unit_argument::{UnitArgument, instances_argument, service_of};
+use crate::unit_argument::{
+    PodMembers, UnitArgument, instances_argument, service_of, with_members,
+};
 use crate::unit_changes::destroy_units;
 
 /// Stop and delete units
@@ -48,7 +50,7 @@ pub(crate) async fn run(client: &Client, destroy: &Destroy) -> anyhow::Result<Ex
         return Ok(no_units());
     }
     let arguments = units_to_change(client, &options.units, &options.blocking, |_| true).await?;
-    let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
+    let arguments = with_members(client, arguments, PodMembers::All).await?;
     let names = arguments
         .iter()
         .filter(|argument| argument.has_valid_name())

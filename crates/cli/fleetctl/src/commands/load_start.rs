@@ -13,7 +13,7 @@ use super::{exit_code, no_units, units_to_change};
 use crate::args::{Blocking, FileOptions};
 use crate::resolve::{FileAction, ResolvedUnit, resolve};
 use crate::unit_argument::is_template;
-use crate::unit_argument::{with_members, with_needed};
+use crate::unit_argument::{PodMembers, with_members, with_needed};
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::{self, Goal};
 
@@ -77,7 +77,8 @@ pub(crate) async fn run(
         !is_template(&unit.name)
     })
     .await?;
-    let arguments = with_members(client, with_needed(client, arguments).await, true).await?;
+    let arguments = with_needed(client, arguments).await;
+    let arguments = with_members(client, arguments, PodMembers::StartingWithPod).await?;
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, watch) = resolve(client, &arguments, replace_up_to)
         .await

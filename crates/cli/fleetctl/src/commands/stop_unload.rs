@@ -15,7 +15,7 @@ use crate::activated::is_activated;
 use crate::args::Blocking;
 use crate::orders::give_order;
 use crate::orphans;
-use crate::unit_argument::UnitArgument;
+use crate::unit_argument::{PodMembers, UnitArgument, with_members};
 use crate::unit_changes::{UnitChange, apply_changes};
 use crate::wait::Goal;
 
@@ -63,7 +63,7 @@ pub(crate) async fn run(
     }
     let arguments =
         units_to_change(client, &options.units, &options.blocking, is_scheduled).await?;
-    let arguments = crate::unit_argument::with_members(client, arguments, false).await?;
+    let arguments = with_members(client, arguments, PodMembers::All).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
         // the command has not stopped the units that the records have lost

@@ -187,7 +187,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
     if cluster.units.values().any(has_volumes) {
         // only a volume that has a holder is backed up
         for volume in client
-            .volumes(false)
+            .volumes()
             .await?
             .volumes
             .iter()

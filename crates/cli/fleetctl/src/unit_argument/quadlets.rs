@@ -27,15 +27,21 @@ pub(crate) async fn with_needed(
     arguments
 }
 
-/// Adds the units of the cluster that are members of the pods among the arguments. `is_start`: only those
-/// that start with their pod.
+/// Which members of a pod a command includes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum PodMembers {
+    All,
+    StartingWithPod,
+}
+
+/// Adds the units of the cluster that are members of the pods among the arguments.
 ///
 /// # Errors
 /// There is a pod, and the request fails.
 pub(crate) async fn with_members(
     client: &Client,
     mut arguments: Vec<UnitArgument>,
-    is_start: bool,
+    members: PodMembers,
 ) -> Result<Vec<UnitArgument>, ClientError> {
     let may_be_pod = |argument: &&UnitArgument| {
         argument.name.ends_with("-pod.service") || argument.text.ends_with(".pod")
@@ -45,6 +51,7 @@ pub(crate) async fn with_members(
         return Ok(arguments);
     }
     let names = Vec::from_iter(pods.iter().map(|pod| client.namespace().plain(&pod.name)));
+    let is_start = members == PodMembers::StartingWithPod;
     for (pod, member) in pod_members(client, &names, is_start).await? {
         add(&mut arguments, &pods[pod], &member);
     }

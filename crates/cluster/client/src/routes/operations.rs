@@ -101,10 +101,14 @@ impl Client {
         self.delete("/reboot").since(REBOOTS)
     }
 
-    /// Lists the volumes.
-    pub fn volumes(&self, with_sizes: bool) -> Request<v2::Volumes> {
-        let request = self.get("/volumes").since(VOLUMES);
-        request.flag("sizes", with_sizes).slow()
+    /// Lists the volumes without their sizes.
+    pub fn volumes(&self) -> Request<v2::Volumes> {
+        self.get("/volumes").since(VOLUMES).slow()
+    }
+
+    /// Lists the volumes, and asks their machines for the sizes.
+    pub fn volumes_with_sizes(&self) -> Request<v2::Volumes> {
+        self.volumes().flag("sizes", true)
     }
 
     /// Lists the states with which the volumes of a unit could continue.

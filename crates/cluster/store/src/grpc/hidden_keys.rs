@@ -14,6 +14,9 @@ use crate::proto::etcdserverpb::{RequestOp, TxnRequest};
 /// The first key after the hidden ones.
 const FIRST_PUBLIC_KEY: &[u8] = b"\x01";
 
+/// The `range_end` with which etcd's API asks for all keys from `key` on.
+const OPEN_END: &str = "\0";
+
 impl Access {
     /// Removes the hidden keys from the range of a request.
     pub(super) fn hide(self, key: &mut Bytes, range_end: &Bytes) -> Result<(), Status> {
@@ -21,7 +24,7 @@ impl Access {
         if self == Access::All || !is_hidden {
             return Ok(());
         }
-        let has_public_keys = range_end == HIDDEN_PREFIX || range_end > FIRST_PUBLIC_KEY;
+        let has_public_keys = range_end == OPEN_END || range_end > FIRST_PUBLIC_KEY;
         if !has_public_keys {
             return Err(Status::permission_denied("etcdserver: permission denied"));
         }

@@ -274,8 +274,8 @@ impl Volumes {
         if record.keeper().is_none() && !last.inputs.target.repository.starts_with('/') {
             return last.searched.elapsed() < SERVER_PAUSE;
         }
-        let first = self.find_latest_on(record.keeper().unwrap_or(&self.machine), unit);
-        let second = self.find_latest_on_any(&last.inputs.peers, unit);
+        let first = self.why_latest_is_missing_on(record.keeper().unwrap_or(&self.machine), unit);
+        let second = self.why_latest_is_missing_on_all(&last.inputs.peers, unit);
         record.check.missing.is_none() && matches!(tokio::join!(first, second), (Ok(None), None))
     }
 
@@ -304,8 +304,10 @@ impl Volumes {
                 )
                 .await)
         };
-        let (catalog, elsewhere) =
-            tokio::join!(search, self.find_latest_on_any(&inputs.peers, unit));
+        let (catalog, elsewhere) = tokio::join!(
+            search,
+            self.why_latest_is_missing_on_all(&inputs.peers, unit)
+        );
         Ok(match (catalog?.repository_of_latest(), elsewhere) {
             (Err(error), _) => Err(format!("{error:#}")),
             (Ok(repository), Some(reason)) if self.keeper_of(repository).is_none() => Err(reason),

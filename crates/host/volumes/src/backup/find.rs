@@ -12,7 +12,7 @@ const MAX_ANSWER_BYTES: usize = 16 << 10;
 
 impl Volumes {
     /// Returns why this machine does not find the latest backup. Fails if it cannot tell.
-    pub(crate) async fn find_latest(&self, unit: &UnitName) -> Result<Option<String>> {
+    pub(crate) async fn why_latest_is_missing(&self, unit: &UnitName) -> Result<Option<String>> {
         let (target, record) = (
             self.backup_target().await?,
             self.registry.backup_record(unit).await?,
@@ -30,14 +30,14 @@ impl Volumes {
         Ok(result.err().map(|error| format!("{error:#}")))
     }
 
-    /// As [`find_latest`](Self::find_latest), on any machine.
-    pub(super) async fn find_latest_on(
+    /// As [`why_latest_is_missing`](Self::why_latest_is_missing), on any machine.
+    pub(super) async fn why_latest_is_missing_on(
         &self,
         machine: &MachineId,
         unit: &UnitName,
     ) -> Result<Option<String>> {
         if *machine == self.machine {
-            return self.find_latest(unit).await;
+            return self.why_latest_is_missing(unit).await;
         }
         let cluster = self
             .cluster
@@ -49,14 +49,14 @@ impl Volumes {
     }
 
     /// Returns why none of `peers` finds the latest backup. A peer that cannot tell does not count.
-    pub(super) async fn find_latest_on_any(
+    pub(super) async fn why_latest_is_missing_on_all(
         &self,
         peers: &[MachineId],
         unit: &UnitName,
     ) -> Option<String> {
         let mut failure = None;
         for peer in peers {
-            match self.find_latest_on(peer, unit).await {
+            match self.why_latest_is_missing_on(peer, unit).await {
                 Ok(None) => return None,
                 Ok(Some(error)) => {
                     failure.get_or_insert(format!(

@@ -137,7 +137,7 @@ pub(super) fn validate(
 ) -> Result<(), RequirementsError> {
     let has = |option| section.last_value(option).is_some_and(|it| !it.is_empty());
     let (mode, written) = (mode(section), written_names(section));
-    let is_replicated = mode.size().is_some();
+    let is_replicated = mode.is_replicated();
     let needs =
         |options: &[&'static str], is_met: bool, other| match options.iter().find(|it| has(**it)) {
             Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
@@ -164,7 +164,11 @@ pub(super) fn validate(
         volumes => volumes.as_ref().map_or(0, |it| it.names.len()),
     };
     let error = if count == 0 {
-        let option = [VOLUME_BACKUP, VOLUME_MODE][usize::from(has(VOLUME_MODE))];
+        let option = if has(VOLUME_MODE) {
+            VOLUME_MODE
+        } else {
+            VOLUME_BACKUP
+        };
         VolumeError::NoVolume(option)
     } else if unit.is_template()
         && !requirements.shares_volume

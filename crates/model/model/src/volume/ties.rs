@@ -39,7 +39,7 @@ impl<'a> Ties<'a> {
         let volumes = self
             .requirements()
             .filter_map(|requirements| requirements.volumes.as_deref());
-        let replicated = volumes.filter(|volumes| volumes.mode.size().is_some());
+        let replicated = volumes.filter(|volumes| volumes.mode.is_replicated());
         replicated.flat_map(|volumes| &volumes.names).collect()
     }
 

@@ -18,7 +18,7 @@ use unitfile::{Hash, UnitName};
 
 use super::stand_in::StandIns;
 use super::step::Step;
-use super::turn::{is_stopped_by, readiness};
+use super::turn::{may_be_stopped_by, readiness};
 use crate::observe::condition::{has_machine, is_launched, state_of};
 use crate::observe::{Observer, Verdict};
 
@@ -106,7 +106,7 @@ impl<'a> Step<'a> {
         let restarts = |id: &TargetId| {
             is_launched(cluster, id)
                 && has_machine(cluster, id)
-                && is_stopped_by(cluster, rollout, id) != Some(false)
+                && may_be_stopped_by(cluster, rollout, id)
         };
         let waiting = rollout
             .targets

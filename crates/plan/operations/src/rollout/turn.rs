@@ -17,7 +17,7 @@ pub(super) fn readiness(cluster: &Cluster, id: &TargetId) -> Readiness {
 /// # Errors
 /// What the target waits for.
 pub fn may_change(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Result<(), Wait> {
-    place_of_stop(cluster, rollout, id).map_or(Ok(()), |machine| {
+    disrupted_machine(cluster, rollout, id).map_or(Ok(()), |machine| {
         DisruptionBudget::new(cluster).may_stop(machine, &[&id.unit], Cause::Rollout(rollout))
     })
 }
@@ -25,16 +25,23 @@ pub fn may_change(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> Result
 /// Whether a target changes now. A rollout must end with one version, so it continues when a wait has
 /// reached its limit.
 pub(super) fn admit(observer: &mut Observer<'_>, rollout: &Rollout, id: &TargetId) -> bool {
-    let machine = place_of_stop(observer.cluster, rollout, id);
+    let machine = disrupted_machine(observer.cluster, rollout, id);
     machine.is_none_or(|machine| observer.admit(machine, &id.unit, Cause::Rollout(rollout)))
 }
 
-fn place_of_stop<'a>(
+/// The machine on which the next change may stop a target. None if the target keeps running, as in
+/// a reload, or has no machine.
+fn disrupted_machine<'a>(
     cluster: &'a Cluster,
     rollout: &Rollout,
     id: &'a TargetId,
 ) -> Option<&'a MachineId> {
-    machine_of(cluster, id).filter(|_| is_stopped_by(cluster, rollout, id) != Some(false))
+    machine_of(cluster, id).filter(|_| may_be_stopped_by(cluster, rollout, id))
+}
+
+/// Whether its next change may stop a target. An unknown effect counts as a stop.
+pub(super) fn may_be_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId) -> bool {
+    is_stopped_by(cluster, rollout, id).unwrap_or(true)
 }
 
 /// Whether its next change restarts a target, or may move it; none if that is unknown.
@@ -49,7 +56,7 @@ pub(super) fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId)
     };
     let present = state_of(cluster, id)?.hash;
     let (old, new) = (cluster.files.get(&present)?, cluster.files.get(&next)?);
-    let place = |file| {
+    let placement_rules = |file| {
         let requirements = Requirements::from_unit_file(&id.unit, file);
         let metadata = (
             requirements.selector.metadata,
@@ -64,6 +71,6 @@ pub(super) fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId)
     };
     Some(
         UpdateAction::between(&old.file, &new.file) == UpdateAction::Restart
-            || place(&old.file) != place(&new.file),
+            || placement_rules(&old.file) != placement_rules(&new.file),
     )
 }

@@ -21,7 +21,7 @@ pub(crate) async fn get(
     Query(parameters): Query<paging::Parameters>,
 ) -> Result<Page> {
     let (listed, machines) = tokio::try_join!(
-        visit.client.volumes(true),
+        visit.client.volumes_with_sizes(),
         MachineIndex::read(&visit.client)
     )?;
     let mut volumes = listed.volumes;
@@ -36,12 +36,7 @@ pub(crate) async fn get(
 
 /// The section of a unit's view; nothing if the unit has no volume.
 pub(crate) async fn of_unit(visit: &Visit, unit: &str, machines: &MachineIndex) -> Markup {
-    let mut volumes = visit
-        .client
-        .volumes(false)
-        .await
-        .unwrap_or_default()
-        .volumes;
+    let mut volumes = visit.client.volumes().await.unwrap_or_default().volumes;
     volumes.retain(|volume| volume.units.iter().any(|user| user == unit));
     html! {
         @if !volumes.is_empty() { section #volumes { h2 { "Volumes" } (list(&volumes, machines, visit.now)) } }

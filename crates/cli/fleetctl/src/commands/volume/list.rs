@@ -29,7 +29,7 @@ pub(super) struct Options {
 }
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    let mut listed = volumes::list(client, true).await?;
+    let mut listed = volumes::list_with_sizes(client).await?;
     let units = find_arguments(client, &options.units).await;
     // a volume outlasts its unit
     let has_volume = |unit: &&UnitArgument| {

@@ -88,7 +88,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume>> {
     let (text, mut all) = (
         options.volume.trim_end_matches('/'),
-        volumes::list(client, true).await?.volumes,
+        volumes::list_with_sizes(client).await?.volumes,
     );
     if let Some(old) = all.iter().find(|volume| volume.path == text) {
         bail!(

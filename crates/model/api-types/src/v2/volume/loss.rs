@@ -28,7 +28,10 @@ impl Volume {
 
     /// Whether the units would wait for their data after some `failures` of machines at once.
     pub fn may_wait_after(&self, failures: usize) -> bool {
-        self.is_managed() && !(self.survives && self.successors.len().max(1) >= failures)
+        // `survives` covers one failure, even if no successor is listed
+        let tolerated_failures = self.successors.len().max(1);
+        let continues = self.survives && failures <= tolerated_failures;
+        self.is_managed() && !continues
     }
 
     /// Whether no other machine has the latest data of a unit of the cluster.

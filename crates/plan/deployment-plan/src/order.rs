@@ -213,7 +213,7 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
             .chain([unit.hash]);
         hashes.filter_map(move |hash| Some((group, &unit.name, &**files.get(&hash)?)))
     });
-    let group_of = |unit: &str| Some(updated.get(unit)?.1);
+    let group_of = |unit: &str| updated.get(unit).map(|&(_, group)| group);
     let mut graph = Graph::of_ties(content.groups.len(), &Vec::from_iter(versions), group_of);
     for &(unit, group) in updated.values() {
         let file = files.get(&unit.hash);

@@ -11,7 +11,7 @@ use unitfile::UnitType;
 use crate::feasible::View;
 use crate::pass::Pass;
 use crate::score::Failures;
-use crate::snapshot::{MachineKey, Snapshot, UnitKey, UnusablePort};
+use crate::snapshot::{MachineKey, Snapshot, UnitKey, UnusablePort, WorkingCopy};
 
 impl Snapshot {
     fn needs_of(&self, unit: UnitKey) -> &[Need] {
@@ -29,8 +29,9 @@ impl Snapshot {
     ) -> impl Iterator<Item = &Need> {
         self.needs_of(unit).iter().filter(move |need| {
             let had_until = |machine: MachineKey| self.machines[machine].missing.get(&need.subject);
-            let started_without =
-                |(own, started)| had_until(own).is_some_and(|until| *until < started);
+            let started_without = |copy: WorkingCopy| {
+                had_until(copy.machine).is_some_and(|until| *until < copy.since)
+            };
             had_until(machine).is_some()
                 && !self.units[unit].works_on.is_some_and(started_without)
                 && !self.supplies(&need.subject)

@@ -30,7 +30,7 @@ pub(crate) use machines::{Machines, Member, Metadata};
 pub(crate) use patterns::{Patterns, UnitPattern};
 pub(crate) use selectors::Selectors;
 pub(crate) use spec::SpecChange;
-pub(crate) use units::{Spec, Unit, Units};
+pub(crate) use units::{Spec, Unit, Units, WorkingCopy};
 pub(crate) use update::UnitChange;
 
 /// The key of a unit name in [`Snapshot::units`].

@@ -16,30 +16,42 @@ const MAX_GAP: Duration = Duration::from_secs(5);
 /// Measures the loss of one replica.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct LossMeter {
-    /// The age of the replica when the machine last had news of it, and the time of that.
-    news: Option<(Duration, Duration)>,
+    news: Option<News>,
     /// For how long the holder has been down since then.
     downtime: Duration,
     /// For how long the machine has seen the holder up since then.
     uptime: Duration,
-    /// The time of the latest look, and whether the holder was down.
-    latest: Option<(Duration, bool)>,
+    latest: Option<Look>,
+}
+
+/// The age of the replica when the machine last had news of it.
+#[derive(Debug, Clone, Copy)]
+struct News {
+    age: Duration,
+    heard_at: Duration,
+}
+
+/// The state of the holder at one look at the records.
+#[derive(Debug, Clone, Copy)]
+struct Look {
+    at: Duration,
+    is_down: bool,
 }
 
 impl LossMeter {
     /// Notes the age of a snapshot that has arrived, was confirmed, or was found on the disk.
     pub fn note_news(&mut self, age: Duration, now: Duration) {
         *self = LossMeter {
-            news: Some((age, now)),
+            news: Some(News { age, heard_at: now }),
             ..LossMeter::default()
         };
     }
 
     /// Notes a look at the records. A holder is down if it is lost, or has lost its data.
     pub fn note_holder(&mut self, is_down: bool, now: Duration) {
-        if let Some((time, was_down)) = self.latest.replace((now, is_down)) {
-            let gap = Some(now.saturating_sub(time)).filter(|gap| *gap <= MAX_GAP);
-            let sum = if was_down {
+        if let Some(previous) = self.latest.replace(Look { at: now, is_down }) {
+            let gap = Some(now.saturating_sub(previous.at)).filter(|gap| *gap <= MAX_GAP);
+            let sum = if previous.is_down {
                 &mut self.downtime
             } else {
                 &mut self.uptime
@@ -51,9 +63,8 @@ impl LossMeter {
     /// See [`Replica::loss`](model::volume::Replica::loss). `vouched` is the loss that the holder has
     /// vouched for.
     pub fn loss(&self, lease: Duration, vouched: Option<Duration>) -> Option<Duration> {
-        let ((age, heard_at), (now, true)) = (self.news?, self.latest?) else {
-            return None;
-        };
+        let News { age, heard_at } = self.news?;
+        let now = self.latest.filter(|look| look.is_down)?.at;
         let detection = LossMeter::detection_time(lease);
         let at_most = age + now.saturating_sub(heard_at + self.downtime + detection);
         // distrust the in-sync list if the holder was seen up for longer: a store that refuses

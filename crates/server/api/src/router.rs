@@ -145,7 +145,8 @@ async fn handle(
         return ApiError::denied(&denied).into_response();
     }
     let (mut parts, body) = request.into_parts();
-    if let Err(refusal) = reach::admit(&mut parts, access.rule(&method, route_path).1).await {
+    let (_role, limit) = access.rule(&method, route_path);
+    if let Err(refusal) = reach::admit(&mut parts, limit).await {
         return refusal.into_response();
     }
     let warnings = HeaderWarnings::default();

@@ -39,6 +39,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     }
     let arguments = find_arguments(client, &options.units).await;
     let arguments = crate::unit_argument::with_needed(client, arguments).await;
+    // `--replace` applies only to units that are neither loaded nor launched
     let replace_up_to = options.files.replace.then_some(goal.desired_state());
     let (units, _) = resolve(client, &arguments, replace_up_to)
         .await

@@ -55,7 +55,7 @@ fn are_tied(one: Tied<'_>, other: Tied<'_>) -> bool {
         let mut patterns = follower.peers.iter().map(|peer| peer.pattern());
         patterns.any(|pattern| glob::matches(&pattern, name.as_str()))
     };
-    let (ours, theirs) = (one.1, other.1);
+    let ((_, ours), (_, theirs)) = (one, other);
     let is_shared = |name| theirs.volume_names().contains(name);
     follows(one, other)
         || follows(other, one)

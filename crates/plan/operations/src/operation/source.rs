@@ -306,7 +306,8 @@ fn rollout_steps(rollout: &Rollout) -> impl Iterator<Item = Step> {
             Progress::InProgress if has_failed => Progress::Failed,
             progress => progress.of_step(),
         };
-        Step::new(id.unit.clone(), describe(rollout).1)
+        let (_, action) = describe(rollout);
+        Step::new(id.unit.clone(), action)
             .on(id.machine.as_ref())
             .with(progress, "")
     })

@@ -40,7 +40,8 @@ impl Pass<'_> {
 impl View<'_> {
     /// The next attempt for a unit that its machine has skipped. `None` if the unit stays.
     pub(crate) fn next_attempt(self, unit: UnitKey) -> Option<Attempt> {
-        let (from, condition) = self.snapshot.units[unit].skipped.clone()?;
+        let skip = self.snapshot.units[unit].skipped.as_ref()?;
+        let (from, condition) = (skip.machine, skip.condition.clone());
         if !self.placements.is_on(unit, from) || !self.snapshot.machines[from].is_member() {
             return None;
         }

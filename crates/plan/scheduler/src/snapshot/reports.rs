@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use model::{ActiveState, Activity, Cluster, DesiredState, MachineId, Readiness, UnitState};
 use smallvec::SmallVec;
 
-use super::units::Report;
+use super::units::{Report, Skip, WorkingCopy};
 use super::{MachineKey, Snapshot, UnitKey};
 
 /// What an update of a unit's reports has changed.
@@ -121,12 +121,7 @@ impl Snapshot {
 
     /// The target of a unit that should run, if it has skipped the unit and the unit may leave it. A
     /// unit stays where it has run, where it has its data (`Sticky=`), and beside its peers.
-    fn skipped_by(
-        &self,
-        cluster: &Cluster,
-        unit: UnitKey,
-        states: &States<'_>,
-    ) -> Option<(MachineKey, String)> {
+    fn skipped_by(&self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) -> Option<Skip> {
         let (target, desired) = self.placement_of(unit)?;
         let unit = &self.units[unit];
         let state = states.on(target)?;
@@ -138,7 +133,10 @@ impl Snapshot {
         let is_bound = unit.is_sticky()
             || unit.has_peers()
             || cluster.has_run_on(&unit.name, &self.machines[target].id);
-        (is_current && !is_bound).then(|| (target, condition.to_owned()))
+        (is_current && !is_bound).then(|| Skip {
+            machine: target,
+            condition: condition.to_owned(),
+        })
     }
 
     /// Whether a unit has failed on its target as often as `RescheduleAfter=` allows.
@@ -168,8 +166,12 @@ impl Snapshot {
             .0
             .iter()
             .filter(|(.., state)| Some(state.hash) == hash);
-        unit.works_on =
-            current.find_map(|(machine, _, state)| Some((*machine, state.worked_at()?)));
+        unit.works_on = current.find_map(|(machine, _, state)| {
+            Some(WorkingCopy {
+                machine: *machine,
+                since: state.worked_at()?,
+            })
+        });
         let state = unit.target.and_then(|target| states.on(target));
         unit.keeps_failing = has_failed
             && state

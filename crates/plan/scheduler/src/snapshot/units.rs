@@ -28,7 +28,7 @@ pub(crate) struct Unit {
     pub(crate) record: Option<UnitRecord>,
     /// What the unit asks of its machines; `None` if it should run on no machine.
     pub(crate) spec: Option<Spec>,
-    /// The record `target/<name>`.
+    /// The machine that the scheduler has chosen for the unit: the record `target/<name>`.
     pub(crate) target: Option<MachineKey>,
     /// The records `schedule/<machine>/<name>`, in order of machine key.
     pub(crate) assignments: SmallVec<[(MachineKey, Assignment); 1]>,
@@ -43,13 +43,26 @@ pub(crate) struct Unit {
     /// Whether a machine reports the unit as a running job (`Type=oneshot`), which may take hours.
     pub(crate) runs_job: bool,
     /// A machine on which the present version works, and when it has started there.
-    pub(crate) works_on: Option<(MachineKey, u64)>,
+    pub(crate) works_on: Option<WorkingCopy>,
     /// Whether it is a service that has failed on its target, and that restarts by systemd do not help.
     pub(crate) keeps_failing: bool,
     /// For a failed service: the machines on which it is known to have run.
     pub(crate) ran_on: Vec<MachineId>,
     /// The target with the condition that it does not meet, if the unit may try another machine.
-    pub(crate) skipped: Option<(MachineKey, String)>,
+    pub(crate) skipped: Option<Skip>,
+}
+
+/// A copy of a unit that is ready, or has finished successfully.
+#[derive(Clone, Copy)]
+pub(crate) struct WorkingCopy {
+    pub(crate) machine: MachineKey,
+    pub(crate) since: u64,
+}
+
+/// A start that systemd has skipped because of a condition, such as `ConditionPathExists=`.
+pub(crate) struct Skip {
+    pub(crate) machine: MachineKey,
+    pub(crate) condition: String,
 }
 
 /// What matters to the scheduler in one machine's state of a unit.
@@ -181,8 +194,8 @@ impl Unit {
 
     /// The condition because of which a machine has just skipped the unit.
     pub(crate) fn unmet_condition(&self, machine: MachineKey) -> Option<&String> {
-        let skipped = self.skipped.as_ref().filter(|(by, _)| *by == machine);
-        skipped.map(|(_, condition)| condition)
+        let skipped = self.skipped.as_ref().filter(|skip| skip.machine == machine);
+        skipped.map(|skip| &skip.condition)
     }
 
     pub(crate) fn is_reported_by(&self, machine: MachineKey) -> bool {

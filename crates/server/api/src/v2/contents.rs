@@ -149,11 +149,15 @@ impl Api {
             return Ok(Vec::new());
         };
         // a cluster without files is spared the reading of its units
-        if self.list(&[RecordKind::Files], named).await?.is_empty() {
+        if self
+            .list(&[RecordKind::Files], named_manifests)
+            .await?
+            .is_empty()
+        {
             return Ok(Vec::new());
         }
         let kinds = [RecordKind::Files, RecordKind::Units];
-        let mut manifests = self.list(&kinds, named).await?;
+        let mut manifests = self.list(&kinds, named_manifests).await?;
         let copies = self.registry.copies().await;
         let copies = copies.map_err(|error| ApiError::registry("reading copies", &error))?;
         for entry in &mut manifests {
@@ -171,37 +175,56 @@ impl Api {
     }
 }
 
+/// The services that name a manifest, in their present version or in an earlier version.
+#[derive(Default)]
+struct ManifestUsers {
+    present: BTreeSet<String>,
+    earlier: BTreeSet<String>,
+}
+
 /// The manifests that unit files name, with their services and without their copies.
-fn named(cluster: &Cluster) -> Vec<ManifestCopies> {
+fn named_manifests(cluster: &Cluster) -> Vec<ManifestCopies> {
     let files = cluster.files.iter();
-    let mut manifests = BTreeMap::from_iter(
+    let mut by_file = BTreeMap::from_iter(
         files.map(|(hash, record)| (*hash, Vec::from_iter(manifests(&record.file)))),
     );
-    manifests.retain(|_, named| !named.is_empty());
-    let mut services: BTreeMap<Digest, [BTreeSet<String>; 2]> = manifests
+    by_file.retain(|_, named| !named.is_empty());
+    if by_file.is_empty() {
+        return Vec::new();
+    }
+    let mut users: BTreeMap<Digest, ManifestUsers> = by_file
         .values()
         .flatten()
-        .map(|manifest| (*manifest, Default::default()))
+        .map(|manifest| (*manifest, ManifestUsers::default()))
         .collect();
-    for unit in cluster.units.values().filter(|_| !manifests.is_empty()) {
-        let earlier = unit.versions.iter().flat_map(|versions| &versions.earlier);
-        let earlier = earlier.map(|version| version.hash);
-        for (age, hash) in std::iter::once(unit.hash).chain(earlier).enumerate() {
-            for manifest in manifests.get(&hash).into_iter().flatten() {
-                let services = &mut services.entry(*manifest).or_default()[age.min(1)];
-                services.insert(Rollout::service(&unit.name).to_string());
+    for unit in cluster.units.values() {
+        let service = || Rollout::service(&unit.name).to_string();
+        for manifest in by_file.get(&unit.hash).into_iter().flatten() {
+            users
+                .entry(*manifest)
+                .or_default()
+                .present
+                .insert(service());
+        }
+        for version in unit.versions.iter().flat_map(|versions| &versions.earlier) {
+            for manifest in by_file.get(&version.hash).into_iter().flatten() {
+                users
+                    .entry(*manifest)
+                    .or_default()
+                    .earlier
+                    .insert(service());
             }
         }
     }
-    let describe = |(manifest, [present, earlier]): (_, [BTreeSet<_>; 2])| ManifestCopies {
+    let describe = |(manifest, users): (Digest, ManifestUsers)| ManifestCopies {
         manifest,
-        units: Vec::from_iter(present),
-        earlier_versions: Vec::from_iter(earlier),
+        units: Vec::from_iter(users.present),
+        earlier_versions: Vec::from_iter(users.earlier),
         machines: Vec::new(),
         desired: 0,
         problems: BTreeMap::new(),
     };
-    services.into_iter().map(describe).collect()
+    users.into_iter().map(describe).collect()
 }
 
 impl From<Error> for ApiError {

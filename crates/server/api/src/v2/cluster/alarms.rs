@@ -13,7 +13,8 @@ use crate::response::{Json, NoContent, Opaque};
 
 pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Json<AlarmStatus>, ApiError> {
     let found = alarms::read(&api.vault()?).await.map_err(ApiError::vault)?;
-    Ok(Json::of(&found.unwrap_or_default().1))
+    let (_, status) = found.unwrap_or_default();
+    Ok(Json::of(&status))
 }
 
 pub(crate) async fn put(

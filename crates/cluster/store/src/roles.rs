@@ -82,14 +82,17 @@ fn wanted_voters(
     let fewest = most.min(voters.len());
     let mut counts = (fewest..=most).rev().filter(|count| count % 2 == 1);
     let count = counts.find(|count| *count <= eligible.len())?;
+    // Choose one voter at a time, because each choice makes its zone less attractive. Prefer, in
+    // this order: an online member, the zone with the fewest chosen voters, the leader, a present
+    // voter. With online members in the zones a, a, b and c, each zone gets one of three votes.
     for chosen in 0..count {
         let (earlier, rest) = eligible.split_at_mut(chosen);
         rest.sort_by_key(|member| {
-            let in_zone = earlier.iter().filter(|it| it.zone == member.zone).count();
+            let chosen_in_zone = earlier.iter().filter(|it| it.zone == member.zone).count();
             let votes = voters.contains(&member.id);
             (
                 !member.is_online,
-                in_zone,
+                chosen_in_zone,
                 member.id != leader,
                 !votes,
                 member.id,

@@ -155,6 +155,8 @@ async fn handle(
     let path = request.uri().path();
     // the paths below `CLUSTER` describe and repair a cluster that has no leader
     let is_always_served = MONITORING.contains(&path) || path.starts_with(CLUSTER);
+    // "not connected" keeps the message of fleet 1.0, which blames etcd, except in API v2 with the
+    // embedded store
     let may_name_etcd = api.registry.is_external() || !path.starts_with("/fleet/v2/");
     let reword = |response| {
         if may_name_etcd {
@@ -190,8 +192,8 @@ async fn handle(
     response
 }
 
-/// Go treats `%2F` as a separator, and no resource has that many path segments. Only the name of a set
-/// may contain a slash.
+/// Whether a name in the path contains `%2F`. fleet 1.0 treats that as a separator, and so finds no
+/// resource. Only the name of a set may contain a slash.
 fn has_escaped_slash(request: &Request) -> bool {
     let path = request.uri().path();
     !path.starts_with(SETS) && path.to_ascii_lowercase().contains("%2f")
@@ -224,7 +226,7 @@ fn clean_location(request: &Request) -> Option<String> {
     Some(location)
 }
 
-/// A permanent redirect with the same page as Go's.
+/// A permanent redirect with the same page as in fleet 1.0.
 fn redirect(location: &str) -> Response {
     let escaped = location.replace('&', "&amp;").replace('"', "&#34;");
     let page = Html(format!("<a href=\"{escaped}\">Moved Permanently</a>.\n\n"));

@@ -1,4 +1,5 @@
-//! Causes faults: several at the same time, each with a random beginning and end.
+//! Causes faults, each with a random beginning and end. Faults overlap because a simulation runs
+//! [`cause`] in two tasks.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! Runs the checks of `NameCheck=`, beside the health check of their unit.
+//!
+//! A DNS name with a check leads only to the instances that pass it, such as a database's primary.
 
 use std::time::Duration;
 
@@ -10,7 +12,8 @@ use super::CheckJob;
 use super::command::CommandRunner;
 use super::network::Connector;
 
-/// Clients cannot write until the name has followed a new primary.
+/// The time between two checks. It is short, because the clients of a database cannot write until
+/// the name leads to the new primary.
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// The check for one name.

@@ -1,4 +1,7 @@
 //! The orders to restart, reload or stop a unit, and how far the machine has carried them out.
+//!
+//! The agent notes the serial number of the last finished order in a file. After a restart of
+//! fleetd, the next agent reads that note, and does not repeat the order.
 
 use model::{Order, OrderResult, Verb};
 
@@ -23,7 +26,8 @@ impl Orders {
         }
     }
 
-    /// Lets the latest order count as carried out, unless it is known which ones were.
+    /// Begins to track orders. Without a note, the latest order counts as carried out: a unit that
+    /// moves here after order 3 obeys only order 4 and later. Further calls change nothing.
     pub(crate) fn adopt(&mut self) {
         self.handled = Some(self.result());
     }

@@ -1,4 +1,6 @@
 //! Runs the engine, which campaigns for the cluster's leadership while the machine is a member.
+//!
+//! "Engine" is fleet 1.0's name for the role that the crate `leader` implements.
 
 use std::convert::Infallible;
 
@@ -8,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::membership::{MembershipReceiver, membership_changed, next_membership};
 
-/// Restarts the engine for each membership.
+/// Restarts the engine for each membership. A membership lasts as long as the machine's lease.
 #[derive(Clone)]
 pub(crate) struct EngineRunner {
     pub(crate) registry: Registry,

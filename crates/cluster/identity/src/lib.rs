@@ -18,6 +18,7 @@
 //! | `subject`, `fingerprint` | to whom a certificate belongs, and what identifies it |
 //! | `join_token` | what a machine needs to become a member |
 //! | `machine_identity`, `user_file`, `private_file` | the files of a machine and of a user |
+//! | `directory`, `damage` | the names of a machine's files; their check and repair |
 //! | `network_key` | a machine's key for WireGuard |
 //! | `signature` | signatures with the key of a certificate |
 //! | `credential_cipher` | encryption of the credentials that units read |
@@ -25,6 +26,8 @@
 
 mod authority;
 mod credential_cipher;
+mod damage;
+mod directory;
 mod error;
 mod fingerprint;
 mod join_token;

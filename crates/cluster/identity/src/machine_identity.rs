@@ -1,7 +1,7 @@
 //! The files that make a machine a member of a cluster.
 
 use std::fmt;
-use std::fs::{DirBuilder, File};
+use std::fs::DirBuilder;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -9,16 +9,11 @@ use std::path::{Path, PathBuf};
 use model::MachineId;
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
-use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, NextIdentity, Subject, tls};
+use crate::directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, damaged, remove_file, sync_directory};
+use crate::{Authority, CertificateOwner, Error, JoinToken, KeyPair, NextIdentity, Subject};
 
-/// The certificate of the cluster's CA.
-pub(crate) const CA_FILE: &str = "ca.pem";
 /// The private key of the CA, only after `fleetctl cluster init`.
 const NEW_CA_KEY_FILE: &str = "new-ca.key";
-/// The machine's certificate.
-pub(crate) const CERTIFICATE_FILE: &str = "machine.pem";
-/// The machine's private key.
-pub(crate) const KEY_FILE: &str = "machine.key";
 /// Addresses of members, one per line.
 const MEMBERS_FILE: &str = "members";
 
@@ -84,9 +79,19 @@ impl MachineIdentity {
             is_new_member: directory.join(NEW_MEMBER_FILE).exists(),
         };
         if let Some(next) = NextIdentity::load(directory)? {
-            next.apply_to(&mut identity);
+            identity.apply(next);
         }
         Ok(Some(identity))
+    }
+
+    /// Adds the new CA, and replaces the certificate if the new one is in use.
+    fn apply(&mut self, next: NextIdentity) {
+        if next.is_in_use {
+            self.ca.insert_str(0, &next.ca);
+            (self.certificate, self.key) = (next.certificate, next.key);
+        } else {
+            self.ca.push_str(&next.ca);
+        }
     }
 
     /// Creates the identity of the first member of a new cluster, with a new CA. Machines that
@@ -106,42 +111,6 @@ impl MachineIdentity {
             new_authority_key: Some(authority.key().to_owned()),
             is_new_member: false,
         })
-    }
-
-    /// Checks that the certificates and the key in a directory are valid and belong together.
-    ///
-    /// # Errors
-    /// Names the file that is damaged or missing, and the remedy.
-    pub fn check(directory: &Path) -> Result<(), Error> {
-        let Some(identity) = MachineIdentity::load(directory)? else {
-            return Ok(());
-        };
-        let certificate = (identity.certificate.as_str(), identity.key.as_str());
-        let damaged_file = if tls::client_config(&identity.ca, None, &[]).is_err() {
-            CA_FILE
-        } else if identity.owner().is_err() {
-            CERTIFICATE_FILE
-        } else if tls::client_config(&identity.ca, Some(certificate), &[]).is_err() {
-            KEY_FILE
-        } else {
-            return Ok(());
-        };
-        Err(damaged(directory, damaged_file))
-    }
-
-    /// Replaces the certificates of the CA and of the machine with those in the cluster's records.
-    ///
-    /// # Errors
-    /// If a file cannot be written, or the machine's private key is damaged: only this machine had it.
-    pub fn restore_certificates(
-        directory: &Path,
-        ca: &str,
-        certificate: &str,
-    ) -> Result<(), Error> {
-        for (name, text) in [(CA_FILE, ca), (CERTIFICATE_FILE, certificate)] {
-            crate::write_private_file(&directory.join(name), text.as_bytes(), true)?;
-        }
-        MachineIdentity::check(directory)
     }
 
     /// Writes the identity to a directory, and replaces what the directory contained. An
@@ -254,13 +223,6 @@ fn lines(texts: &[String]) -> String {
     texts.iter().map(|text| format!("{text}\n")).collect()
 }
 
-fn damaged(directory: &Path, name: &str) -> Error {
-    Error::Damaged {
-        path: directory.join(name),
-        directory: directory.to_owned(),
-    }
-}
-
 /// Whether a file is missing or has no text.
 fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidData)
@@ -291,19 +253,6 @@ fn replace_directory(path: &Path, new: &Path) -> Result<(), Error> {
     path.parent().map_or(Ok(()), sync_directory)
 }
 
-pub(crate) fn remove_file(directory: &Path, name: &str) -> Result<(), Error> {
-    let path = directory.join(name);
-    os::file::remove(&path).map_err(Error::write(&path))?;
-    sync_directory(directory)
-}
-
 fn remove_directory(path: &Path) -> Result<(), Error> {
     os::file::remove_all(path).map_err(Error::write(path))
-}
-
-/// Makes the creation and deletion of files in a directory survive a power loss.
-pub(crate) fn sync_directory(path: &Path) -> Result<(), Error> {
-    File::open(path)
-        .and_then(|directory| directory.sync_all())
-        .map_err(Error::write(path))
 }

@@ -6,8 +6,8 @@ use std::path::Path;
 use model::MachineId;
 use serde::{Deserialize, Serialize};
 
-use crate::machine_identity::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, remove_file, sync_directory};
-use crate::{Authority, Error, KeyPair, MachineIdentity, Subject, write_private_file};
+use crate::directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, remove_file, sync_directory};
+use crate::{Authority, Error, KeyPair, Subject, write_private_file};
 
 /// The file in the directory of the machine's identity.
 const FILE: &str = "next.json";
@@ -21,7 +21,7 @@ pub struct NextIdentity {
     pub ca: String,
     /// The machine's new certificate, PEM.
     pub certificate: String,
-    key: String,
+    pub(crate) key: String,
     /// Whether the machine shows this certificate instead of the old one.
     pub is_in_use: bool,
 }
@@ -95,16 +95,6 @@ impl NextIdentity {
         }
         sync_directory(directory)?;
         remove_file(directory, FILE)
-    }
-
-    /// Adds the new CA to an identity, and replaces its certificate if the new one is in use.
-    pub(crate) fn apply_to(self, identity: &mut MachineIdentity) {
-        if self.is_in_use {
-            identity.ca.insert_str(0, &self.ca);
-            (identity.certificate, identity.key) = (self.certificate, self.key);
-        } else {
-            identity.ca.push_str(&self.ca);
-        }
     }
 
     fn save(&self, directory: &Path) -> Result<(), Error> {

@@ -7,11 +7,14 @@
 //! | `fencer` | the loop on each machine that has a fence agent |
 //! | `agent` | runs the fence agent |
 //! | `parameters` | the file that tells the agent how to reach a machine's power switch |
+//! | `error` | why the agent has not done its work |
 
 mod agent;
 mod candidates;
+mod error;
 mod fencer;
 mod parameters;
 
-pub use agent::{FenceAgent, FenceError, Power};
+pub use agent::{FenceAgent, Power};
+pub use error::FenceError;
 pub use fencer::Fencer;

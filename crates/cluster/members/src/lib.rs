@@ -31,6 +31,7 @@
 //! | `pending` | limits connections without a certificate |
 //! | `publish` | writes this machine's part of the identity records |
 //! | `reissue` | makes this machine a member of the cluster in restored records |
+//! | `publish_error` | why these two fail |
 //! | `backup_records` | opens a backup, to change it before a restore |
 //! | `ca_replacement` | replaces the CA, and this machine's key |
 //! | `current_identity` | the certificate that this machine uses now |
@@ -67,6 +68,7 @@ mod pending;
 mod port;
 mod probe;
 mod publish;
+mod publish_error;
 mod refresh;
 mod reissue;
 mod remote_members;
@@ -95,7 +97,8 @@ pub use local_network::first_address;
 pub use own_address::{AddressReader, OwnAddress};
 pub use path_test::open_test_port;
 pub use port::ClusterPort;
-pub use publish::{PublishError, follow_identity_records};
+pub use publish::follow_identity_records;
+pub use publish_error::PublishError;
 pub use reissue::{NewIdentity, add_this_machine};
 pub use remote_members::RemoteMembers;
 pub use repair::repair_identity;

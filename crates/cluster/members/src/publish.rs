@@ -4,13 +4,14 @@ use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use identity::{Lineage, MachineIdentity};
+use identity::MachineIdentity;
 use model::UnknownFields;
 use records::{AuthorityRecord, Backoff, MemberRecord, Membership};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
-use super::{ClusterHandle, OwnAddress, reissue};
+use super::reissue::{self, is_foreign};
+use super::{ClusterHandle, OwnAddress, PublishError};
 
 /// Delay before the records are written again after a failure. It grows with every further one.
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
@@ -19,23 +20,6 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
 /// Saving the access list takes time for each member. Changes are collected for so long afterwards, so
 /// that many joins cost a machine the same share of its time in a cluster of any size.
 const PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
-
-/// Why this machine's identity cannot be published.
-#[derive(Debug, thiserror::Error)]
-pub enum PublishError {
-    /// The records have the CA of another cluster.
-    #[error(
-        "the store belongs to another cluster: delete /var/lib/fleet/identity and run \"fleetctl cluster \
-         join\" with a token of that cluster, or set another etcd_key_prefix"
-    )]
-    OtherCluster,
-    /// The certificate or its files are unusable.
-    #[error("using the machine's identity")]
-    Identity(#[from] identity::Error),
-    /// The records cannot be written.
-    #[error("writing the identity records")]
-    Registry(#[from] records::Error),
-}
 
 /// Publishes this machine's certificate and address, and follows the access list.
 ///
@@ -175,11 +159,4 @@ async fn publish(
     );
     changed.await?;
     Ok(())
-}
-
-/// Whether the CA in the records is neither this machine's nor one that replaces it.
-pub(super) fn is_foreign(authority: &AuthorityRecord, identity: &MachineIdentity) -> bool {
-    let lineages = [&authority.certificate, &identity.ca].map(|it| Lineage::of_authority(it));
-    let is_later = matches!(lineages, [Ok(recorded), Ok(own)] if recorded.succeeds(own));
-    !is_later && !identity.ca.starts_with(&authority.certificate)
 }

@@ -6,12 +6,11 @@
 
 use std::path::Path;
 
-use identity::{Authority, KeyPair, MachineIdentity, Subject};
+use identity::{Authority, KeyPair, Lineage, MachineIdentity, Subject};
 use model::{MachineId, UnknownFields};
 use records::{AuthorityRecord, MemberRecord};
 
 use super::backup_records::BackupRecords;
-use super::publish::is_foreign;
 use super::{ClusterHandle, OwnAddress, PublishError};
 
 /// An identity from the CA in a backup, which this machine does not use yet.
@@ -128,4 +127,11 @@ fn issue(
     member.certificate.clone_from(&identity.certificate);
     member.certificate_request = key_pair.certificate_request;
     Ok(identity)
+}
+
+/// Whether the CA in the records is neither this machine's nor one that replaces it.
+pub(super) fn is_foreign(authority: &AuthorityRecord, identity: &MachineIdentity) -> bool {
+    let lineages = [&authority.certificate, &identity.ca].map(|it| Lineage::of_authority(it));
+    let is_later = matches!(lineages, [Ok(recorded), Ok(own)] if recorded.succeeds(own));
+    !is_later && !identity.ca.starts_with(&authority.certificate)
 }

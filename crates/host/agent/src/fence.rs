@@ -23,6 +23,7 @@ use std::sync::Arc;
 
 use fence_guard::{GuardFiles, Resource};
 use parking_lot::Mutex;
+use records::Membership;
 use systemd::Systemd;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -86,6 +87,16 @@ impl Fence {
             paused: watch::Sender::default(),
             change: tokio::sync::Mutex::default(),
         })
+    }
+
+    /// Follows the lease for as long as the fence exists. The task for the renewals waits for nothing
+    /// else, so a slow systemd or disk stops no unit.
+    pub(crate) fn follow_lease(self: &Arc<Self>, memberships: watch::Receiver<Membership>) {
+        let mut tasks = JoinSet::new();
+        tasks.spawn(lease::publish_renewals(Arc::downgrade(self), memberships));
+        tasks.spawn(lease::keep_guard_running(Arc::downgrade(self)));
+        tasks.spawn(pauses::follow_pauses(Arc::downgrade(self)));
+        self.state.lock().tasks = tasks;
     }
 
     /// Returns the files through which a process instructs the guard.

@@ -42,15 +42,13 @@ mod volume;
 mod volume_candidates;
 
 pub use alarms::{AlarmFormat, AlarmStatus, AlarmTarget};
-pub use ca_replacement::{
-    CaReplacement, RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement,
-};
+pub use ca_replacement::{RenewedUser, ReplaceCaRequest, ReplaceCaResponse, missed_ca_replacement};
 pub use capabilities::{Capabilities, Unsupported};
 pub use check::{CheckRequest, CheckResult, CheckedAddress, CheckedFile, FileProblem};
 pub use cluster::{
-    BackupSummary, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse, LeaseBound,
-    Member, RecoverStatus, Role, SignInLink, SignInRequest, StoreRole, Token, TokenRequest, User,
-    UserRequest, UserResponse, missed_new_members,
+    BackupSummary, CaReplacement, ClusterStatus, DEFAULT_CLUSTER_PORT, JoinRequest, JoinResponse,
+    LeaseBound, Member, RecoverStatus, Role, SignInLink, SignInRequest, StoreRole, Token,
+    TokenRequest, User, UserRequest, UserResponse, missed_new_members,
 };
 pub use content::{
     CONTENTS_PER_REQUEST, ManifestCopies, MissingContent, Upload, describe_missing_copies,

@@ -3,6 +3,7 @@
 //! | file | content |
 //! |---|---|
 //! | `records` | what the vault has |
+//! | `instance` | where a unit serves a domain |
 //! | `sites` | the host names and the machines |
 //! | `table` | what the leader tells the other machines |
 //! | `routes` | which instances get requests, and how long the front listens |
@@ -15,6 +16,7 @@
 pub mod caddy;
 pub mod connections;
 pub mod directives;
+mod instance;
 mod orders;
 mod records;
 pub mod routes;

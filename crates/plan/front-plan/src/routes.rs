@@ -5,19 +5,17 @@
 //! the address of an instance up for each connection. All times count from the machine's boot.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
-use model::condition::{Cause, ConditionStatus, Conditions, Subject};
-use model::content::Digest;
-use model::endpoints::Availability;
-use model::names::{Target, Zone, machine_addresses};
+use model::condition::{ConditionStatus, Conditions, Subject};
+use model::names::Zone;
 use model::routing::ROUTE_LIFETIME;
-use model::{Cluster, Machine, MachineId, Requirements};
+use model::{Machine, MachineId};
 use serde::{Deserialize, Serialize};
-use unitfile::Hash;
 
 use crate::Sites;
+pub use crate::instance::Instance;
 
 /// The label before a domain's name that prefers the instances of this machine.
 pub(crate) const LOCAL: &str = "local";
@@ -27,23 +25,6 @@ pub(crate) const HEALTH_NAME: &str = "health._domain";
 
 /// The front closes this long before its routes expire, so that it can finish its requests.
 const CLOSING_TIME: Duration = Duration::from_secs(1);
-
-/// A port at which a unit serves a domain.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Instance {
-    /// The [name](model::domain::Domain::dns_name) of the domain.
-    pub(crate) domain: String,
-    /// The machine that runs the unit.
-    pub machine: MachineId,
-    addresses: Vec<IpAddr>,
-    port: u16,
-    /// Whether other instances are preferred to it.
-    #[serde(rename = "stops_soon")]
-    pub(crate) is_reserve: bool,
-    /// The version of the unit. Only the records tell it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) version: Option<Hash>,
-}
 
 /// What a machine tells a front that cannot read the records.
 #[derive(Debug, Serialize, Deserialize)]
@@ -107,61 +88,6 @@ enum Rank {
     Reserve,
     /// The machine does not answer, or nothing shows that the unit still has the port.
     Unconfirmed,
-}
-
-impl Instance {
-    /// Returns an instance for each domain of a unit on a machine; none if the unit is down.
-    pub fn of(
-        cluster: &Cluster,
-        machine: &Machine,
-        unit: &Requirements,
-        availability: Availability,
-    ) -> Vec<Instance> {
-        let ports = unit
-            .site_ports()
-            .filter(|_| availability != Availability::Down);
-        let instances = ports.flat_map(|port| {
-            unit.domains.iter().map(move |domain| Instance {
-                domain: domain.dns_name(),
-                machine: machine.id.clone(),
-                addresses: match &unit.addresses[..] {
-                    [] => machine_addresses(cluster, machine),
-                    own => own.iter().map(|address| address.ip()).collect(),
-                },
-                port,
-                is_reserve: availability != Availability::Ready,
-                version: None,
-            })
-        });
-        instances.collect()
-    }
-
-    /// Puts the instance in reserve if its own machine has found that it ignores requests. Other
-    /// machines may see only that its port is open.
-    pub(crate) fn note_own_checks(&mut self, conditions: &Conditions) {
-        let is_ignoring = conditions.iter().any(|(subject, condition)| {
-            matches!(subject, Subject::Site(site) if self.endpoints().any(|own| own == site.address))
-                && condition.cause() == Cause::Unanswered
-        });
-        self.is_reserve |= is_ignoring;
-    }
-
-    fn endpoints(&self) -> impl Iterator<Item = SocketAddr> {
-        self.addresses
-            .iter()
-            .map(|ip| SocketAddr::new(*ip, self.port))
-    }
-
-    /// Returns the target of the instance's SRV record. The name is the same on all fronts, because
-    /// the cookie of a sticky session is its hash.
-    fn target(&self) -> Target {
-        let machine = Digest::of(self.machine.as_str().as_bytes()).to_string();
-        Target {
-            host: format!("{machine:.16}-{}.{}", self.port, self.domain),
-            port: self.port,
-            port_name: String::new(),
-        }
-    }
 }
 
 impl Answer {

@@ -12,7 +12,7 @@ use model::{Cluster, MachineId, Rollout};
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use crate::routes::Instance;
+use crate::instance::Instance;
 use crate::{Certificate, Records, SiteOptions};
 
 /// The front as the records describe it.

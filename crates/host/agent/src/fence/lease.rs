@@ -1,6 +1,6 @@
 //! Publishes the end of the machine's lease for the guard, and keeps the guard running.
 
-use std::sync::{Arc, Weak};
+use std::sync::Weak;
 use std::time::Duration;
 
 use agent_plan::Failure;
@@ -9,11 +9,9 @@ use model::ActiveState;
 use records::Membership;
 use systemd::JobResult;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 use unitfile::UnitName;
 
-use super::pauses::follow_pauses;
 use super::{Fence, FenceState};
 use crate::failure::systemd_failure;
 
@@ -21,16 +19,6 @@ use crate::failure::systemd_failure;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Fence {
-    /// Follows the lease for as long as the fence exists. The task for the renewals waits for nothing
-    /// else, so a slow systemd or disk stops no unit.
-    pub(crate) fn follow_lease(self: &Arc<Self>, memberships: watch::Receiver<Membership>) {
-        let mut tasks = JoinSet::new();
-        tasks.spawn(publish_renewals(Arc::downgrade(self), memberships));
-        tasks.spawn(keep_guard_running(Arc::downgrade(self)));
-        tasks.spawn(follow_pauses(Arc::downgrade(self)));
-        self.state.lock().tasks = tasks;
-    }
-
     /// Lets the guard close what is still open. Call this before the machine gives its lease up.
     pub fn end_lease(&self) {
         let (mut state, now) = (self.state.lock(), self.systemd.uptime());
@@ -181,7 +169,10 @@ pub(super) fn time_left(membership: &Membership) -> Result<Duration, Failure> {
     left.ok_or_else(|| Failure::transient("this machine's lease is not being renewed"))
 }
 
-async fn publish_renewals(fence: Weak<Fence>, mut memberships: watch::Receiver<Membership>) {
+pub(super) async fn publish_renewals(
+    fence: Weak<Fence>,
+    mut memberships: watch::Receiver<Membership>,
+) {
     loop {
         let mut renewals = memberships.borrow_and_update().renewals();
         renewals.borrow_and_update();
@@ -205,7 +196,7 @@ async fn publish_renewals(fence: Weak<Fence>, mut memberships: watch::Receiver<M
     }
 }
 
-async fn keep_guard_running(fence: Weak<Fence>) {
+pub(super) async fn keep_guard_running(fence: Weak<Fence>) {
     loop {
         sleep(CHECK_INTERVAL).await;
         if let Some(fence) = fence.upgrade() {

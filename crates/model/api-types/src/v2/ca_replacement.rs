@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::naming::{Naming, list};
-use super::{ClusterStatus, UserResponse, is_zero};
+use super::{CaReplacement, ClusterStatus, UserResponse};
 use model::ca_replacement::Phase;
 
 /// Asks for a new CA.
@@ -36,26 +36,6 @@ pub struct RenewedUser {
     /// The certificates.
     #[serde(flatten)]
     pub identity: UserResponse,
-}
-
-/// The latest replacement of the CA.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-#[serde(rename_all = "camelCase")]
-pub struct CaReplacement {
-    /// Counts the replacements, from 1.
-    pub generation: u32,
-    /// How far it is.
-    pub phase: Phase,
-    /// Who has asked for it.
-    pub author: String,
-    /// The IDs of the members that have not done their part of the phase. After the last phase: of
-    /// those without a certificate of the new CA.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub pending: Vec<String>,
-    /// The number of users without a certificate of the new CA.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub users_without_certificate: u64,
 }
 
 impl CaReplacement {

@@ -2,9 +2,10 @@
 
 use std::ops::Not;
 
+use model::ca_replacement::Phase;
 use serde::{Deserialize, Serialize};
 
-use super::{CaReplacement, Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
+use super::{Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
 
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
@@ -374,4 +375,24 @@ impl Member {
         host_of(url)
             .is_some_and(|host| host == self.hostname || Some(host) == host_of(&self.address))
     }
+}
+
+/// The latest replacement of the CA.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "camelCase")]
+pub struct CaReplacement {
+    /// Counts the replacements, from 1.
+    pub generation: u32,
+    /// How far it is.
+    pub phase: Phase,
+    /// Who has asked for it.
+    pub author: String,
+    /// The IDs of the members that have not done their part of the phase. After the last phase: of
+    /// those without a certificate of the new CA.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pending: Vec<String>,
+    /// The number of users without a certificate of the new CA.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub users_without_certificate: u64,
 }

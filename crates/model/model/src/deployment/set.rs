@@ -267,6 +267,36 @@ impl Deployment {
     pub fn withdrawal_id(&self) -> Arc<str> {
         format!("{}-back", self.id).into()
     }
+
+    /// The first step that has not passed, with its index. No service changes while there is one.
+    pub fn open_step(&self) -> Option<(usize, &DataStep)> {
+        self.steps
+            .iter()
+            .enumerate()
+            .find(|(_, step)| !step.has_passed())
+    }
+
+    /// The step that is to be carried out now, with its index.
+    pub fn due_step(&self) -> Option<(usize, &DataStep)> {
+        let open = self.open_step().filter(|_| self.phase == Phase::Preparing);
+        open.filter(|(_, step)| step.outcome.is_none() || step.is_restore())
+    }
+
+    /// Whether the deployment returns data together with the programs.
+    pub fn restores_data(&self) -> bool {
+        self.steps.iter().any(DataStep::is_restore)
+    }
+
+    /// Whether a cancellation can still roll the deployment back.
+    pub fn may_be_cancelled(&self) -> bool {
+        self.phase != Phase::Pruning && !(self.restores_data() && self.has_reached_units())
+    }
+
+    /// Whether the deployment has come far enough to change or stop a unit.
+    pub fn has_reached_units(&self) -> bool {
+        self.open_step()
+            .is_none_or(|(_, step)| step.is_restore() || step.task.backup().is_none())
+    }
 }
 
 impl Phase {

@@ -246,10 +246,10 @@ impl UnitFiles {
             Some(generated) => replace_file(&path, &generated.service)?,
             None => replace_file(&path, &file.to_string())?,
         }
-        is_changed |= hooks::run(|hook| hook.after_write(self, contents))?;
         if !is_new {
             self.write_receipt(name, *hash)?;
         }
+        is_changed |= hooks::run(|hook| hook.after_write(self, contents))?;
         Ok(is_changed)
     }
 

@@ -17,9 +17,7 @@ pub(super) struct ContainersHook;
 impl Hook for ContainersHook {
     fn before_write(&self, files: &UnitFiles, contents: &Contents<'_>) -> Result<bool, FileError> {
         let unit = contents.unit();
-        if files.path(unit).exists() {
-            self.remove(files, unit)?;
-        }
+        self.remove(files, unit)?;
         files.note_containers(contents.version, files.marked_phase(unit).is_launched())?;
         Ok(false)
     }

@@ -19,6 +19,8 @@ jobs:
           persist-credentials: false
       - name: Let the packages take their date from the commit
         run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Compare the tag with the version of the programs
+        run: grep -Fx "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - run: cargo xtask package --arch amd64
       - run: cargo xtask package --arch arm64
       - run: cargo xtask package --macos

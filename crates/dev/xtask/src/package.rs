@@ -198,7 +198,12 @@ fn build_programs(arch: Arch, profile: Profile) -> Result<PathBuf> {
     let (mut build, output) = toolchain::cargo_for(&target)?;
     println!("Building fleetd and fleetctl: up to 25 minutes the first time");
     build
-        .args(["zigbuild", "--package=fleetd", "--package=fleetctl"])
+        .args([
+            "zigbuild",
+            "--locked",
+            "--package=fleetd",
+            "--package=fleetctl",
+        ])
         .args(["--profile", name, "--target", &format!("{target}.{GLIBC}")]);
     run_in_workspace(&mut build)?;
     Ok(output.join(directory))
@@ -213,6 +218,7 @@ fn build_for_macos(output: &Path) -> Result<()> {
     let (mut build, profiles) = toolchain::cargo_for(MACOS)?;
     run_in_workspace(build.args([
         "zigbuild",
+        "--locked",
         "--release",
         "--package=fleetctl",
         "--target",

@@ -12,10 +12,17 @@ type Parameter = (&'static str, String);
 struct EventCursor {
     client: Client,
     query: Vec<Parameter>,
-    /// The revision of the last event, and how many events with that revision have been returned.
-    position: Option<(i64, usize)>,
+    position: Option<Position>,
     /// How many events the reopened stream repeats.
     repeated: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Position {
+    /// The revision of the last event.
+    revision: i64,
+    /// How many events with that revision have been returned.
+    returned: usize,
 }
 
 impl Client {
@@ -56,21 +63,24 @@ impl Cursor for EventCursor {
 
     /// Continues at the revision of the last event: more events may share that revision.
     async fn open(&self) -> Result<Lines, ClientError> {
-        let after = self.position.map(|(revision, _)| revision - 1);
+        let after = self.position.map(|position| position.revision - 1);
         let request = self.client.event_request(&self.query).flag("follow", true);
         request.query("after", after).lines().await
     }
 
     fn reopened(&mut self) {
-        self.repeated = self.position.map_or(0, |(_, count)| count);
+        self.repeated = self.position.map_or(0, |position| position.returned);
     }
 
     fn read(&mut self, lines: &[u8]) -> Vec<Event> {
         let mut events: Vec<Event> = decode_lines(lines);
         self.repeated -= events.drain(..self.repeated.min(events.len())).count();
         for event in &events {
-            let same = self.position.filter(|(it, _)| *it == event.revision);
-            self.position = Some((event.revision, same.map_or(1, |(_, count)| count + 1)));
+            let same = self.position.filter(|it| it.revision == event.revision);
+            self.position = Some(Position {
+                revision: event.revision,
+                returned: same.map_or(1, |position| position.returned + 1),
+            });
             self.query.retain(|(name, _)| *name != "lines");
         }
         events

@@ -44,7 +44,13 @@ struct Tracked {
     /// The bytes in the store when the running fetch began.
     fetching: Option<u64>,
     /// Why and when the last fetch has failed.
-    failure: Option<(String, Instant)>,
+    failure: Option<FetchFailure>,
+}
+
+#[derive(Debug, Clone)]
+struct FetchFailure {
+    problem: String,
+    at: Instant,
 }
 
 impl Contents {
@@ -207,7 +213,7 @@ impl Reconciler {
             let described = Local {
                 holding,
                 reserved,
-                problem: tracked.failure.clone().map(|(problem, _)| problem),
+                problem: tracked.failure.clone().map(|failure| failure.problem),
                 idle: now - tracked.last_needed,
                 was_named: tracked.was_named && !may_be_restored,
             };
@@ -226,7 +232,7 @@ impl Reconciler {
             };
             let mut failure = tracked.failure.iter();
             let is_due =
-                tracked.fetching.is_none() && failure.all(|(_, at)| at.elapsed() >= INTERVAL);
+                tracked.fetching.is_none() && failure.all(|it| it.at.elapsed() >= INTERVAL);
             if !is_due || self.fetches.len() >= MAX_FETCHES {
                 continue;
             }
@@ -250,7 +256,10 @@ impl Reconciler {
             tracing::warn!(%manifest, error, "cannot get a copy of files: retrying");
         }
         tracked.fetching = None;
-        tracked.failure = result.err().map(|error| (error, Instant::now()));
+        tracked.failure = result.err().map(|problem| FetchFailure {
+            problem,
+            at: Instant::now(),
+        });
     }
 
     async fn delete(&mut self, plan: Plan) {

@@ -67,9 +67,15 @@ struct Holder {
     ip: IpAddr,
     held: Option<Held>,
     /// From which interface and when the address was last removed, although it was granted.
-    interrupted: Option<(u32, Duration)>,
+    interrupted: Option<Interruption>,
     is_ready: bool,
     started_at: Duration,
+}
+
+#[derive(Debug)]
+struct Interruption {
+    interface: u32,
+    removed_at: Duration,
 }
 
 /// The address while the machine has it.
@@ -126,7 +132,10 @@ impl Holder {
             Ok(interface) => interface,
             Err(refusal) => {
                 if let Some(held) = &self.held {
-                    self.interrupted = Some((held.placement.interface, boot_time()));
+                    self.interrupted = Some(Interruption {
+                        interface: held.placement.interface,
+                        removed_at: boot_time(),
+                    });
                 }
                 return self.remove(&format!("this machine {refusal}"));
             }
@@ -157,8 +166,8 @@ impl Holder {
         let is_left = interfaces
             .of_unit(ip)
             .any(|it| it.interface == interface.index);
-        let is_back = self.interrupted.take().is_some_and(|(index, removed_at)| {
-            index == interface.index && boot_time() < removed_at + BRIEF_ABSENCE
+        let is_back = self.interrupted.take().is_some_and(|it| {
+            it.interface == interface.index && boot_time() < it.removed_at + BRIEF_ABSENCE
         });
         if !is_left
             && !is_back

@@ -30,8 +30,15 @@ pub(crate) struct Claims {
 #[derive(Debug, Default)]
 struct ClaimsState {
     memberships: Option<watch::Receiver<Membership>>,
-    /// None for a claim that this agent has not put to use.
-    held: BTreeMap<UnitName, Option<(Claim, Tenure)>>,
+    /// None for a claim that this agent has not confirmed.
+    held: BTreeMap<UnitName, Option<Confirmed>>,
+}
+
+/// A claim whose unit or address is bound to the machine's lease.
+#[derive(Debug)]
+struct Confirmed {
+    claim: Claim,
+    tenure: Tenure,
 }
 
 /// The time in which a claim is certain: until the machine joins again, or the records are rolled back.
@@ -51,7 +58,10 @@ impl Claims {
     pub(crate) fn follow(&self, memberships: watch::Receiver<Membership>) {
         let mut state = self.state.lock();
         state.memberships = Some(memberships);
-        state.held.values_mut().for_each(|used| *used = None);
+        state
+            .held
+            .values_mut()
+            .for_each(|confirmed| *confirmed = None);
     }
 
     pub(crate) fn memberships(&self) -> Option<watch::Receiver<Membership>> {
@@ -87,11 +97,11 @@ impl Claims {
     /// Returns all claims, with the details of those that are confirmed.
     pub(crate) fn held(&self) -> BTreeMap<UnitName, Option<Claim>> {
         let state = self.state.lock();
-        let held = state.held.iter().map(|(name, used)| {
-            let current = used
+        let held = state.held.iter().map(|(name, confirmed)| {
+            let current = confirmed
                 .as_ref()
-                .filter(|(_, tenure)| self.is_current_in(&state, tenure));
-            (name.clone(), current.map(|(claim, _)| claim.clone()))
+                .filter(|it| self.is_current_in(&state, &it.tenure));
+            (name.clone(), current.map(|it| it.claim.clone()))
         });
         held.collect()
     }
@@ -155,8 +165,8 @@ impl Claims {
     /// Checks that no machine uses a claim that a rollback has removed. Such a machine notices the
     /// rollback or loses its lease, and then needs time to give up the subject.
     pub(crate) fn check_rollback(&self, claim: &Claim) -> Result<(), Failure> {
-        let unaware = self.membership()?.ttl.max(ROLLBACK_NOTICED_AFTER);
-        let limit = unaware.saturating_add(claim.gone_after(unaware)?);
+        let time_to_notice = self.membership()?.ttl.max(ROLLBACK_NOTICED_AFTER);
+        let limit = time_to_notice.saturating_add(claim.gone_after(time_to_notice)?);
         match self.registry.last_rollback() {
             Some(rollback) if rollback.elapsed() < limit => Err(claim.after_rollback().into()),
             _ => Ok(()),
@@ -165,8 +175,11 @@ impl Claims {
 
     /// Notes that the subject of a claim is bound to the lease.
     pub(crate) fn confirm(&self, claim: &Claim, tenure: Tenure) {
-        let used = Some((claim.clone(), tenure));
-        self.state.lock().held.insert(claim.name.clone(), used);
+        let confirmed = Some(Confirmed {
+            claim: claim.clone(),
+            tenure,
+        });
+        self.state.lock().held.insert(claim.name.clone(), confirmed);
     }
 
     /// Notes that the records have a claim of this machine.

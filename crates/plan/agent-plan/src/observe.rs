@@ -111,7 +111,9 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
                 unit.attempt.succeed();
             });
         }
-        UnitEvent::Fetching(hash, progress) => unit.fetch_progress = Some((hash, progress)),
+        UnitEvent::Fetching(version, text) => {
+            unit.fetch_progress = Some(crate::unit::FetchProgress { version, text });
+        }
         UnitEvent::Fetched(hash, fetched) => {
             unit.fetch_progress = None;
             // ignore the result if the intent has changed meanwhile

@@ -47,8 +47,7 @@ pub(crate) struct Unit {
     pub(crate) next_version: Option<Arc<Version>>,
     /// Whether the machine has all that the next version needs.
     pub(crate) is_fetched: bool,
-    /// How far the fetch of a version is.
-    pub(crate) fetch_progress: Option<(unitfile::Hash, String)>,
+    pub(crate) fetch_progress: Option<FetchProgress>,
     /// Why the `[Install]` links could not be created.
     pub(crate) install_problem: Option<String>,
     pub(crate) phase: Phase,
@@ -68,6 +67,13 @@ pub(crate) struct Unit {
     pub(crate) withdrawn_since: Option<Duration>,
     /// Why the latest plan has postponed the next step.
     pub(crate) wait: Option<Wait>,
+}
+
+/// How far the fetch of a version is.
+#[derive(Debug)]
+pub(crate) struct FetchProgress {
+    pub(crate) version: unitfile::Hash,
+    pub(crate) text: String,
 }
 
 /// The intent for a unit, and how it came about.

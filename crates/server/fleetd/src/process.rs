@@ -147,7 +147,7 @@ impl Process {
             )
             .await?;
         let restart =
-            self.prepare_restart(&daemon, &config, (&machine, store.is_some()), early_renewal);
+            self.prepare_restart(&daemon, &config, &machine, store.is_some(), early_renewal);
         let mut servers = Servers {
             store,
             member,

@@ -19,12 +19,11 @@ const CONFIRMATION_TIME: Duration = Duration::from_secs(3);
 /// What a machine has of another machine's directory, and the task that gets more.
 pub(super) struct Pulling {
     pub(super) copied: Copied,
-    /// The generation of the previous pass, and the holder's time at its beginning.
-    previous_pass: Option<(u64, Duration)>,
+    previous_pass: Option<FinishedPass>,
     task: Option<Running>,
     replica: Option<Replica>,
-    /// The generation of which a snapshot has last begun to arrive, and whether room was made for it.
-    receiving: Option<(u64, bool)>,
+    /// The latest attempt in which a snapshot has begun to arrive.
+    receiving: Option<Attempt>,
     /// Whether a snapshot has begun to arrive, and has not arrived.
     is_incomplete: bool,
     loss: LossMeter,
@@ -32,8 +31,29 @@ pub(super) struct Pulling {
     epoch: Instant,
     /// When the holder last sent or confirmed a snapshot.
     heard_at: Option<Instant>,
-    /// What the records have, and the generation of the membership that wrote it.
-    published: Option<(i64, Option<Replica>)>,
+    published: Option<Published>,
+}
+
+#[derive(Clone, Copy)]
+struct FinishedPass {
+    generation: u64,
+    /// By the holder's clock.
+    began_at: Duration,
+}
+
+/// An attempt to receive a snapshot. Attempts compare by generation first.
+#[derive(PartialEq, PartialOrd)]
+struct Attempt {
+    generation: u64,
+    /// Whether the machine may delete its replica to make room.
+    may_drop: bool,
+}
+
+/// The replica as this machine has last written it to the records.
+#[derive(PartialEq)]
+struct Published {
+    membership_generation: i64,
+    replica: Option<Replica>,
 }
 
 struct Running {
@@ -120,9 +140,8 @@ impl Pulling {
         }
         let since = self
             .previous_pass
-            .filter(|(generation, _)| *generation == pull.generation)
-            .unwrap_or_default()
-            .1;
+            .filter(|pass| pass.generation == pull.generation)
+            .map_or(Duration::ZERO, |pass| pass.began_at);
         let task = Task::Change(volume, Change::Pull(pull.clone(), since), history);
         let (sender, news) = mpsc::channel(1);
         let forward = async move {
@@ -175,7 +194,12 @@ impl Pulling {
 
         match news {
             Ok(Some(Report::Progress(text))) => task.progress = Some(text),
-            Ok(Some(Report::Copied(time))) => self.previous_pass = Some((pull.generation, time)),
+            Ok(Some(Report::Copied(time))) => {
+                self.previous_pass = Some(FinishedPass {
+                    generation: pull.generation,
+                    began_at: time,
+                });
+            }
             Ok(Some(Report::Replica(replica))) => {
                 self.is_incomplete = false;
                 self.note_replica(replica, pull.replica.is_none());
@@ -185,7 +209,10 @@ impl Pulling {
                 self.is_incomplete = true;
                 // clear the problem when a new kind of attempt begins, as after a restore, because
                 // it says nothing about the long copy that follows; a mere retry keeps its problem
-                let attempt = Some((pull.generation, pull.may_drop));
+                let attempt = Some(Attempt {
+                    generation: pull.generation,
+                    may_drop: pull.may_drop,
+                });
                 if self.receiving < attempt {
                     self.receiving = attempt;
                     self.replica
@@ -276,7 +303,10 @@ impl Pulling {
             },
             ..replica
         });
-        let wanted = Some((membership.generation, significant));
+        let wanted = Some(Published {
+            membership_generation: membership.generation,
+            replica: significant,
+        });
         let could_exist = self.copied != Copied::Nothing || self.published.is_some();
         if could_exist && wanted != self.published {
             match membership.put_replica(name, self.replica.as_ref()).await {

@@ -32,6 +32,10 @@ pub(super) const INTERVAL: Duration = Duration::from_secs(1);
 /// common snapshot, two replicas would need a full copy after a failover.
 const SHARED_FOR: Duration = Duration::from_secs(3);
 
+/// The size of the length that precedes each chunk of a stream.
+const LENGTH_BYTES: usize = size_of::<u32>();
+const MAX_CHUNK_BYTES: usize = 256 << 10;
+
 pub(super) const FULL: &str = "its image is full; raise VolumeSize=, or delete data";
 
 const DAMAGED: &str = "the sender cannot read all its data; continue with a replica (\"fleetctl volume adopt \
@@ -106,7 +110,7 @@ pub(super) fn follow(
     let mut output = connect::accept()?;
     let theirs = read_line(&mut io::stdin().lock())?;
     let mut sender = Sender {
-        live: identify_live(&pool)?,
+        live_device: identify_live(&pool)?,
         volume,
         pool,
         held,
@@ -159,16 +163,30 @@ fn owners(volume: &Volume, pool: &Pool) -> Result<Owners> {
 struct Sender<'a> {
     volume: &'a Volume,
     pool: Pool,
-    /// The subvolume that has the generation `held`.
-    live: u64,
+    /// The device number of the subvolume that has the generation `held`.
+    live_device: u64,
     held: State,
     pass: Pass,
     to: &'a MachineId,
     with_holes: bool,
     /// The snapshots that the replica has, the oldest first.
     theirs: Vec<Snapshot>,
-    /// The result of [`Pool::flush`] when this snapshot was last found to have all writes.
-    unchanged_at: Option<(Snapshot, u64)>,
+    /// The last flush after which the newest snapshot still had all writes.
+    unchanged_at: Option<Flush>,
+}
+
+#[derive(PartialEq)]
+struct Flush {
+    newest: Snapshot,
+    /// The result of [`Pool::flush`], which stays the same until the next write.
+    written: u64,
+}
+
+/// The snapshot that a round sends.
+struct Latest {
+    snapshot: Snapshot,
+    /// Whether this round has checked that the volume is unchanged since the snapshot.
+    has_all_writes: bool,
 }
 
 impl Sender<'_> {
@@ -177,10 +195,13 @@ impl Sender<'_> {
         // stop if `live` was replaced: this round would label the new data with the old generation,
         // and prune the new snapshots
         ensure!(
-            identify_live(&self.pool)? == self.live,
+            identify_live(&self.pool)? == self.live_device,
             "its data has been replaced"
         );
-        let (snapshot, has_all_writes) = self.latest()?;
+        let Latest {
+            snapshot,
+            has_all_writes,
+        } = self.latest()?;
         let parent = common_parent(&self.pool, &self.theirs, snapshot)?;
         let has_diverged = self.has_diverged()?;
         if parent != Some(snapshot) && !has_diverged {
@@ -239,9 +260,8 @@ impl Sender<'_> {
         self.pool.take_snapshot(self.held, owners, &self.theirs)
     }
 
-    /// Returns the snapshot for this round, and whether it was just found to have all writes. The sessions
-    /// of a volume share their snapshots.
-    fn latest(&mut self) -> Result<(Snapshot, bool)> {
+    /// Returns the snapshot for this round. The sessions of a volume share their snapshots.
+    fn latest(&mut self) -> Result<Latest> {
         let last = self
             .pool
             .snapshots()?
@@ -252,14 +272,23 @@ impl Sender<'_> {
                 .checked_sub(self.pool.complete_until(last))
                 .is_some_and(|age| age < SHARED_FOR);
             if is_fresh && self.pass == Pass::Live && !self.theirs.contains(&last) {
-                return Ok((last, false));
+                return Ok(Latest {
+                    snapshot: last,
+                    has_all_writes: false,
+                });
             }
-            let state = self.pool.flush()?.map(|written| (last, written));
+            let state = self.pool.flush()?.map(|written| Flush {
+                newest: last,
+                written,
+            });
             if (state.is_some() && state == self.unchanged_at)
                 || !self.pool.has_changed_since(last)?
             {
                 self.unchanged_at = state;
-                return Ok((last, true));
+                return Ok(Latest {
+                    snapshot: last,
+                    has_all_writes: true,
+                });
             }
         }
         let snapshot = self.take_snapshot().or_else(|error| {
@@ -268,7 +297,10 @@ impl Sender<'_> {
             self.pool.free_space()?;
             self.take_snapshot().map_err(|_| anyhow!(FULL))
         });
-        Ok((snapshot?, false))
+        Ok(Latest {
+            snapshot: snapshot?,
+            has_all_writes: false,
+        })
     }
 }
 
@@ -324,13 +356,13 @@ fn send_snapshot(
     let process = send.arg(pool.path(&snapshot.path())).start_blocking();
     let sent = process.map_err(Into::into).and_then(|mut process| {
         let mut stream = process.child.stdout.take().context("no pipe")?;
-        let mut chunk = vec![0; 4 + (256 << 10)];
-        while let length @ 1.. = stream.read(&mut chunk[4..])? {
-            chunk[..4].copy_from_slice(&u32::try_from(length)?.to_be_bytes());
-            output.write_all(&chunk[..4 + length])?;
+        let mut chunk = vec![0; LENGTH_BYTES + MAX_CHUNK_BYTES];
+        while let length @ 1.. = stream.read(&mut chunk[LENGTH_BYTES..])? {
+            chunk[..LENGTH_BYTES].copy_from_slice(&u32::try_from(length)?.to_be_bytes());
+            output.write_all(&chunk[..LENGTH_BYTES + length])?;
         }
         finish(process, 0).map(drop)
     });
-    output.write_all(&[0; 4])?;
+    output.write_all(&[0; LENGTH_BYTES])?;
     sent
 }

@@ -130,8 +130,10 @@ impl Unit {
 
     fn describe(&self, wait: &Wait) -> String {
         match (wait, &self.fetch_progress) {
-            (Wait::Fetching, Some((hash, progress))) if self.order.intent.hash() == Some(*hash) => {
-                progress.clone()
+            (Wait::Fetching, Some(progress))
+                if self.order.intent.hash() == Some(progress.version) =>
+            {
+                progress.text.clone()
             }
             _ => wait.to_string(),
         }

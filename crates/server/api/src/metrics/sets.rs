@@ -13,8 +13,15 @@ pub(super) struct SetMetrics(Vec<Row>);
 struct Row {
     set: Arc<str>,
     is_deploying: bool,
-    /// The phase and the end of the latest deployment that has an outcome of its own.
-    last: Option<(Phase, u64)>,
+    /// The latest deployment that has ended without being replaced by another.
+    last: Option<Outcome>,
+}
+
+#[derive(Clone, Copy)]
+struct Outcome {
+    phase: Phase,
+    /// Seconds since the Unix epoch.
+    ended: u64,
 }
 
 impl SetMetrics {
@@ -27,7 +34,10 @@ impl SetMetrics {
             Row {
                 set: Arc::clone(set),
                 is_deploying: record.active().is_some(),
-                last: last.map(|deployment| (deployment.phase, deployment.ended)),
+                last: last.map(|deployment| Outcome {
+                    phase: deployment.phase,
+                    ended: deployment.ended,
+                }),
             }
         };
         SetMetrics(cluster.sets.iter().map(row).collect())
@@ -49,15 +59,12 @@ impl SetMetrics {
         gauges(
             "fleet_set_last_deployment_failed",
             "1 if the last deployment of a set that has ended did not succeed",
-            |row| {
-                row.last
-                    .map(|(phase, _)| (phase != Phase::Succeeded).into())
-            },
+            |row| row.last.map(|last| (last.phase != Phase::Succeeded).into()),
         );
         gauges(
             "fleet_set_last_deployment_timestamp_seconds",
             "Unix time at which the last deployment of a set ended",
-            |row| row.last.map(|(_, ended)| ended as f64),
+            |row| row.last.map(|last| last.ended as f64),
         );
     }
 }

@@ -135,7 +135,8 @@ impl Process {
         &self,
         daemon: &Daemon,
         config: &Config,
-        (machine, has_store): (&Machine, bool),
+        machine: &Machine,
+        has_store: bool,
         early_renewal: AbortOnDropHandle<()>,
     ) -> Restart {
         let guard = daemon.agent().fence().guard_files().clone();

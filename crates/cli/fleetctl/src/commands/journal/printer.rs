@@ -18,9 +18,14 @@ pub(super) struct Printer {
     /// How many past entries to print; all if `None`, and after the past entries.
     max_past: Option<usize>,
     has_entries: bool,
-    /// The machine and the boot of the last entry.
-    boot: Option<(String, String)>,
+    /// The boot of the last entry.
+    boot: Option<Boot>,
     has_several_machines: bool,
+}
+
+struct Boot {
+    machine: String,
+    id: String,
 }
 
 impl Printer {
@@ -97,13 +102,16 @@ impl Printer {
             &entry.machine_id,
             entry.text("_BOOT_ID").unwrap_or_default(),
         );
-        let previous = self.boot.replace((machine.clone(), boot.clone()));
+        let previous = self.boot.replace(Boot {
+            machine: machine.clone(),
+            id: boot.clone(),
+        });
         match previous {
-            Some((previous, _)) if previous != *machine => {
+            Some(previous) if previous.machine != *machine => {
                 self.has_several_machines = true;
                 Vec::new()
             }
-            Some((_, previous)) if previous != boot => format!("-- Boot {boot} --\n").into(),
+            Some(previous) if previous.id != boot => format!("-- Boot {boot} --\n").into(),
             _ => Vec::new(),
         }
     }

@@ -258,6 +258,7 @@ fn batches(writes: &[UnitWrite<'_>]) -> Vec<Vec<usize>> {
         let write_bytes = write
             .file
             .map_or(0, |file| records::encode(&File::from(file)).len());
+        // the record, the file, and possibly a request to move
         let write_operations = 2 + usize::from(write.machine.is_some());
         let fits =
             operations + write_operations <= MAX_TXN_OPS && bytes + write_bytes <= MAX_TXN_BYTES;

@@ -33,7 +33,8 @@ pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     if !own_services::is_installed(NETWORK) {
         return Ok(());
     }
-    // without the mesh, the service is ready when it has removed the interface, the route and the table
+    // without the file of members, the service removes the interface, the route and the nftables
+    // table before it reports that it is ready
     systemctl(&["restart", NETWORK.name]).await?;
     files.ports().remove()?;
     files.receipts().remove()?;
@@ -42,8 +43,8 @@ pub async fn uninstall(files: NetworkFiles) -> io::Result<()> {
     own_services::uninstall(&[WIREGUARD, NETWORK]).await
 }
 
-/// The unit files of the network. Without default dependencies, a shutdown does not stop the
-/// services: nftables.service then flushes the rules, while units may still run.
+/// The unit files of the network. `DefaultDependencies=no` keeps the services running during a
+/// shutdown, because nftables.service flushes the rules while units may still run.
 pub fn definitions(files: NetworkFiles) -> Vec<Definition> {
     let program = own_program().display().to_string().replace('%', "%%");
     let (version, report) = (env!("CARGO_PKG_VERSION"), files.report());

@@ -2,11 +2,12 @@
 
 use api_types::v2::{MachineUnitState, UnitStatus};
 
-/// The state on the unit's machine, if it is one of the current unit file.
+/// The state on the unit's machine, unless its hash names another version of the unit file.
 pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
     state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
 }
 
+/// For a unit without a machine of its own, such as a global unit, returns the first state.
 pub(crate) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
     status
         .states

@@ -8,12 +8,15 @@ use model::text::shell_word;
 
 /// Returns a warning if a set was applied from another path, and the plan does not look like an update.
 ///
-/// A directory with none of the set's units is refused. Any other one may be a second checkout.
+/// For example, `shop/deploy` and `blog/deploy` both name the set `deploy`. A directory that has all
+/// units of the set, at least one of them unchanged, counts as a second checkout. A directory with
+/// none of the set's units is refused elsewhere.
 pub(crate) fn other_directory(plan: &Plan, cluster: &Cluster) -> Option<Warning> {
     let latest = cluster.sets.get(&plan.set)?.latest()?;
     let (earlier, present) = (&latest.directory, &plan.deployment.directory);
     let has = |action| plan.content.units.iter().any(|unit| unit.action == action);
-    let is_update = has(Action::Unchanged) && !has(Action::Remove) && !has(Action::Keep);
+    let lacks_units = has(Action::Remove) || has(Action::Keep);
+    let is_update = has(Action::Unchanged) && !lacks_units;
     let is_other = !earlier.is_empty() && !present.is_empty() && earlier != present;
     (plan.effect == Effect::Record && is_other && !is_update).then(|| {
         let set = shell_word(&plan.set);

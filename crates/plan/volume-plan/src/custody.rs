@@ -1,4 +1,7 @@
 //! What a machine keeps on its disk about a volume.
+//!
+//! One directory in the cluster has the volume's valid data. A new generation begins whenever
+//! another directory becomes the valid one, as after a move or a restore.
 
 use std::time::Duration;
 
@@ -111,7 +114,8 @@ impl Custody {
         self.held.map(|stamp| stamp.end(self.branch))
     }
 
-    /// Adds a claim on the generation after all that the machine knows of.
+    /// Adds a claim on the generation after all that the machine knows of. For example, if
+    /// restored records name generation 3, the machine holds 5 and `base` has 4, it claims 6.
     pub fn claiming(
         self,
         source: Source,

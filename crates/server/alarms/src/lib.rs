@@ -1,8 +1,8 @@
 //! Sends each problem of the cluster to a webhook: once when it begins, and once when it ends.
 //!
-//! The leader asks the API what an operator would, and notes in the vault what it has sent. It sends first,
-//! so a leader that fails in between causes a repetition, not a gap. The heartbeat is sent only
-//! by a leader for which the store works.
+//! The leader finds problems through the API. It sends a message, and then notes that in the vault,
+//! the encrypted part of the records. If the leader fails in between, the message is sent twice.
+//! The heartbeat is sent only by a leader for which the store works.
 //!
 //! | file | content |
 //! |---|---|
@@ -111,11 +111,10 @@ pub async fn read(vault: &Vault) -> io::Result<Option<(AlarmTarget, AlarmStatus)
 /// The vault cannot be written.
 #[boxed::future]
 pub async fn set(vault: &Vault, target: Option<AlarmTarget>) -> io::Result<()> {
-    if vault
+    let previous = vault
         .update(TARGET, |it| std::mem::replace(it, target.clone()))
-        .await?
-        != target
-    {
+        .await?;
+    if previous != target {
         vault.update(SENT, |it| *it = None::<Sent>).await?;
     }
     Ok(())
@@ -173,12 +172,7 @@ pub async fn run(
                         .report_problems(&client, &target, &cluster, current.sent)
                         .await;
                 }
-                (
-                    watcher.problems,
-                    watcher.unrecorded,
-                    watcher.refusals,
-                    watcher.rest,
-                ) = Default::default();
+                watcher.forget_problems();
                 Ok(())
             };
             if let Err(error) = Box::pin(round).await {
@@ -199,6 +193,7 @@ struct Watcher {
     /// What was sent, while the store refuses the note.
     unrecorded: Option<Sent>,
     outage: Outage,
+    /// The pause after a search that has found nothing new.
     rest: Option<Rest>,
     throttle: Throttle,
     relay: Relay,
@@ -211,6 +206,13 @@ struct Watcher {
 }
 
 impl Watcher {
+    fn forget_problems(&mut self) {
+        self.problems = Changes::default();
+        self.unrecorded = None;
+        self.refusals = 0;
+        self.rest = None;
+    }
+
     async fn report_problems(
         &mut self,
         client: &Client,
@@ -243,7 +245,8 @@ impl Watcher {
             );
         }
         // the search has tested a write
-        if !vault.0.registry.store_condition().is_true() {
+        let store_works = cluster.records.registry.store_condition().is_true();
+        if !store_works {
             return Ok(());
         }
         let sent = self.unrecorded.get_or_insert_with(|| recorded.clone());
@@ -279,13 +282,10 @@ impl Watcher {
         if self.problems.is_quiet() && sent.failure.is_empty() {
             self.rest = Some(Rest::after_search(revision, reports, Instant::now()));
         }
-        // a missing heartbeat also tells of a webhook that fails
-        if self
-            .unrecorded
-            .take()
-            .is_some_and(|it| it.failure.is_empty())
-            && is_heartbeat_due
-        {
+        let webhook_works = sent.failure.is_empty();
+        self.unrecorded = None;
+        // send no heartbeat while the webhook fails, so that the operator still gets an alarm
+        if webhook_works && is_heartbeat_due {
             self.last_heartbeat = Some(Instant::now());
             let beat = self.relay.send(cluster, target, Delivery::Heartbeat);
             let result = self.throttle.run(&target.heartbeat, beat).await;

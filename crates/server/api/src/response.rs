@@ -114,7 +114,7 @@ impl<T: Serialize> Encoded<T> {
         Encoded::new(String::from_iter(lines.map(|line| line + "\n")).into())
     }
 
-    /// One line without the escapes of Go.
+    /// One line in which `<`, `>` and `&` are not escaped, unlike in [`encode`].
     pub(crate) fn unescaped(value: &T) -> Self {
         Encoded::new((serde_json::to_string(value).unwrap_or_default() + "\n").into())
     }

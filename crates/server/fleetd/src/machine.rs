@@ -139,7 +139,8 @@ pub(crate) fn set_networks(machine: &mut Machine, interfaces: &Interfaces) {
 /// parentheses, which may contain spaces and parentheses.
 fn start_time(stat: &str) -> Option<u64> {
     let (_, fields) = stat.rsplit_once(')')?;
-    fields.split_ascii_whitespace().nth(19)?.parse().ok()
+    // `fields` begins with the third field
+    fields.split_ascii_whitespace().nth(22 - 3)?.parse().ok()
 }
 
 fn read(path: &Path) -> anyhow::Result<String> {

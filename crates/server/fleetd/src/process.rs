@@ -41,10 +41,10 @@ use crate::{dns, kept_out, notify, own_services, registry_connection, sockets};
 /// Interval between checks whether the machine-id has changed.
 const MACHINE_ID_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Maximum time for other members to tell whether the cluster was recovered without this machine,
-/// before it votes. After a power failure, they boot at the same time. When fleetd restarts, its
-/// units need the records soon.
+/// Before this machine votes, it waits up to this long to hear whether the cluster was recovered
+/// without it. After a power failure, the other members are still booting, too.
 const BOOT_PATIENCE: Duration = Duration::from_secs(10);
+/// The same wait after a restart of fleetd, when running units need the records soon.
 const RESTART_PATIENCE: Duration = Duration::from_secs(2);
 
 /// What stays the same when the configuration is reloaded.
@@ -95,11 +95,12 @@ impl Process {
         let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
             choose_addresses(member, &config, &mut machine, &self.facts());
+            // a machine that was cloned from a member, its original, must stay out of the cluster
             if self.is_first_start() {
                 member.look_for_original(&machine_id).await;
             }
             if let Some(original) = member.connector.instances().original() {
-                // with the original's key, this machine would draw its packets
+                // both have the same WireGuard key, so the clone would get the original's packets
                 mesh::disconnect(self.paths.directories.network).await;
                 return kept_out::run(member, &machine_id, &original, &listeners, &mut signals)
                     .await;

@@ -15,11 +15,12 @@ const MAX_ALIKE: usize = 5;
 
 /// The instances that the directory describes. For a template without any, those in the cluster.
 pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Units) -> Vec<String> {
-    let described = BTreeSet::from_iter(desired.keys().filter_map(UnitName::template));
+    let templates_with_instances =
+        BTreeSet::from_iter(desired.keys().filter_map(UnitName::template));
     let mut names = Vec::from_iter(desired.keys().cloned());
     if names
         .iter()
-        .any(|it| it.is_template() && !described.contains(it))
+        .any(|it| it.is_template() && !templates_with_instances.contains(it))
     {
         // if the server does not answer, the check itself says so
         let mut units = client.unit_summaries().await.unwrap_or_default();
@@ -27,19 +28,20 @@ pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Uni
         let present = units.iter().flat_map(|it| UnitName::parse(&it.name));
         names.extend(present.filter(|name| {
             name.template()
-                .is_some_and(|template| !described.contains(&template))
+                .is_some_and(|template| !templates_with_instances.contains(&template))
         }));
     }
     let mut alike: BTreeMap<UnitName, usize> = BTreeMap::new();
-    names.retain(
-        |name| match name.template().filter(|it| desired.contains_key(it)) {
-            Some(template) if !places.has_own(name) => {
-                let count = alike.entry(template).or_default();
-                *count += 1;
-                *count <= MAX_ALIKE
-            }
-            template => template.is_some(),
-        },
-    );
+    names.retain(|name| {
+        let Some(template) = name.template().filter(|it| desired.contains_key(it)) else {
+            return false;
+        };
+        if places.has_own(name) {
+            return true;
+        }
+        let count = alike.entry(template).or_default();
+        *count += 1;
+        *count <= MAX_ALIKE
+    });
     names.iter().map(ToString::to_string).collect()
 }

@@ -29,13 +29,15 @@ const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// How long a command waits for the volumes of its unit to arrive.
 const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A command that is ready to run. [`Texts`](super::service::Texts) explains its two services.
+/// A command that is ready to run.
 pub(super) struct Command {
     pub(super) words: Vec<String>,
     pub(super) ends: CommandEnds,
     /// The fleetd of a user cannot create it.
     pub(super) socket: io::Result<TaskSocket>,
+    /// Runs fleetd's program, which gets the command through `socket` and executes it.
     pub(super) task: ServiceFile,
+    /// The fallback for a sandbox that hides that program or forbids sockets.
     pub(super) confined: Option<ServiceFile>,
 }
 
@@ -103,7 +105,9 @@ impl Agent {
             never = hand_over => never,
         };
         let end = match (end, handed_over, &command.confined) {
+            // the task got the command, so the exit code comes from the command, not from systemd
             (End::NotSetUp(status, _), Ok(()), _) => End::Exit(status),
+            // the task never got the command, so the fallback does not run it a second time
             (End::Exit(_) | End::NotSetUp(..) | End::Failed(_), Err(_), Some(confined)) => {
                 self.run_service(confined, interruption).await
             }

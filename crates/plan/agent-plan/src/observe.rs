@@ -20,7 +20,7 @@ use crate::unit::launch::{Activation, Crash, Launch};
 use crate::unit::orders::Orders;
 use crate::unit::reload::InPlace;
 use crate::unit::restart_backoff::RestartBackoff;
-use crate::unit::{Origin, Unit};
+use crate::unit::{FetchProgress, Origin, Unit};
 use crate::version::{FileState, Version};
 
 /// For how long after the update of its service a socket or path unit may still fail because of the
@@ -112,7 +112,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             });
         }
         UnitEvent::Fetching(version, text) => {
-            unit.fetch_progress = Some(crate::unit::FetchProgress { version, text });
+            unit.fetch_progress = Some(FetchProgress { version, text });
         }
         UnitEvent::Fetched(hash, fetched) => {
             unit.fetch_progress = None;

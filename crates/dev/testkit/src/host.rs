@@ -25,7 +25,7 @@ pub fn has(what: &str, is_present: bool) -> bool {
         let thread = std::thread::current();
         let test = thread.name().unwrap_or("a part of a test");
         // the harness would hide `eprintln!`, because the test passes
-        writeln!(stderr(), "skipped: {test} needs {what}").unwrap();
+        let _ = writeln!(stderr(), "skipped: {test} needs {what}");
     }
     is_present
 }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::rollout::{RolloutPhase, TargetId, TargetUpdate};
-use model::{Cluster, DesiredState, Progress, Rollout, UnitRecord};
+use model::rollout::{TargetId, TargetUpdate};
+use model::{Cluster, DesiredState, Phase, Progress, Rollout, UnitRecord};
 use records::{Error, Precondition, Registry, UnitWrite};
 use testkit::Rng;
 use unitfile::{Hash, UnitFile, UnitName};
@@ -95,7 +95,7 @@ async fn request(
         time: id,
         parallelism: u32::try_from(parallelism).unwrap_or(1),
         settle_time: Duration::from_secs(3),
-        phase: RolloutPhase::Requested,
+        phase: Phase::Requested,
         failure: None,
         order: None,
         turn: 0,

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, bail};
 use api_types::v2::VolumeAction;
-use model::MachineId;
 use model::event::MAX_REASON_LENGTH;
-use model::operation::{Action, Kind, Operation, State, Step};
+use model::operation::{Action, Kind, Operation, Step};
+use model::{MachineId, Phase};
 use records::{RecordKind, Registry};
 use tokio::time::{sleep, timeout};
 
@@ -127,7 +127,7 @@ impl<'a> OwnOperation<'a> {
             .await;
         let ended = ended
             .with_context(|| format!("it has the data of {data}, but its state is unknown"))?;
-        if ended.state != State::Succeeded {
+        if ended.state != Phase::Succeeded {
             bail!(
                 "it has the data of {data}, but fails to run: {}; see \"fleetctl journal {unit}\", and \
                  \"fleetctl volume list\" for the replaced data",

@@ -10,13 +10,13 @@ use crate::condition::{Checker, Checks, Conditions, Subject};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
-use crate::operation::{self, Operation};
+use crate::operation::Operation;
 use crate::rollout::RolloutProgress;
 use crate::volume::VolumeRecords;
 use crate::{
     Assignment, ChangeSet, ChangedItem, Cordon, DesiredState, FileRecord, Losses, LostMachine,
-    Machine, MachineId, MachineStates, MoveRequest, RanOn, RecordChange, Requirements, Reschedule,
-    Rollout, Unit, UnitRecord, UnitState,
+    Machine, MachineId, MachineStates, MoveRequest, Phase, RanOn, RecordChange, Requirements,
+    Reschedule, Rollout, Unit, UnitRecord, UnitState,
 };
 
 /// All records of the cluster at one revision.
@@ -138,7 +138,7 @@ impl Cluster {
         // a reboot drains without an operation of this kind, and announces a grace
         let is_for_good = cordon.drain.is_some() && cordon.grace.is_zero();
         let latest = drains.max_by_key(|operation| operation.number)?;
-        (is_for_good && latest.state == operation::State::Succeeded).then_some(latest)
+        (is_for_good && latest.state == Phase::Succeeded).then_some(latest)
     }
 
     /// The offline machine to which `MachineID=` binds a unit.

@@ -23,7 +23,5 @@ pub use content::{
     Parts,
 };
 pub use data::{BackupPolicy, DataStep, DataTask, StepOutcome, UnitBackup};
-pub use set::{
-    Deployment, Failure, GroupState, MAX_FAILURES, Phase, Refused, SetRecord, VariableNames,
-};
+pub use set::{Deployment, Failure, GroupState, MAX_FAILURES, Refused, SetRecord, VariableNames};
 pub use step::{CredentialWithdrawal, DeploymentStep, WithdrawnValue, Write};

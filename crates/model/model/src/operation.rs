@@ -15,7 +15,7 @@ use unitfile::UnitName;
 use crate::encoding::{is_default, millis, seconds};
 use crate::enum_names::names;
 use crate::protocol::NUMBERED_OPERATIONS;
-use crate::{Cluster, MachineId, Progress, UnknownFields};
+use crate::{Cluster, MachineId, Phase, Progress, UnknownFields};
 
 pub use step::{Action, Step};
 pub use write::{Edit, OperationWrite, RecordWrite, Write};
@@ -45,7 +45,7 @@ pub struct Operation {
     /// The user who has requested it.
     pub author: String,
     /// Whether it runs, or its outcome.
-    pub state: State,
+    pub state: Phase,
     /// When it was requested, began its latest step, or ended; since the Unix epoch.
     #[serde(with = "millis")]
     pub since: Duration,
@@ -106,20 +106,6 @@ pub enum Kind {
     Adopt,
 }
 
-/// Whether an operation runs, or its outcome.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum State {
-    /// The leader carries it out.
-    #[default]
-    Running,
-    /// All steps have succeeded.
-    Succeeded,
-    /// A step has failed.
-    Failed,
-    /// It was ended before its last step.
-    Cancelled,
-}
-
 names! { Kind:
     Deploy "deploy",
     Update "update",
@@ -134,13 +120,6 @@ names! { Kind:
     Verify "verify",
     Restore "restore",
     Adopt "adopt",
-}
-
-names! { State:
-    Running "running",
-    Succeeded "succeeded",
-    Failed "failed",
-    Cancelled "cancelled",
 }
 
 impl Kind {
@@ -161,9 +140,9 @@ impl Operation {
             id: format!("{:032x}", now.as_nanos()),
             author: author.to_owned(),
             state: if is_done {
-                State::Succeeded
+                Phase::Succeeded
             } else {
-                State::Running
+                Phase::Running
             },
             since: now,
             steps,
@@ -217,12 +196,12 @@ impl Operation {
 
     /// Whether the leader carries it out.
     pub fn is_running(&self) -> bool {
-        self.state == State::Running
+        self.state == Phase::Running
     }
 
     /// Ends the operation. A step that has begun is not taken back.
     pub fn cancel(&mut self, reason: String, now: Duration) {
-        (self.state, self.cancellation, self.since) = (State::Cancelled, reason, now);
+        (self.state, self.cancellation, self.since) = (Phase::Cancelled, reason, now);
     }
 
     /// Drops the reasons that the record has no room for.

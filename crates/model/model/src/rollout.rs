@@ -20,9 +20,8 @@ use serde::{Deserialize, Serialize};
 use unitfile::{Hash, UnitName};
 
 use crate::encoding::{is_default, lenient_option, seconds, shared};
-use crate::enum_names::names;
 use crate::limits::{self, LimitExceeded};
-use crate::{MachineId, Order, Progress, UnknownFields};
+use crate::{MachineId, Order, Phase, Progress, UnknownFields};
 
 pub use progress::RolloutProgress;
 pub use request::{joins_rollout, needs_rollout};
@@ -53,7 +52,7 @@ pub struct Rollout {
     #[serde(with = "seconds")]
     pub settle_time: Duration,
     /// How far the rollout is.
-    pub phase: RolloutPhase,
+    pub phase: Phase,
     /// Why the new version is withdrawn.
     #[serde(default, skip_serializing_if = "is_default")]
     pub failure: Option<RolloutFailure>,
@@ -81,21 +80,6 @@ pub struct Rollout {
     /// What a later release has added to the record.
     #[serde(flatten)]
     pub unknown_fields: UnknownFields,
-}
-
-/// How far a rollout is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RolloutPhase {
-    /// The leader has not begun.
-    Requested,
-    /// The targets get the new version.
-    Running,
-    /// A target has failed: all of them get the previous version back.
-    Restoring,
-    /// All targets have the new version.
-    Succeeded,
-    /// All targets have the previous version again, or an order has failed.
-    Failed,
 }
 
 /// How far a rollout is that gives the new version to one target only.
@@ -155,7 +139,7 @@ impl Rollout {
 
     /// Whether the rollout still changes units.
     pub fn is_active(&self) -> bool {
-        !matches!(self.phase, RolloutPhase::Succeeded | RolloutPhase::Failed)
+        self.phase.is_active()
     }
 
     /// Whether the rollout still changes the versions of units.
@@ -165,7 +149,7 @@ impl Rollout {
 
     /// Whether the rollout keeps the new version from all targets but its canary.
     pub fn is_paused(&self) -> bool {
-        let is_forward = matches!(self.phase, RolloutPhase::Requested | RolloutPhase::Running);
+        let is_forward = matches!(self.phase, Phase::Requested | Phase::Running);
         is_forward && self.pause.is_some()
     }
 
@@ -219,7 +203,7 @@ impl Rollout {
     pub fn next_version(&self, unit: &UnitName) -> Option<Hash> {
         let (_, target) = self.targets_of(unit).next()?;
         Some(match self.phase {
-            RolloutPhase::Restoring => target.from,
+            Phase::Restoring => target.from,
             _ => target.to,
         })
     }
@@ -244,7 +228,7 @@ impl Rollout {
         if !previous.is_active_update() {
             return;
         }
-        let is_withdrawn = previous.phase == RolloutPhase::Restoring;
+        let is_withdrawn = previous.phase == Phase::Restoring;
         let is_part = |target: &TargetUpdate| target.state != Progress::Superseded;
         for (id, earlier) in previous
             .targets
@@ -284,12 +268,4 @@ impl TargetUpdate {
             unknown_fields: UnknownFields::default(),
         }
     }
-}
-
-names! { RolloutPhase:
-    Requested "requested",
-    Running "running",
-    Restoring "restoring",
-    Succeeded "succeeded",
-    Failed "failed",
 }

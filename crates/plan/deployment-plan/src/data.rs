@@ -1,12 +1,11 @@
 //! Which backups a deployment makes first, and which ones an undo with data returns to.
 
 use model::deployment::{
-    Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, Phase,
-    UnitBackup,
+    Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, UnitBackup,
 };
 use model::protocol::{DATA_STEPS, SET_ASIDE};
 use model::volume::State;
-use model::{Cluster, DesiredState, Kind, Progress, Requirements};
+use model::{Cluster, DesiredState, Kind, Phase, Progress, Requirements};
 
 use crate::request::Files;
 use crate::{PlanError, Request, UndoError};

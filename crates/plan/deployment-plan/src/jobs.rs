@@ -1,8 +1,8 @@
 //! Which version of a job is due. A migration is never skipped, and an old one never runs on a new
 //! schema.
 
-use model::deployment::{DeployedUnit, Deployment, Phase, SetRecord};
-use model::{Cluster, DesiredState, Kind, Unit};
+use model::deployment::{DeployedUnit, Deployment, SetRecord};
+use model::{Cluster, DesiredState, Kind, Phase, Unit};
 use unitfile::Hash;
 
 /// The new version of a job that a failed deployment has withdrawn.

@@ -14,10 +14,10 @@ use crate::predecessors::mark_predecessors;
 use crate::request::{Files, Request};
 use crate::unfinished::continued;
 use model::deployment::{
-    BackupPolicy, Content, CredentialAction, Deployment, Phase, SetRecord, VariableNames,
+    BackupPolicy, Content, CredentialAction, Deployment, SetRecord, VariableNames,
 };
 use model::limits::{self, LimitExceeded};
-use model::{Cluster, UnknownFields};
+use model::{Cluster, Phase, UnknownFields};
 
 /// What a request changes.
 #[derive(Debug, Clone)]

@@ -9,10 +9,10 @@ use unitfile::{Hash, UnitFile, UnitName};
 use crate::jobs::is_due;
 use model::credentials::{used_credentials, with_credential_versions};
 use model::deployment::{
-    Action, BackupPolicy, CredentialAction, DeployedCredential, Deployment, Phase, SetRecord,
-    UnitBackup, VariableNames,
+    Action, BackupPolicy, CredentialAction, DeployedCredential, Deployment, SetRecord, UnitBackup,
+    VariableNames,
 };
-use model::{Cluster, DesiredState, Kind, MachineId};
+use model::{Cluster, DesiredState, Kind, MachineId, Phase};
 
 /// Unit files by hash.
 pub(crate) type Files = BTreeMap<Hash, Arc<UnitFile>>;

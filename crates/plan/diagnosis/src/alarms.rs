@@ -1,7 +1,7 @@
 //! Which problems of machines, units and deployments are worth an alarm, beside the [faults](crate::status::faults).
 
 use api_types::v2::{ClusterStatus, Load, MachineSummary, Set, UnitRun, UnitStatus};
-use model::deployment::Phase;
+use model::Phase;
 use model::maintenance::REBOOT_JOB;
 
 use crate::overview::failed_runs;

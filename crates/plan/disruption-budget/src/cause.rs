@@ -2,8 +2,7 @@
 
 use std::time::Duration;
 
-use model::rollout::RolloutPhase;
-use model::{Cluster, MachineId, Progress, Rollout};
+use model::{Cluster, MachineId, Phase, Progress, Rollout};
 use unitfile::UnitName;
 
 /// What stops a unit.
@@ -37,7 +36,7 @@ impl Cause<'_> {
     pub fn as_str(self) -> &'static str {
         match self {
             Cause::Rollout(rollout) if rollout.order.is_some() => "restart",
-            Cause::Rollout(rollout) if rollout.phase == RolloutPhase::Restoring => "rollback",
+            Cause::Rollout(rollout) if rollout.phase == Phase::Restoring => "rollback",
             Cause::Rollout(_) | Cause::Update => "update",
             Cause::Restart => "restart",
             Cause::Eviction => "eviction",

@@ -9,9 +9,10 @@ use std::ops::Bound;
 use std::time::Duration;
 
 use model::deployment::{Content, DeployedUnit, GroupState};
-use model::rollout::{RolloutPhase, TargetUpdate};
+use model::rollout::TargetUpdate;
 use model::{
-    Activity, Cluster, DesiredState, MachineId, Progress, Readiness, Rollout, Unit, UnitState, Verb,
+    Activity, Cluster, DesiredState, MachineId, Phase, Progress, Readiness, Rollout, Unit,
+    UnitState, Verb,
 };
 use unitfile::{UnitName, UnitType};
 
@@ -219,9 +220,9 @@ impl<'a> Instances<'a> {
     fn is_due(self, unit: &UnitName, machine: &MachineId) -> bool {
         self.target(unit, machine)
             .is_some_and(|(rollout, target)| match rollout.phase {
-                RolloutPhase::Restoring => target.current != target.from,
+                Phase::Restoring => target.current != target.from,
                 // it follows another restart, which may be the one that asks
-                RolloutPhase::Requested if rollout.turn > 0 => false,
+                Phase::Requested if rollout.turn > 0 => false,
                 _ => target.state == Progress::Waiting && !rollout.is_paused(),
             })
     }

@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Rollout, RolloutFailure, RolloutUnit};
-use model::Progress;
-use model::rollout::RolloutPhase;
+use model::{Phase, Progress};
 
 /// A rollout, and the units of a request in it.
 #[derive(Debug, Default)]
@@ -65,7 +64,7 @@ impl FollowedRollout {
         {
             events.push(RolloutEvent::Failed(failure.clone()));
         }
-        if rollout.state == RolloutPhase::Failed {
+        if rollout.state == Phase::Failed {
             self.remaining.append(&mut self.updated);
             let mut units = Vec::from_iter(self.remaining.iter().cloned());
             if rollout.verb.known().is_none() {
@@ -77,7 +76,7 @@ impl FollowedRollout {
                     (!units.is_empty()).then_some(RolloutEvent::NotReached(units, has_global)),
                 );
             }
-        } else if rollout.state == RolloutPhase::Succeeded {
+        } else if rollout.state == Phase::Succeeded {
             let remaining = self.remaining.iter().cloned();
             let (pending, others): (Vec<_>, _) =
                 remaining.partition(|it| has(it, Progress::Pending));
@@ -156,7 +155,7 @@ mod tests {
         let mut failing = rollout("restoring", ["restoring", "restoring"]);
         failing.failure = Some(failure.clone());
         assert_eq!(followed.update(&failing), [RolloutEvent::Failed(failure)]);
-        failing.state = RolloutPhase::Failed.into();
+        failing.state = Phase::Failed.into();
         let rolled_back = RolloutEvent::RolledBack(UNITS.map(str::to_owned).into());
         assert_eq!(followed.update(&failing), [rolled_back]);
         assert_eq!(followed.remaining.len(), 2);

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use api_types::v2;
 use api_types::warning::{Finding, Warning, WarningKind, Weight, plain_verdict};
 use deployment_plan::{Effect, Origin, Request};
-use model::deployment::{CredentialAction, Phase};
-use model::{Cluster, requirements};
+use model::deployment::CredentialAction;
+use model::{Cluster, Phase, requirements};
 use unitfile::UnitName;
 
 use crate::activation::manual_jobs;

@@ -7,9 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use api_types::v2::{Credential, Deployment, Rollout, UnitUndo, UnitUndoRequest, UnitVersion};
 use api_types::warning::Warning;
-use model::Progress;
 use model::credentials::{used_credentials, with_credential_versions};
-use model::rollout::RolloutPhase;
+use model::{Phase, Progress};
 use unitfile::{UnitFile, UnitName};
 
 use crate::{missing_credential, returning_credentials};
@@ -177,7 +176,7 @@ impl ServiceHistory {
         use Progress::{NotReached, RolledBack, RollingBack};
         let by_rollout = self.rollout.iter().any(|rollout| {
             let mut changed = rollout.units.iter().filter(|unit| unit.from != unit.to);
-            (rollout.state == RolloutPhase::Failed || rollout.state == RolloutPhase::Restoring)
+            (rollout.state == Phase::Failed || rollout.state == Phase::Restoring)
                 && rollout.time >= since
                 && changed.any(|unit| is_undone_with(name, &unit.name))
         });

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use model::rollout::{RolloutPhase, RolloutStep};
-use model::{Change, EvictionReason};
+use model::rollout::RolloutStep;
+use model::{Change, EvictionReason, Phase};
 use scheduler::Plan;
 use tokio::time::Instant;
 use unitfile::UnitName;
@@ -115,8 +115,8 @@ impl Status {
 
     pub(crate) fn rollout_advanced(&mut self, step: &RolloutStep) {
         match step.rollout.as_ref().map(|rollout| rollout.phase) {
-            Some(RolloutPhase::Succeeded) => self.rollouts.succeeded += 1,
-            Some(RolloutPhase::Failed) => self.rollouts.failed += 1,
+            Some(Phase::Succeeded) => self.rollouts.succeeded += 1,
+            Some(Phase::Failed) => self.rollouts.failed += 1,
             _ => {}
         }
     }

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use deployment_plan::{DesiredUnit, Request};
 use leader::{Options, Status};
-use model::deployment::Phase;
 use model::event::{Event, EventKind};
-use model::{Cluster, DesiredState, Machine, MachineId, UnitRecord, UnitState};
+use model::{Cluster, DesiredState, Machine, MachineId, Phase, UnitRecord, UnitState};
 use records::{MemberError, Membership, Mirror, Precondition, RecordKind, Registry, UnitWrite};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;

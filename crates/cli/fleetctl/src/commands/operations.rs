@@ -6,7 +6,8 @@ use anyhow::Context;
 use api_types::v2::{Operation, OperationStep};
 use clap::Args;
 use client::Client;
-use model::operation::{Kind, State};
+use model::Phase;
+use model::operation::Kind;
 use terminal::format::{self, or_dash};
 use terminal::{output, table};
 
@@ -116,9 +117,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(line.trim_end_matches(": "));
     }
     let wanted = if options.cancel {
-        State::Cancelled
+        Phase::Cancelled
     } else {
-        State::Succeeded
+        Phase::Succeeded
     };
     Ok(exit_code(
         operation.state == wanted || (options.no_block && !operation.has_ended()),

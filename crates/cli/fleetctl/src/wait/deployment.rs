@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use api_types::v2::{Deployment, DeploymentUnit, Extensible, RolloutFailure};
 use client::{Client, ClientError, Watch};
-use model::deployment::{Action, Phase};
-use model::{DesiredState, Progress, stand_in};
+use model::deployment::Action;
+use model::{DesiredState, Phase, Progress, stand_in};
 use outcome::{FailureCause, Reason, Success, machine_count};
 use terminal::format::{self, MachineAddresses, names};
 use terminal::output;

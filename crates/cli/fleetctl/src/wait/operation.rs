@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use api_types::v2::{Operation, OperationStep, UnitStatus, WaitKind};
 use client::{Client, ClientError, Watch};
-use model::Progress;
-use model::operation::{Action, Kind, State};
+use model::operation::{Action, Kind};
+use model::{Phase, Progress};
 use outcome::{FailureCause, Reason};
 use terminal::format::{MachineAddresses, names};
 use terminal::output;
@@ -82,7 +82,7 @@ impl Subject for FollowedOperation<'_> {
             .rfind(|record| record.id == self.known.id)
         else {
             // an operation without a number shares its record with the next request of its kind
-            self.known.state = State::Cancelled.into();
+            self.known.state = Phase::Cancelled.into();
             "another request has followed".clone_into(&mut self.known.cancellation);
             return;
         };
@@ -242,11 +242,11 @@ fn report_end(operation: &Operation) {
         _ => None,
     });
     output::eprint(&match (operation.state.known(), verb) {
-        (Some(State::Cancelled), None) => format!("Cancelled: {cancellation}"),
-        (Some(State::Cancelled), Some(verb)) => {
+        (Some(Phase::Cancelled), None) => format!("Cancelled: {cancellation}"),
+        (Some(Phase::Cancelled), Some(verb)) => {
             format!("Cancelled: {cancellation}; not {verb}: {left}")
         }
-        (Some(State::Failed), Some(verb)) => {
+        (Some(Phase::Failed), Some(verb)) => {
             format!("Not {verb}, because other units failed: {left}")
         }
         _ => return,

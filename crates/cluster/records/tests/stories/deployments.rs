@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use deployment_plan::{DesiredUnit, Origin, Plan, Request, plan};
 use model::deployment::{
-    CredentialAction, CredentialWithdrawal, DeployedCredential, DeploymentStep, Phase,
-    WithdrawnValue, Write,
+    CredentialAction, CredentialWithdrawal, DeployedCredential, DeploymentStep, WithdrawnValue,
+    Write,
 };
-use model::{Cluster, DesiredState, UnitRecord};
+use model::{Cluster, DesiredState, Phase, UnitRecord};
 use records::{CredentialValue, DEPLOYMENT_KINDS, Registry};
 
 use crate::fixtures::{file, join, lead, unit};

@@ -3,10 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::rollout::{
-    RolloutFailure, RolloutPhase, RolloutStep, TargetId, TargetUpdate, VersionChange,
-};
-use model::{Cluster, Rollout, Version};
+use model::rollout::{RolloutFailure, RolloutStep, TargetId, TargetUpdate, VersionChange};
+use model::{Cluster, Phase, Rollout, Version};
 use model::{Progress, UnknownFields};
 use records::{Leadership, Mirror, Precondition, RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};
@@ -37,7 +35,7 @@ fn rollout(number: &str, from: Hash, to: Hash) -> Rollout {
         time: 7,
         parallelism: 2,
         settle_time: Duration::from_secs(10),
-        phase: RolloutPhase::Requested,
+        phase: Phase::Requested,
         failure: None,
         order: None,
         turn: 0,
@@ -72,7 +70,7 @@ async fn rollout_is_written_with_its_files(server: Server) {
         machine: Some(id("m1")),
     };
     let mut expected = rollout("1", old.hash(), new.hash());
-    expected.phase = RolloutPhase::Restoring;
+    expected.phase = Phase::Restoring;
     expected.failure = Some(RolloutFailure {
         unit: unit(UNIT),
         machine: Some(id("m1")),
@@ -125,7 +123,7 @@ async fn first_step(registry: &Registry) -> RolloutStep {
         service: unit(SERVICE),
         revision: stored(registry).await.revision,
         rollout: Some(Rollout {
-            phase: RolloutPhase::Running,
+            phase: Phase::Running,
             ..requested
         }),
         versions: BTreeMap::from([(unit(UNIT), change)]),

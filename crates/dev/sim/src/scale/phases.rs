@@ -9,7 +9,6 @@ use anyhow::{Context as _, Result, bail, ensure};
 use fake_systemd::FakeSystemd;
 use fleetd::config::Config;
 use fleetd::daemon::{Daemon, Parts, Shutdown};
-use model::rollout::RolloutPhase;
 use model::{Activity, Cluster, DesiredState, Machine, MachineId, Protocols, Rollout, UnitRecord};
 use records::{Channel, Mirror, Precondition, Registry, UnitWrite};
 use systemd::{Bus, Tools};
@@ -203,7 +202,7 @@ impl Measured {
         let mut phases = records.rollouts.values().map(|it| it.phase);
         let mut states = records.unit_states.get(GLOBAL_UNIT).into_iter().flatten();
         ensure!(
-            phases.all(|it| it == RolloutPhase::Succeeded)
+            phases.all(|it| it == model::Phase::Succeeded)
                 && states.all(|(_, state)| state.hash == file.hash()),
             "the rollout has not reached all machines"
         );

@@ -6,10 +6,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Extensible, RolloutFailure, is_zero};
 use crate::warning::{Warning, WarningKind};
-use model::deployment::{
-    self, Action, BackupPolicy, CredentialAction, DataStep, Phase, VariableNames,
-};
-use model::{DesiredState, Progress};
+use model::deployment::{self, Action, BackupPolicy, CredentialAction, DataStep, VariableNames};
+use model::{DesiredState, Phase, Progress};
 
 /// The content of a directory, which becomes the next deployment of a set.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]

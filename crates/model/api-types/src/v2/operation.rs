@@ -2,8 +2,8 @@
 
 use std::ops::Not;
 
-use model::Progress;
-use model::operation::{self, Action, Kind, State, Step};
+use model::operation::{self, Action, Kind, Step};
+use model::{Phase, Progress};
 use serde::{Deserialize, Serialize};
 
 use super::{Extensible, Rebalance, is_zero};
@@ -70,7 +70,7 @@ pub struct Operation {
     /// Who requested it.
     pub author: String,
     /// Whether it runs, or its outcome.
-    pub state: Extensible<State>,
+    pub state: Extensible<Phase>,
     /// Why it was cancelled.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub cancellation: String,
@@ -182,7 +182,7 @@ impl Operation {
             explained.min_by_key(|it| it.progress == Progress::Done),
         ) {
             (Some(wait), _) => format!("waiting for {}", wait.awaited),
-            (_, Some(step)) if self.state == State::Failed => {
+            (_, Some(step)) if self.state == Phase::Failed => {
                 format!("{}: {}", step.unit, step.reason)
             }
             _ => self.cancellation.clone(),
@@ -191,12 +191,12 @@ impl Operation {
 
     /// Whether all its steps have succeeded.
     pub fn has_succeeded(&self) -> bool {
-        self.state == State::Succeeded
+        self.state == Phase::Succeeded
     }
 
     /// Whether the operation has its outcome.
     pub fn has_ended(&self) -> bool {
-        self.state != State::Running
+        self.state != Phase::Running
     }
 }
 

@@ -6,8 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Extensible;
 use crate::v1;
-use model::rollout::RolloutPhase;
-use model::{Progress, Verb};
+use model::{Phase, Progress, Verb};
 
 /// The latest rollout of a service: the update of its units, a few at a time.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -19,7 +18,7 @@ pub struct Rollout {
     /// Distinguishes the requests for the same service.
     pub id: String,
     /// How far the rollout is.
-    pub state: Extensible<RolloutPhase>,
+    pub state: Extensible<Phase>,
     /// Who requested the rollout.
     pub author: String,
     /// When it was requested, in seconds since the Unix epoch.
@@ -99,7 +98,7 @@ pub struct UnitVersion {
 impl Rollout {
     /// Whether the rollout has succeeded or failed.
     pub fn has_ended(&self) -> bool {
-        self.state == RolloutPhase::Succeeded || self.state == RolloutPhase::Failed
+        self.state == Phase::Succeeded || self.state == Phase::Failed
     }
 
     /// Creates the object of a rollout. `machine_of` returns the machine of a unit that is not

@@ -1,18 +1,7 @@
-//! The names of phases and actions in records and in the API.
+//! The names of actions in records and in the API.
 
-use super::{Action, CredentialAction, Phase};
+use super::{Action, CredentialAction};
 use crate::enum_names::names;
-
-names! { Phase:
-    Preparing "preparing",
-    Running "running",
-    Paused "paused",
-    Pruning "pruning",
-    Succeeded "succeeded",
-    Failed "failed",
-    Replaced "replaced",
-    Cancelled "cancelled",
-}
 
 names! { Action:
     Unchanged "unchanged",

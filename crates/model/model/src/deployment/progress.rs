@@ -1,8 +1,7 @@
 //! How far each unit of a deployment is.
 
-use super::{Action, DeployedUnit, Deployment, GroupState, Phase};
-use crate::rollout::RolloutPhase;
-use crate::{Cluster, Progress, Rollout};
+use super::{Action, DeployedUnit, Deployment, GroupState};
+use crate::{Cluster, Phase, Progress, Rollout};
 
 impl Deployment {
     /// The group that changes a unit or, if the unit is pruned, takes its place.
@@ -60,9 +59,8 @@ impl Cluster {
             return of_service;
         }
         let rollout = self.rollouts.get(&Rollout::service(&unit.name));
-        let rollout = rollout.filter(|rollout| {
-            rollout.id == deployment.id && rollout.phase == RolloutPhase::Running
-        });
+        let rollout = rollout
+            .filter(|rollout| rollout.id == deployment.id && rollout.phase == Phase::Running);
         let targets = rollout
             .into_iter()
             .flat_map(|rollout| rollout.targets_of(&unit.name));

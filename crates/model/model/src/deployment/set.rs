@@ -8,7 +8,7 @@ use unitfile::{Hash, UnitName};
 
 use super::DataStep;
 use crate::encoding::{is_default, shared};
-use crate::{UnknownFields, limits};
+use crate::{Phase, UnknownFields, limits};
 
 /// The first failure of a service in a deployment.
 pub type Failure = crate::rollout::RolloutFailure;
@@ -146,27 +146,6 @@ pub struct Deployment {
     pub unknown_fields: UnknownFields,
 }
 
-/// How far a deployment is.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Phase {
-    /// Data is being backed up or restored, or new units that others need are being loaded.
-    Preparing,
-    /// The services change, or are withdrawn.
-    Running,
-    /// The canaries run, and the rest waits for a promotion.
-    Paused,
-    /// Units that the set no longer has are being removed.
-    Pruning,
-    /// The cluster is as the deployment describes it.
-    Succeeded,
-    /// A service has failed.
-    Failed,
-    /// A later deployment has taken over before the end.
-    Replaced,
-    /// The records were restored from a backup, or have lost the content, before the end.
-    Cancelled,
-}
-
 /// How far a [`Group`](super::Group) is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum GroupState {
@@ -296,16 +275,6 @@ impl Deployment {
     pub fn has_reached_units(&self) -> bool {
         self.open_step()
             .is_none_or(|(_, step)| step.is_restore() || step.task.backup().is_none())
-    }
-}
-
-impl Phase {
-    /// Whether the deployment still changes units.
-    pub fn is_active(self) -> bool {
-        matches!(
-            self,
-            Phase::Preparing | Phase::Running | Phase::Paused | Phase::Pruning
-        )
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use unitfile::{Hash, UnitFile};
 
-use super::{Rollout, RolloutPhase, TargetId, TargetUpdate};
+use super::{Rollout, TargetId, TargetUpdate};
 use crate::requirements::UpdatePolicy;
-use crate::{Cluster, DesiredState, Kind, Requirements, Unit, UnknownFields};
+use crate::{Cluster, DesiredState, Kind, Phase, Requirements, Unit, UnknownFields};
 
 /// How long a unit must run without a crash after its return to an earlier version: the later one is
 /// probably broken, and users are waiting.
@@ -23,7 +23,7 @@ impl Rollout {
             time,
             parallelism: u32::MAX,
             settle_time: Duration::ZERO,
-            phase: RolloutPhase::Requested,
+            phase: Phase::Requested,
             failure: None,
             targets: BTreeMap::new(),
             order: None,

@@ -1,6 +1,6 @@
 //! Cancels a deployment: the services in progress roll back, and the later ones stay as they are.
 
-use model::deployment::Phase;
+use model::Phase;
 
 use super::run::Run;
 use crate::observe::failure;

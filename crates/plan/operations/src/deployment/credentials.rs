@@ -9,8 +9,8 @@ use std::iter::zip;
 
 use model::credentials::{used_credentials, without_credential_versions};
 use model::deployment::{CredentialWithdrawal, WithdrawnValue, Write};
-use model::rollout::{RolloutPhase, RolloutStep};
-use model::{Cluster, DesiredState, Kind, Rollout, Unit, UnitRecord};
+use model::rollout::RolloutStep;
+use model::{Cluster, DesiredState, Kind, Phase, Rollout, Unit, UnitRecord};
 use unitfile::Hash;
 
 /// What to write before a step that withdraws a rollout; none if it withdraws no credential.
@@ -19,7 +19,7 @@ pub fn withdrawn_credentials(
     step: &RolloutStep,
 ) -> Option<CredentialWithdrawal> {
     let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
-    let is_failure = rollout.failure.is_some() && stored.phase != RolloutPhase::Restoring;
+    let is_failure = rollout.failure.is_some() && stored.phase != Phase::Restoring;
     let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
     if !is_failure || deployments.any(|deployment| rollout.id.starts_with(&*deployment.id)) {
         return None;

@@ -1,10 +1,9 @@
 //! The steps about data, which come before any service changes.
 
 use model::DesiredState::{Inactive, Launched, Loaded};
-use model::deployment::{DataTask, GroupState, Phase, StepOutcome, UnitBackup};
+use model::deployment::{DataTask, GroupState, StepOutcome, UnitBackup};
 use model::protocol::DATA_STEPS;
-use model::rollout::RolloutPhase;
-use model::{Rollout, UnitRecord};
+use model::{Phase, Rollout, UnitRecord};
 
 use super::run::Run;
 use crate::observe::failure;
@@ -85,7 +84,7 @@ impl Run<'_, '_> {
                 .map(|unit| Rollout::service(&unit.name));
             if rollout.is_active_update() && services.any(|own| own == *service) {
                 is_complete = false;
-                if rollout.phase != RolloutPhase::Restoring {
+                if rollout.phase != Phase::Restoring {
                     self.withdraw_rollout(service, rollout);
                 }
             }

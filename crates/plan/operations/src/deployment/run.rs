@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use model::deployment::{
     DeployedCredential, DeployedUnit, Deployment, DeploymentStep, Failure, GroupState,
-    MAX_FAILURES, Phase, SetRecord, Write,
+    MAX_FAILURES, SetRecord, Write,
 };
 use model::event::{Event, EventKind, MAX_REASON_LENGTH};
-use model::{Cluster, DesiredState};
+use model::{Cluster, DesiredState, Phase};
 
 use super::layout::Layout;
 use crate::observe::Observer;

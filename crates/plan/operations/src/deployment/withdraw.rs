@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::deployment::{Action, Before, DeployedUnit, Failure, GroupState, Write};
-use model::rollout::RolloutPhase;
-use model::{Activity, DesiredState, Kind, Rollout, Unit};
+use model::{Activity, DesiredState, Kind, Phase, Rollout, Unit};
 use unitfile::UnitName;
 
 use super::converge::{Direction, Goal, has_target};
@@ -154,7 +153,7 @@ impl<'a> Run<'a, '_> {
             let is_new_version = |unit: &DeployedUnit| {
                 unit.inherited || rollout.next_version(&unit.name) == Some(unit.hash)
             };
-            if rollout.phase != RolloutPhase::Restoring
+            if rollout.phase != Phase::Restoring
                 && rollout.id != self.deployment.withdrawal_id()
                 && (is_new_version(unit) || updated.any(is_new_version))
             {
@@ -170,7 +169,7 @@ impl<'a> Run<'a, '_> {
             service: service.clone(),
             revision: rollout.revision,
             rollout: Rollout {
-                phase: RolloutPhase::Restoring,
+                phase: Phase::Restoring,
                 failure,
                 ..rollout.clone()
             },

@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::deployment::{self, DataTask, Deployment, Phase};
+use model::deployment::{self, DataTask, Deployment};
 use model::event::{Event, EventKind};
 use model::maintenance::{REBOOT_JOB, Reboot};
-use model::operation::{Action, Edit, Kind, Operation, State, Step, Write};
-use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep};
-use model::{Cluster, Progress, Rollout, Verb};
+use model::operation::{Action, Edit, Kind, Operation, Step, Write};
+use model::rollout::{RolloutFailure, RolloutStep};
+use model::{Cluster, Phase, Progress, Rollout, Verb};
 use unitfile::UnitName;
 
 use crate::deployment::withdrawn_credentials;
@@ -81,7 +81,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
             .map(|((id, (kind, subject, author)), number)| Operation {
                 number,
                 id: id.to_owned(),
-                state: State::Running,
+                state: Phase::Running,
                 ..Operation::new(kind, subject, author, Vec::new(), now)
             });
     operations
@@ -132,9 +132,9 @@ impl<'a> Source<'a> {
             operation.cancelled_by = operation.cancelled_by.or(reboot.cancelled_by.clone());
         }
         match (self.state(), operation.cancel_request()) {
-            (Ok(State::Running), None) => return Vec::new(),
-            (Ok(State::Running), Some(reason)) => return self.cancel(cluster, &operation, &reason),
-            (Ok(State::Failed), Some(reason)) => operation.cancel(reason, now),
+            (Ok(Phase::Running), None) => return Vec::new(),
+            (Ok(Phase::Running), Some(reason)) => return self.cancel(cluster, &operation, &reason),
+            (Ok(Phase::Failed), Some(reason)) => operation.cancel(reason, now),
             (Ok(state), _) => (operation.state, operation.since) = (state, now),
             (Err(reason), _) => operation.cancel(reason.to_owned(), now),
         }
@@ -148,7 +148,7 @@ impl<'a> Source<'a> {
     }
 
     /// The state, or why the request has ended without an outcome.
-    fn state(&self) -> Result<State, &'static str> {
+    fn state(&self) -> Result<Phase, &'static str> {
         let (is_running, has_failed) = match self {
             Source::Replaced => return Err("a later request has replaced it"),
             Source::Deployment(deployment) => match deployment.phase {
@@ -159,14 +159,14 @@ impl<'a> Source<'a> {
             Source::Rollouts(all) => (
                 all.iter().any(|(_, rollout)| rollout.is_active()),
                 all.iter()
-                    .any(|(_, rollout)| rollout.phase == RolloutPhase::Failed),
+                    .any(|(_, rollout)| rollout.phase == Phase::Failed),
             ),
             Source::Reboot(reboot) => (reboot.machine().is_some(), reboot.failure.is_some()),
         };
         Ok(match (is_running, has_failed) {
-            (true, _) => State::Running,
-            (false, true) => State::Failed,
-            (false, false) => State::Succeeded,
+            (true, _) => Phase::Running,
+            (false, true) => Phase::Failed,
+            (false, false) => Phase::Succeeded,
         })
     }
 
@@ -176,7 +176,7 @@ impl<'a> Source<'a> {
         match self {
             Source::Rollouts(all) => {
                 let open = all.iter().filter(|(_, rollout)| {
-                    rollout.is_active() && rollout.phase != RolloutPhase::Restoring
+                    rollout.is_active() && rollout.phase != Phase::Restoring
                 });
                 open.map(|(service, rollout)| cancel_rollout(cluster, service, rollout, reason))
                     .collect()
@@ -227,9 +227,7 @@ fn cancel_rollout(cluster: &Cluster, service: &UnitName, stored: &Rollout, reaso
                 .with_reason(&reason),
         ],
         rollout: Some(Rollout {
-            phase: stored
-                .order
-                .map_or(RolloutPhase::Restoring, |_| RolloutPhase::Failed),
+            phase: stored.order.map_or(Phase::Restoring, |_| Phase::Failed),
             failure: Some(failure(unit, reason)),
             ..stored.clone()
         }),

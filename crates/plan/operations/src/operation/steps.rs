@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use disruption_budget::Cause;
 use model::event::Event;
-use model::operation::{Action, Edit, Kind, Operation, RecordWrite, State, Step};
-use model::{Cluster, Progress};
+use model::operation::{Action, Edit, Kind, Operation, RecordWrite, Step};
+use model::{Cluster, Phase, Progress};
 
 use super::drain;
 use super::judge::judge;
@@ -77,9 +77,9 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
         .find(|step| step.progress == Progress::Waiting);
     let Some(step) = next.filter(|_| !has_failed) else {
         operation.state = if has_failed {
-            State::Failed
+            Phase::Failed
         } else {
-            State::Succeeded
+            Phase::Succeeded
         };
         operation.since = now;
         return;
@@ -147,7 +147,7 @@ fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edi
         for step in removals {
             step.progress = Progress::Done;
         }
-        (operation.state, operation.since) = (State::Succeeded, now);
+        (operation.state, operation.since) = (Phase::Succeeded, now);
     }
 }
 

@@ -11,9 +11,9 @@
 
 use std::time::Duration;
 
-use model::rollout::{RolloutPhase, TargetId};
+use model::rollout::TargetId;
 use model::stand_in::{UpdateOrder, double};
-use model::{DesiredState, Progress, Readiness, Requirements, Unit};
+use model::{DesiredState, Phase, Progress, Readiness, Requirements, Unit};
 use unitfile::{Hash, UnitName};
 
 use super::stand_in::StandIns;
@@ -41,7 +41,7 @@ impl<'a> Step<'a> {
     ) -> Option<bool> {
         let present = Vec::from_iter(self.doubles());
         let kept = present.iter().map(|unit| (unit.name.clone(), unit.hash));
-        let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
+        let is_restoring = self.rollout.phase == Phase::Restoring;
         if !present.is_empty() && (self.rollout.urgent || is_restoring || self.is_changing()) {
             needed.extend(kept.filter(|_| self.is_changing() || self.is_due()));
             return Some(true);

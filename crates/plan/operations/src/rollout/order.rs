@@ -1,8 +1,8 @@
 //! The restart or reload of one service: which targets get the order in the next step.
 
 use model::activity::is_clean_exit;
-use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, VersionChange};
-use model::{Order, Progress, Readiness, Verb};
+use model::rollout::{RolloutFailure, RolloutStep, VersionChange};
+use model::{Order, Phase, Progress, Readiness, Verb};
 
 use super::crashes::Crashes;
 use super::stand_in::StandIns;
@@ -19,7 +19,7 @@ pub(super) fn plan_orders(
 ) -> Vec<RolloutStep> {
     let cluster = observer.cluster;
     let mut rollouts = Vec::from_iter(cluster.rollouts.iter().filter_map(|(service, rollout)| {
-        let is_open = rollout.phase != RolloutPhase::Succeeded;
+        let is_open = rollout.phase != Phase::Succeeded;
         Some((service, rollout, rollout.order.filter(|_| is_open)?))
     }));
     rollouts.sort_by_key(|(_, rollout, _)| (&rollout.id, rollout.turn));

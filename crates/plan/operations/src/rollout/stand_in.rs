@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 
 use model::operation::Edit;
 use model::requirements::Exposure;
-use model::rollout::{RolloutFailure, RolloutPhase, TargetId, TargetUpdate};
-use model::{Cluster, DesiredState, Progress, Readiness, Requirements, Unit, stand_in};
+use model::rollout::{RolloutFailure, TargetId, TargetUpdate};
+use model::{Cluster, DesiredState, Phase, Progress, Readiness, Requirements, Unit, stand_in};
 use unitfile::{Hash, UnitName};
 
 use super::step::Step;
@@ -32,7 +32,7 @@ impl Step<'_> {
         if present.is_some_and(|unit| !unit.is_stand_in()) {
             return true;
         }
-        let is_restoring = self.rollout.phase == RolloutPhase::Restoring;
+        let is_restoring = self.rollout.phase == Phase::Restoring;
         let next = self.next_stop();
         // keep the present stand-in, whatever its version, because it may be the only instance that
         // serves
@@ -99,7 +99,7 @@ impl Step<'_> {
     fn next_version(&self, target: &TargetUpdate) -> Option<Hash> {
         match (self.rollout.phase, target.state) {
             (_, Progress::Superseded) => None,
-            (RolloutPhase::Restoring, _) => (target.current != target.from).then_some(target.from),
+            (Phase::Restoring, _) => (target.current != target.from).then_some(target.from),
             (_, Progress::Waiting) if !self.is_paused() => Some(target.to),
             _ => None,
         }

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use diagnosis::{Backends, Reach};
 use model::event::{Event, EventKind};
-use model::rollout::{RolloutFailure, RolloutPhase, RolloutStep, TargetId, VersionChange};
-use model::{Cluster, Progress, Rollout, UnknownFields, Version};
+use model::rollout::{RolloutFailure, RolloutStep, TargetId, VersionChange};
+use model::{Cluster, Phase, Progress, Rollout, UnknownFields, Version};
 use unitfile::{Hash, UnitName};
 
 use crate::observe::condition::{is_site, machine_of};
@@ -62,8 +62,8 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn begin(&mut self) {
-        if self.rollout.phase == RolloutPhase::Requested {
-            self.rollout.phase = RolloutPhase::Running;
+        if self.rollout.phase == Phase::Requested {
+            self.rollout.phase = Phase::Running;
             let verb = self.rollout.order.map_or("", |order| order.verb.as_str());
             let reason = match &*self.rollout.author {
                 "" => verb.to_owned(),
@@ -76,7 +76,7 @@ impl<'a> Step<'a> {
     }
 
     pub(super) fn succeed(&mut self) {
-        self.rollout.phase = RolloutPhase::Succeeded;
+        self.rollout.phase = Phase::Succeeded;
         let done = self.count_units(Progress::Done);
         let participle = self
             .rollout
@@ -121,8 +121,8 @@ impl<'a> Step<'a> {
     fn give_up(&mut self, failure: RolloutFailure) {
         self.rollout.failure = Some(failure);
         self.rollout.phase = match self.rollout.order {
-            Some(_) => RolloutPhase::Failed,
-            None => RolloutPhase::Restoring,
+            Some(_) => Phase::Failed,
+            None => Phase::Restoring,
         };
     }
 

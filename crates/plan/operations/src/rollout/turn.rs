@@ -1,8 +1,10 @@
 //! Whose turn it is in a rollout: the order of the targets, and what the disruption budget allows.
 
 use disruption_budget::{Cause, DisruptionBudget, Wait};
-use model::rollout::{RolloutPhase, TargetId};
-use model::{Cluster, MachineId, Readiness, Requirements, Rollout, UnitState, UpdateAction, Verb};
+use model::rollout::TargetId;
+use model::{
+    Cluster, MachineId, Phase, Readiness, Requirements, Rollout, UnitState, UpdateAction, Verb,
+};
 
 use crate::observe::Observer;
 use crate::observe::condition::{machine_of, state_of};
@@ -51,7 +53,7 @@ pub(super) fn is_stopped_by(cluster: &Cluster, rollout: &Rollout, id: &TargetId)
     }
     let target = rollout.targets.get(id)?;
     let next = match rollout.phase {
-        RolloutPhase::Restoring => target.from,
+        Phase::Restoring => target.from,
         _ => target.to,
     };
     let present = state_of(cluster, id)?.hash;

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use model::rollout::{Pause, RolloutFailure, RolloutPhase, TargetId, TargetUpdate, VersionChange};
-use model::{Progress, Readiness};
+use model::rollout::{Pause, RolloutFailure, TargetId, TargetUpdate, VersionChange};
+use model::{Phase, Progress, Readiness};
 use scheduler::{Retention, retention};
 use unitfile::{Hash, UnitName};
 
@@ -33,14 +33,14 @@ impl Step<'_> {
                 self.begin();
                 self.update_canary(slots, observer);
             }
-            RolloutPhase::Requested | RolloutPhase::Running => {
+            Phase::Requested | Phase::Running => {
                 self.begin();
                 self.rollout.urgent |= self.is_locked_out();
                 self.update_next_targets(slots, observer);
                 self.update_lost_targets();
             }
-            RolloutPhase::Restoring => self.restore_next_targets(observer),
-            RolloutPhase::Succeeded | RolloutPhase::Failed => {}
+            Phase::Restoring => self.restore_next_targets(observer),
+            _ => {}
         }
     }
 
@@ -48,10 +48,8 @@ impl Step<'_> {
     pub(super) fn finish(&mut self) {
         let phase = self.rollout.phase;
         match phase {
-            RolloutPhase::Running if self.is_updated() && self.record_global_versions() => {
-                self.succeed()
-            }
-            RolloutPhase::Restoring => self.finish_if_restored(),
+            Phase::Running if self.is_updated() && self.record_global_versions() => self.succeed(),
+            Phase::Restoring => self.finish_if_restored(),
             _ => {}
         }
     }
@@ -59,12 +57,12 @@ impl Step<'_> {
     /// Why the new version is withdrawn; none if it is not.
     pub(super) fn failure(&self) -> Option<&RolloutFailure> {
         let failure = self.rollout.failure.as_ref();
-        failure.filter(|_| self.rollout.phase == RolloutPhase::Restoring)
+        failure.filter(|_| self.rollout.phase == Phase::Restoring)
     }
 
     /// Whether the records say that the new version is withdrawn.
     pub(super) fn is_withdrawal_stored(&self) -> bool {
-        self.previous.phase == RolloutPhase::Restoring
+        self.previous.phase == Phase::Restoring
     }
 
     /// Whether the rollout has stopped at its canary.
@@ -74,7 +72,7 @@ impl Step<'_> {
 
     /// Whether the leader has not begun the rollout.
     pub(super) fn is_new(&self) -> bool {
-        self.rollout.phase == RolloutPhase::Requested
+        self.rollout.phase == Phase::Requested
     }
 
     /// The targets that are being changed.
@@ -123,7 +121,7 @@ impl Step<'_> {
             }
             let targets = &mut self.rollout.targets;
             targets.retain(|id, _| id.unit != unit || assigned.contains(id));
-            if self.rollout.phase != RolloutPhase::Restoring {
+            if self.rollout.phase != Phase::Restoring {
                 for id in assigned {
                     targets.entry(id).or_insert(TargetUpdate::new(from, to));
                 }
@@ -171,7 +169,7 @@ impl Step<'_> {
             failure = failure.or(crash);
         }
         if let Some(failure) = failure
-            && self.rollout.phase != RolloutPhase::Restoring
+            && self.rollout.phase != Phase::Restoring
         {
             self.fail(failure);
         }

@@ -1,8 +1,8 @@
 //! Returns the targets of a failed update to their previous version.
 
 use model::event::EventKind;
-use model::rollout::{RolloutPhase, TargetUpdate};
-use model::{Progress, Readiness};
+use model::rollout::TargetUpdate;
+use model::{Phase, Progress, Readiness};
 
 use super::step::Step;
 use super::turn::{admit, readiness};
@@ -60,7 +60,7 @@ impl Step<'_> {
                 || (target.current == target.from && target.state != Progress::RollingBack)
         };
         if self.rollout.targets.values().all(is_done) {
-            self.rollout.phase = RolloutPhase::Failed;
+            self.rollout.phase = Phase::Failed;
             let restored = self.count_units(Progress::RolledBack);
             self.report(EventKind::RolloutRestored, format!("{restored} restored"));
         }

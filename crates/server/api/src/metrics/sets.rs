@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use model::Cluster;
-use model::deployment::{Deployment, Phase, SetRecord};
+use model::deployment::{Deployment, SetRecord};
+use model::{Cluster, Phase};
 
 use super::Page;
 

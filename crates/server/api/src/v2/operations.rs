@@ -6,10 +6,9 @@ use std::sync::Arc;
 use admission::{Change, Edit};
 use api_types::v2::{self, OperationWait, WaitKind};
 use axum::extract::{Path, State};
-use model::deployment::Phase;
 use model::operation::{Kind, Operation, Step};
 use model::protocol::OPERATIONS;
-use model::{Cluster, Progress};
+use model::{Cluster, Phase, Progress};
 use records::RecordKind;
 use scheduler::Explainer;
 

@@ -15,8 +15,8 @@ use admission::Change;
 use api_types::v2::{self, PromoteRequest, Set, SetDiff};
 use axum::extract::{Path, State};
 use deployment_plan::{UndoError, WithdrawnJob, is_down, withdrawn_job};
-use model::deployment::{Content, Deployment, Phase, SetRecord};
-use model::{Cluster, Unit};
+use model::deployment::{Content, Deployment, SetRecord};
+use model::{Cluster, Phase, Unit};
 use records::{DEPLOYMENT_KINDS, RecordKind};
 use unitfile::UnitName;
 

@@ -6,8 +6,7 @@ use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::deployment::GroupState;
 use model::maintenance::RebootStep;
 use model::operation::Action;
-use model::rollout::RolloutPhase;
-use model::{Cluster, Progress, Rollout};
+use model::{Cluster, Phase, Progress, Rollout};
 use scheduler::Explainer;
 use unitfile::UnitName;
 
@@ -54,7 +53,7 @@ fn of_rollout(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let mut due = rollout
         .open_targets_of(unit)
         .filter(|(_, target)| match rollout.phase {
-            RolloutPhase::Restoring => target.current != target.from,
+            Phase::Restoring => target.current != target.from,
             _ => target.state == Progress::Waiting && !rollout.is_paused(),
         });
     let wait = due.find_map(|(id, _)| ::operations::may_change(cluster, rollout, id).err())?;

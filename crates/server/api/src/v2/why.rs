@@ -5,8 +5,8 @@ use std::sync::Arc;
 use api_types::v2::{self, Explanation, FenceClaim, MachineFit, StickyUnit};
 use axum::extract::{Path, State};
 use model::event::EventKind;
-use model::rollout::{RolloutPhase, TargetUpdate};
-use model::{Cluster, MachineId, Progress, Refusal, Rollout, requirements};
+use model::rollout::TargetUpdate;
+use model::{Cluster, MachineId, Phase, Progress, Refusal, Rollout, requirements};
 use records::Registry;
 use unitfile::UnitName;
 
@@ -112,7 +112,7 @@ fn describe_rollout(cluster: &Cluster, name: &UnitName) -> Option<String> {
     }
     let next = rollout.next_version(name)?.short();
     Some(match (rollout.phase, target.state) {
-        (RolloutPhase::Restoring, _) => {
+        (Phase::Restoring, _) => {
             format!("{service} returns to its previous version, for this unit {next}")
         }
         (_, Progress::Waiting) if rollout.is_paused() => {

@@ -5,8 +5,7 @@ use std::time::Duration;
 use api_types::v1;
 use api_types::v2::{OrderResponse, PutResults, PutUnits, Rollout, UnitVersion};
 use fleetd::daemon::Shutdown;
-use model::rollout::RolloutPhase;
-use model::{Cluster, Progress};
+use model::{Cluster, Phase, Progress};
 use tokio::time::Instant;
 
 use crate::http;
@@ -77,7 +76,7 @@ fn versions(records: &Cluster) -> usize {
     hashes.collect::<std::collections::BTreeSet<_>>().len()
 }
 
-fn phase(records: &Cluster) -> Option<RolloutPhase> {
+fn phase(records: &Cluster) -> Option<Phase> {
     records.rollouts.get(SERVICE).map(|rollout| rollout.phase)
 }
 
@@ -98,7 +97,7 @@ async fn new_version_reaches_one_unit_after_the_other() {
 
     cluster
         .wait_until("the rollout has ended", |records| {
-            phase(records) == Some(RolloutPhase::Succeeded)
+            phase(records) == Some(Phase::Succeeded)
         })
         .await;
     assert!(
@@ -125,7 +124,7 @@ async fn new_version_reaches_one_unit_after_the_other() {
     cluster
         .wait_until("the units have the earlier version", |records| {
             let has_returned = records.units.values().all(|unit| unit.hash == first);
-            has_returned && phase(records) == Some(RolloutPhase::Succeeded)
+            has_returned && phase(records) == Some(Phase::Succeeded)
         })
         .await;
     assert!(
@@ -142,7 +141,7 @@ async fn failing_version_reaches_one_unit_only() {
     release(&a, "/bin/false", ("UpdateSettleSec", "10")).await;
     cluster
         .wait_until("the previous version is restored", |records| {
-            phase(records) == Some(RolloutPhase::Failed)
+            phase(records) == Some(Phase::Failed)
         })
         .await;
     let rollout = &cluster.records().rollouts[SERVICE];
@@ -178,7 +177,7 @@ async fn unit_that_crashes_and_is_restarted_fails_its_rollout() {
     machine.systemd.crash_and_restart(&unit);
     cluster
         .wait_until("the previous version is restored", |records| {
-            phase(records) == Some(RolloutPhase::Failed)
+            phase(records) == Some(Phase::Failed)
         })
         .await;
     assert_eq!(versions(cluster.records()), 1);
@@ -203,7 +202,7 @@ async fn rollout_continues_with_the_next_leader() {
     leader.systemd.lose_power();
     cluster
         .wait_until("the rollout has ended", |records| {
-            phase(records) == Some(RolloutPhase::Succeeded)
+            phase(records) == Some(Phase::Succeeded)
         })
         .await;
     assert_eq!(versions(cluster.records()), 1);
@@ -228,7 +227,7 @@ async fn global_unit_is_updated_machine_by_machine() {
         .await;
     cluster
         .wait_until("the rollout has ended", |records| {
-            phase(records) == Some(RolloutPhase::Succeeded)
+            phase(records) == Some(Phase::Succeeded)
         })
         .await;
     let new = cluster.records().units[UNITS[0]].hash;
@@ -258,8 +257,8 @@ async fn pending_unit_gets_the_version_of_the_others() {
         .wait_until("two units run", |records| running(records) == 2)
         .await;
     for (command, end) in [
-        ("/bin/false", RolloutPhase::Failed),
-        ("/bin/sleep 2d", RolloutPhase::Succeeded),
+        ("/bin/false", Phase::Failed),
+        ("/bin/sleep 2d", Phase::Succeeded),
     ] {
         assert_eq!(release(&a, command, conflicts).await, [202; 3]);
         cluster
@@ -306,7 +305,7 @@ async fn each_unit_is_restarted_once_although_all_daemons_restart() {
     }
     cluster
         .wait_until("the rollout has ended", |records| {
-            phase(records) == Some(RolloutPhase::Succeeded)
+            phase(records) == Some(Phase::Succeeded)
         })
         .await;
     assert!(all_run(cluster.records()));
@@ -330,7 +329,7 @@ async fn hint_for_the_scheduler_stops_no_unit() {
     assert_eq!(accepted, [202; 3]);
     cluster
         .wait_until("the rollout has ended", |records| {
-            phase(records) == Some(RolloutPhase::Succeeded)
+            phase(records) == Some(Phase::Succeeded)
         })
         .await;
     assert_eq!(stops([&a, &b]), 0);

@@ -4,8 +4,8 @@ use api_types::v2::{Operation, OperationStep};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
-use model::Progress;
-use model::operation::{Action, Kind, State};
+use model::operation::{Action, Kind};
+use model::{Phase, Progress};
 
 use crate::actions::{self, buttons};
 use crate::error::Result;
@@ -50,9 +50,9 @@ pub(crate) async fn get(
 
 fn summary(operation: &Operation, machines: &MachineIndex, now: u64) -> Markup {
     let health = match operation.state.known() {
-        Some(State::Running) => Health::Busy,
-        Some(State::Succeeded) => Health::Good,
-        Some(State::Failed) => Health::Warning,
+        Some(Phase::Running) => Health::Busy,
+        Some(Phase::Succeeded) => Health::Good,
+        Some(Phase::Failed) => Health::Warning,
         _ => Health::Idle,
     };
     let subject = match operation.kind.known() {

@@ -2,8 +2,7 @@
 
 use api_types::v2::{Rollout, RolloutUnit};
 use maud::{Markup, html};
-use model::rollout::RolloutPhase;
-use model::{Progress, Verb, format_time_span};
+use model::{Phase, Progress, Verb, format_time_span};
 
 use crate::links::unit_link;
 use crate::machine_index::MachineIndex;
@@ -27,14 +26,12 @@ fn targets(rollout: &Rollout) -> Vec<&RolloutUnit> {
 pub(crate) fn summary(rollout: &Rollout, machines: &MachineIndex, now: u64) -> Markup {
     let verb = rollout.verb.known();
     let badge = match (rollout.state.known(), verb) {
-        (Some(RolloutPhase::Succeeded), Some(verb)) => Health::Good.badge(verb.participle()),
-        (Some(RolloutPhase::Failed), Some(verb)) => {
-            Health::Warning.badge(&format!("{verb} failed"))
-        }
+        (Some(Phase::Succeeded), Some(verb)) => Health::Good.badge(verb.participle()),
+        (Some(Phase::Failed), Some(verb)) => Health::Warning.badge(&format!("{verb} failed")),
         (_, Some(verb)) => Health::Busy.badge(&format!("{verb}ing")),
-        (Some(RolloutPhase::Succeeded), None) => Health::Good.badge("rolled out"),
-        (Some(RolloutPhase::Failed), None) => Health::Warning.badge("rolled back"),
-        (Some(RolloutPhase::Restoring), None) => Health::Warning.badge("rolling back"),
+        (Some(Phase::Succeeded), None) => Health::Good.badge("rolled out"),
+        (Some(Phase::Failed), None) => Health::Warning.badge("rolled back"),
+        (Some(Phase::Restoring), None) => Health::Warning.badge("rolling back"),
         _ if rollout.paused => Health::Warning.badge("paused"),
         _ => Health::Busy.badge("rolling out"),
     };

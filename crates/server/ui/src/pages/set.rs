@@ -8,9 +8,8 @@ use api_types::v2::{Deployment, DeploymentUnit, Load};
 use axum::Extension;
 use axum::extract::{Path, Query};
 use maud::{Markup, Render, html};
-use model::deployment::Phase;
 use model::progress::Spelling;
-use model::{Progress, Rollout};
+use model::{Phase, Progress, Rollout};
 use serde::Deserialize;
 use unitfile::UnitName;
 

@@ -4,7 +4,7 @@ use api_types::v2::{Deployment, Set};
 use axum::Extension;
 use axum::extract::Query;
 use maud::{Markup, html};
-use model::deployment::Phase;
+use model::Phase;
 use model::text::unit_count;
 use serde::Deserialize;
 

@@ -13,7 +13,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
 use client::Client;
-use model::operation::{Kind, State};
+use model::Phase;
+use model::operation::Kind;
 use os::command;
 use os::program::{NO_LIMIT, Run};
 use terminal::{confirm, output, warnings};
@@ -167,9 +168,9 @@ async fn follow_record(
             return None;
         };
         match state.known()? {
-            State::Running => {}
-            State::Succeeded => return Some(Ok(())),
-            State::Failed | State::Cancelled => {
+            phase if phase.is_active() => {}
+            Phase::Succeeded => return Some(Ok(())),
+            _ => {
                 return Some(Err(anyhow!(
                     "it has not succeeded; see \"fleetctl operations {number}\""
                 )));

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use model::DesiredState;
-use model::deployment::{Phase, SetRecord};
+use model::deployment::SetRecord;
+use model::{DesiredState, Phase};
 use testkit::{Rng, env_number};
 
 use super::directory::Directory;

@@ -11,8 +11,8 @@ use systemd::{ChangeQueue, Job, JobResult, JournalBusy, RunEnd, Status, Systemd,
 use unitfile::{UnitName, UnitType};
 
 use crate::disk::LoadState;
-use crate::jobs::JobType;
 use crate::manager::Manager;
+use crate::manager::jobs::JobType;
 use crate::unit::State;
 use crate::{FakeSystemd, no_such_unit};
 

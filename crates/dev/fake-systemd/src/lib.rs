@@ -9,10 +9,10 @@
 //! | `calls` | the trait [`Systemd`](systemd::Systemd) |
 //! | `disk`, `definition` | unit files, and the options that are modeled |
 //! | `manager`, `unit` | the units in memory, and when systemd forgets them |
-//! | `dependencies`, `jobs` | which jobs are queued, and in which order they run |
-//! | `service`, `triggers` | the states of services, and of sockets, timers and paths |
-//! | `events` | simulated processes and timers |
-//! | `outcome` | endings and runs |
+//! | `manager::dependencies`, `manager::jobs` | which jobs are queued, and in which order they run |
+//! | `manager::service`, `manager::triggers` | the states of services, and of sockets, timers and paths |
+//! | `manager::events` | simulated processes and timers |
+//! | `manager::outcome` | endings and runs |
 //!
 //! Not modeled: timeouts, the times in `OnCalendar=`, `Conflicts=`, `OnFailure=`, ordering cycles, aliases, and
 //! the journal apart from the results of starts.
@@ -26,24 +26,18 @@ use futures_util::FutureExt;
 use systemd::SystemdError;
 use unitfile::{UnitName, UnitType};
 
-pub use self::events::Notifier;
-use self::events::Program;
-use self::jobs::{JobQueue, JobType};
 use self::manager::Manager;
+pub use self::manager::events::Notifier;
+use self::manager::events::Program;
+use self::manager::jobs::{JobQueue, JobType};
 pub use self::unit::{EndedInvocation, Invocation};
 use self::unit::{Failure, State};
 
 mod calls;
 mod definition;
-mod dependencies;
 mod disk;
-mod events;
-mod guard_host;
-mod jobs;
 mod manager;
-mod outcome;
-mod service;
-mod triggers;
+mod subscription;
 mod unit;
 
 const SIGKILL: u8 = 9;

@@ -1,5 +1,13 @@
 //! The state of the fake systemd: the units in memory, and the loop that moves them on.
 
+mod dependencies;
+pub(crate) mod events;
+mod guard_host;
+pub(crate) mod jobs;
+mod outcome;
+mod service;
+mod triggers;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,11 +18,11 @@ use systemd::{ChangeQueue, JobResult, Status};
 use tokio::time::Instant;
 use unitfile::UnitName;
 
+use self::events::{Notifier, Program};
+use self::jobs::JobQueue;
 use crate::definition::{Definition, Dependency};
 use crate::disk::{Disk, LoadState, Loaded};
-use crate::events::{Event, Notifier, Program};
-use crate::jobs::JobQueue;
-use crate::unit::{EndedInvocation, Invocation, RateLimit, State, Unit};
+use crate::unit::{EndedInvocation, Event, Invocation, RateLimit, State, Unit};
 
 #[derive(Debug)]
 pub(crate) struct Manager {

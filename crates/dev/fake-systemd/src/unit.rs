@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
 use crate::disk::Loaded;
-use crate::events::Subscription;
+use crate::subscription::Subscription;
 
 /// One run of a unit, from its start to its stop.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -169,4 +169,16 @@ impl RateLimit {
         self.0 = Some((since, count + 1));
         count < burst
     }
+}
+
+/// Something that happens to a unit.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Event {
+    ProcessEnded(Option<Failure>),
+    /// `READY=1`
+    Ready,
+    /// `RestartSec=` is over.
+    RestartDue,
+    /// A connection, a time or a file is there.
+    Triggered,
 }

@@ -1,7 +1,6 @@
 //! The lines by which machines report the states of units.
 
-use model::activity::Ending;
-use model::{DesiredState, RecordChange, UnitState};
+use model::{DesiredState, Ending, RecordChange, UnitState};
 use unitfile::Hash;
 
 use crate::{TestCluster, machine_id, unit};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use agent_plan::{Answer, Failure, Observation, Question, UnitEvent};
 use model::handover::{HandoverState, awaits_fetch, handover_state};
-use model::health::Peers;
+use model::health_peers::Peers;
 use model::{DesiredState, MachineId, Rollout};
 use records::{RecordKind, Registry};
 use unitfile::{Hash, UnitFile, UnitName};

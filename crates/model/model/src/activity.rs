@@ -5,9 +5,7 @@
 
 mod names;
 
-use unitfile::UnitName;
-
-use crate::{DesiredState, Health, HealthStatus, UnitState};
+use crate::{DesiredState, Ending, Health, HealthStatus, UnitState};
 pub use names::ActivityError;
 
 /// The [`crash`](UnitState::crash) of a service that has ended without an error, and that systemd
@@ -74,24 +72,6 @@ pub enum Readiness {
     Starting,
     /// It is active, and passes its health check if it has one.
     Ready,
-}
-
-/// How the latest run of a unit ended that fleetd has started, or why systemd did not start it.
-/// Failures are not among them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ending {
-    /// It ended by itself without an error, as a job does.
-    Finished,
-    /// It ended by itself without an error, although such a service is expected to keep running.
-    Exited,
-    /// This condition is not met, such as `ConditionPathExists=/srv/data`.
-    Skipped(String),
-    /// This assertion is not met, such as `AssertPathExists=/srv/data`.
-    AssertionFailed(String),
-    /// It was stopped on its machine, for example with `systemctl stop`.
-    Stopped,
-    /// It was stopped together with this unit, which it depends on.
-    DependencyStopped(UnitName),
 }
 
 /// The ActiveState of systemd, reduced to the differences that matter.
@@ -392,15 +372,6 @@ impl Activity {
 }
 
 impl Ending {
-    /// Returns how a start ends on a machine that does not meet a `Condition...=` or an `Assert...=`.
-    pub fn unmet(condition: &str) -> Ending {
-        if condition.starts_with("Assert") {
-            Ending::AssertionFailed(condition.to_owned())
-        } else {
-            Ending::Skipped(condition.to_owned())
-        }
-    }
-
     /// Returns what a unit is doing after its run has ended in this way.
     pub fn activity(&self) -> Activity {
         match self {
@@ -410,22 +381,6 @@ impl Ending {
             Ending::AssertionFailed(_) => Activity::Failed,
             Ending::Stopped => Activity::Stopped,
             Ending::DependencyStopped(_) => Activity::DependencyStopped,
-        }
-    }
-
-    /// Explains why the unit is not running. Empty if there is nothing to explain.
-    pub fn explanation(&self) -> String {
-        match self {
-            Ending::Finished => String::new(),
-            Ending::Exited => {
-                "the service has exited; a program that forks into the background needs Type=forking, and one that is expected to exit Type=oneshot"
-                    .to_owned()
-            }
-            Ending::Skipped(condition) | Ending::AssertionFailed(condition) => {
-                format!("{condition} is not met")
-            }
-            Ending::Stopped => "stopped on its machine".to_owned(),
-            Ending::DependencyStopped(unit) => format!("stopped together with {unit}"),
         }
     }
 }

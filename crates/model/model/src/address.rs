@@ -14,10 +14,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use unitfile::UnitName;
 
-use crate::Refusal;
 use crate::clock::MAX_CLOCK_DRIFT;
 
 mod conflicts;
+mod interface;
 
 pub use conflicts::{
     AddressConflict, MachineAddresses, MachineMetadata, conflict_with_machine, conflict_with_unit,
@@ -160,43 +160,6 @@ impl UnitAddress {
     /// The address itself.
     pub fn ip(&self) -> IpAddr {
         self.network.ip
-    }
-
-    /// Returns the interface of a machine that gets the address: the named one, or the one with the
-    /// smallest network that contains the address. `connected` has the machine's interfaces with a
-    /// carrier, `disconnected` the others.
-    ///
-    /// # Errors
-    /// The machine has no such interface, or the interface has no carrier.
-    pub fn interface_in<'a>(
-        &self,
-        connected: &'a Networks,
-        disconnected: &Networks,
-    ) -> Result<&'a str, Refusal> {
-        match (self.best_in(connected), self.best_in(disconnected)) {
-            (Some((prefix, name)), other) if other.is_none_or(|other| other.0 <= prefix) => {
-                Ok(name)
-            }
-            (_, Some((_, name))) => Err(Refusal::NoCarrier(name.to_owned())),
-            (_, None) => Err(Refusal::NoInterface(self.clone())),
-        }
-    }
-
-    /// Returns the best of these interfaces, after the prefix of its network.
-    fn best_in<'a>(&self, networks: &'a Networks) -> Option<(u8, &'a str)> {
-        if let Some(name) = &self.interface {
-            return networks
-                .get_key_value(name)
-                .map(|(name, _)| (0, name.as_str()));
-        }
-        let candidates = networks.iter().flat_map(|(name, networks)| {
-            let containing = networks
-                .iter()
-                .filter(|network| network.contains(self.ip()));
-            containing.map(move |network| (network.prefix, name.as_str()))
-        });
-        // the first interface wins a tie
-        candidates.reduce(|best, next| if next.0 > best.0 { next } else { best })
     }
 }
 

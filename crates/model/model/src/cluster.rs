@@ -1,4 +1,10 @@
-//! A consistent snapshot of the cluster.
+//! A consistent snapshot of the cluster. The submodules have the queries about one subject each.
+
+mod conditions;
+mod domains;
+mod machines;
+mod network;
+mod operations;
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,12 +12,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use serde::{Deserialize, Serialize};
-use unitfile::UnitName;
 
 use crate::encoding::is_default;
 use crate::requirements::AUTO_PORT_RANGE;
 use crate::volume::{VolumeName, VolumeRecords};
-use crate::{Cluster, Ending, MachineId, Requirements, UnitState};
+use crate::{Ending, MachineId, UnitState};
 
 pub use needs::{ENGINES, Need, needs};
 pub use site::{SiteCheck, SiteRequest};
@@ -187,60 +186,5 @@ impl UnitState {
     /// When the unit has last shown that it can start on its machine; none if it does not work.
     pub fn worked_at(&self) -> Option<u64> {
         (self.is_ready() || self.ending == Some(Ending::Finished)).then_some(self.since)
-    }
-}
-
-impl Cluster {
-    /// What a registered machine has published about a subject.
-    pub fn condition(&self, machine: &MachineId, subject: &Subject) -> Option<&Condition> {
-        self.machines.get(machine)?;
-        self.conditions.get(machine)?.get(subject)
-    }
-
-    /// Whether the machines publish conditions. They begin when all of them run a release that can.
-    pub fn has_checks(&self) -> bool {
-        self.checks.contains_key(&Checker::All)
-    }
-
-    /// What a machine lacks, so that a unit would fail there.
-    pub fn lack<'a>(&self, machine: &MachineId, unit: &'a Requirements) -> Option<&'a Subject> {
-        let is_lacking = |need: &&Need| {
-            need.is_certain
-                && self
-                    .condition(machine, &need.subject)
-                    .is_some_and(Condition::is_false)
-                && !self.supplies(&need.subject)
-                && !self.has_started_without(&need.unit, &need.subject)
-        };
-        Some(&unit.needs.iter().find(is_lacking)?.subject)
-    }
-
-    /// Whether the cluster brings a subject along, so that no machine needs to have it in advance: one
-    /// of its units, or a path within a managed volume.
-    pub fn supplies(&self, subject: &Subject) -> bool {
-        matches!(subject, Subject::Unit(name) if self.units.contains_key(name))
-            || self.volumes.contain(subject)
-    }
-
-    /// Whether a unit has disproved a need: it has started on a machine that lacked it. A drop-in of the
-    /// machine may replace its command, for example.
-    fn has_started_without(&self, unit: &UnitName, subject: &Subject) -> bool {
-        let hash = self.units.get(unit).map(|unit| unit.hash);
-        self.unit_states
-            .get(unit)
-            .into_iter()
-            .flatten()
-            .any(|(id, state)| {
-                let found = self.condition(id, subject).filter(|found| found.is_false());
-                Some(state.hash) == hash
-                    && found.is_some_and(|found| state.worked_at() > Some(found.true_until))
-            })
-    }
-
-    /// Whether a machine is about to publish its first result for a subject that all machines check.
-    pub fn is_checking(&self, machine: &MachineId, subject: &Subject) -> bool {
-        let listed = self.checks.get(&Checker::All);
-        listed.is_some_and(|checks| checks.subjects.contains(subject))
-            && self.condition(machine, subject).is_none()
     }
 }

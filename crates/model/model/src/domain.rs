@@ -1,12 +1,11 @@
 //! `Domain=`: the host names and paths at which the front serves a unit.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use unitfile::UnitName;
 
+use crate::Rollout;
 use crate::content::Digest;
-use crate::{Cluster, DesiredState, Rollout};
 
 /// What `Domain=` accepts, for error messages.
 pub const EXPECTED: &str = "host names such as shop.example.com or example.com/api";
@@ -168,37 +167,6 @@ impl fmt::Display for Owner {
             Owner::Set(name) => write!(f, "the set {name}"),
             Owner::Service(name) => name.fmt(f),
         }
-    }
-}
-
-impl Cluster {
-    /// The domains to serve, with their units: those of the records, and of the versions that still run.
-    pub fn domains(&self) -> BTreeMap<Domain, BTreeSet<&UnitName>> {
-        let placed = self
-            .units
-            .values()
-            .filter(|it| it.desired != DesiredState::Inactive);
-        let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
-        // only these can add to what is recorded
-        let changing = self.unit_states.iter().filter(|(name, states)| {
-            let unit = self
-                .units
-                .get(*name)
-                .filter(|unit| unit.desired != DesiredState::Inactive);
-            unit.is_none_or(|unit| states.values().any(|state| state.hash != unit.hash))
-        });
-        let services = BTreeSet::from_iter(changing.map(|(name, _)| name.prefix()));
-        let running = self
-            .copies_of(&|unit| services.contains(unit.prefix()))
-            .into_iter()
-            .filter(|it| it.availability.is_listed());
-        let mut domains: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for (unit, requirements) in recorded.chain(running.map(|it| (it.unit, it.requirements))) {
-            for domain in &requirements.domains {
-                domains.entry(domain.clone()).or_default().insert(unit);
-            }
-        }
-        domains
     }
 }
 

@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::encoding::millis;
-use crate::{Cluster, MachineId};
 
 /// The record `losses/<machine>`: how often a machine was lost in a row. Announced absences do not
 /// count.
@@ -45,13 +44,5 @@ impl Losses {
     /// Whether the losses are enough to make a machine unstable while they are recent.
     pub fn are_many(self) -> bool {
         self.count >= Self::UNSTABLE
-    }
-}
-
-impl Cluster {
-    /// The losses of a machine if they make it unstable.
-    pub fn instability(&self, machine: &MachineId, now: Duration) -> Option<Losses> {
-        let losses = self.losses.get(machine).copied();
-        losses.filter(|losses| losses.are_many() && losses.are_recent(now))
     }
 }

@@ -1,11 +1,7 @@
 //! Machines: the members of the cluster.
 
-use std::borrow::Borrow;
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
-use std::str::FromStr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
@@ -15,73 +11,7 @@ use crate::address::{IpNetwork, Networks, UnitAddress};
 use crate::encoding::{epoch, is_default, millis, optional_millis, seconds};
 use crate::network::NetworkState;
 use crate::quadlet::PodmanVersion;
-use crate::{Protocols, Resources, UnknownFields};
-
-/// The ID of a machine: the content of its `/etc/machine-id`. Cheap to clone.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct MachineId(Arc<str>);
-
-impl MachineId {
-    /// Parses an ID.
-    ///
-    /// # Errors
-    /// The text is empty or has characters that a record's key cannot have.
-    pub fn parse(id: &str) -> Result<Self, MachineIdError> {
-        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
-        if id.is_empty() || !id.chars().all(is_allowed) {
-            return Err(MachineIdError(id.to_owned()));
-        }
-        Ok(MachineId(id.into()))
-    }
-
-    /// The ID of a decoded machine until the registry has set the one in the record's key.
-    fn unset() -> Self {
-        MachineId(Arc::default())
-    }
-
-    /// The whole ID.
-    pub fn as_str(&self) -> &str {
-        &self.0
-    }
-
-    /// The first eight characters, which `MachineID=` accepts as well.
-    pub fn short(&self) -> &str {
-        self.0.get(..8).unwrap_or(&self.0)
-    }
-}
-
-/// A text that is not a valid machine ID.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("invalid machine id {0:?}: expected letters, digits, `-`, `_` or `.`")]
-pub struct MachineIdError(String);
-
-unitfile::serde_as_text!(MachineId);
-
-impl FromStr for MachineId {
-    type Err = MachineIdError;
-
-    fn from_str(id: &str) -> Result<Self, MachineIdError> {
-        MachineId::parse(id)
-    }
-}
-
-impl fmt::Display for MachineId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-impl fmt::Debug for MachineId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.pad(&self.0)
-    }
-}
-
-impl Borrow<str> for MachineId {
-    fn borrow(&self) -> &str {
-        &self.0
-    }
-}
+use crate::{MachineId, Protocols, Resources, UnknownFields};
 
 /// The record `machine/<machine>`: the registration of a machine, which exists for as long as the
 /// machine renews its lease.
@@ -175,6 +105,30 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// Its address in an active network. Names keep it while the network is broken: with another
+    /// address, clients would talk in clear text.
+    pub fn network_address(&self) -> Option<IpAddr> {
+        self.network.as_ref()?.address
+    }
+
+    /// Whether it is in a network that closes all ports of units.
+    pub fn has_closed_network(&self) -> bool {
+        self.network.as_ref().is_some_and(|state| state.closed)
+    }
+
+    /// Why an active network does not work on the machine.
+    pub fn network_problem(&self) -> Option<&str> {
+        let state = self.network.as_ref().filter(|it| it.address.is_some())?;
+        (!state.problem.is_empty()).then_some(&state.problem)
+    }
+
+    /// Whether it reports a working tunnel to `other`.
+    pub(crate) fn reaches(&self, other: &Machine) -> bool {
+        self.network.as_ref().is_some_and(|state| {
+            state.problem.is_empty() && !state.connecting && !state.unreachable.contains(&other.id)
+        })
+    }
+
     /// The machine's first own address in a network.
     pub fn address_in(&self, network: IpNetwork) -> Option<IpAddr> {
         self.own_addresses

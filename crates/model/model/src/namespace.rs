@@ -8,14 +8,16 @@
 //! Two kinds of names stay as written, because programs know them: those of
 //! [credentials](crate::credentials) and [DNS names](crate::names::cluster_name).
 
+mod unit_file;
+
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
 use unitfile::quote::quoted;
-use unitfile::{NameError, UnitFile, UnitName};
+use unitfile::{NameError, UnitName};
 
-use crate::requirements::{NAMESPACE, SECTION};
+pub use unit_file::{as_written, needs_machine_mounts};
 
 /// Separates a namespace from a name in it. No namespace contains it.
 const SEPARATOR: &str = "--";
@@ -52,11 +54,6 @@ impl Namespace {
             "" | DEFAULT => Ok(None),
             name => name.parse().map(Some),
         }
-    }
-
-    /// The namespace of a stored unit.
-    pub fn of(file: &UnitFile) -> Option<Namespace> {
-        file.values(SECTION, NAMESPACE).last()?.parse().ok()
     }
 
     /// The namespace whose prefix a name has.
@@ -103,34 +100,6 @@ pub(crate) fn without_default(name: &str) -> Option<&str> {
 /// Adds the prefix of [`DEFAULT`].
 pub(crate) fn in_default(name: &str) -> String {
     format!("{DEFAULT}{SEPARATOR}{name}")
-}
-
-/// Whether a service must not get a mount namespace: it says so, or it runs podman, whose mounts that
-/// would hide from its other commands.
-pub fn needs_machine_mounts(file: &UnitFile) -> bool {
-    let has_choice = file.values("Service", "PrivateMounts").next().is_some();
-    (has_choice && !file.is_enabled("Service", "PrivateMounts"))
-        || file
-            .section("Service")
-            .any(|it| it.value.contains("podman"))
-}
-
-/// Returns a stored file as its author wrote it: without the prefix and the options of its namespace.
-#[must_use]
-pub fn as_written(file: &UnitFile) -> UnitFile {
-    let Some(namespace) = Namespace::of(file) else {
-        return file.clone();
-    };
-    let (prefix, mut is_marked) = (namespace.prefixed(""), false);
-    let mut options = file.without(SECTION, NAMESPACE).options().to_vec();
-    options.retain(|option| {
-        is_marked |= option.name == MARK;
-        !is_marked || option.section != "Service"
-    });
-    for option in &mut options {
-        option.value = option.value.replace(&prefix, "");
-    }
-    UnitFile::from_options(options).unwrap_or_else(|_| file.clone())
 }
 
 impl FromStr for Namespace {

@@ -10,9 +10,9 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use serde::{Deserialize, Serialize};
 
+use crate::MachineId;
 use crate::address::IpNetwork;
 use crate::encoding::is_default;
-use crate::{Cluster, Machine, MachineId};
 
 pub use ports::{MachinePorts, UnitPorts};
 
@@ -108,58 +108,5 @@ impl Network {
             .skip(1)
             .map(IpAddr::V4)
             .find(|it| !taken.contains(it))
-    }
-}
-
-impl Machine {
-    /// Its address in an active network. Names keep it while the network is broken: with another
-    /// address, clients would talk in clear text.
-    pub fn network_address(&self) -> Option<IpAddr> {
-        self.network.as_ref()?.address
-    }
-
-    /// Whether it is in a network that closes all ports of units.
-    pub fn has_closed_network(&self) -> bool {
-        self.network.as_ref().is_some_and(|state| state.closed)
-    }
-
-    /// Why an active network does not work on the machine.
-    pub fn network_problem(&self) -> Option<&str> {
-        let state = self.network.as_ref().filter(|it| it.address.is_some())?;
-        (!state.problem.is_empty()).then_some(&state.problem)
-    }
-
-    fn reaches(&self, other: &Machine) -> bool {
-        self.network.as_ref().is_some_and(|state| {
-            state.problem.is_empty() && !state.connecting && !state.unreachable.contains(&other.id)
-        })
-    }
-}
-
-impl Cluster {
-    /// Whether all registered machines reach each other through the network.
-    pub fn is_fully_connected(&self) -> bool {
-        let all = || self.machines.values();
-        all().next().is_some() && all().all(|from| all().all(|to| from.reaches(to)))
-    }
-
-    /// Whether the fault is with a machine that does not reach `unreachable`: these are all other
-    /// registered machines, and two of them reach each other.
-    pub fn is_cut_off(&self, machine: &MachineId, unreachable: &BTreeSet<MachineId>) -> bool {
-        let others = || self.machines.values().filter(|it| it.id != *machine);
-        others().all(|it| unreachable.contains(&it.id))
-            && others().any(|a| others().any(|b| a.id != b.id && a.reaches(b) && b.reaches(a)))
-    }
-
-    /// The values of `Address=` in all units.
-    pub fn unit_addresses(&self) -> BTreeSet<IpAddr> {
-        let requirements = self
-            .units
-            .values()
-            .filter_map(|it| it.requirements.as_ref());
-        requirements
-            .flat_map(|it| &it.addresses)
-            .map(|it| it.ip())
-            .collect()
     }
 }

@@ -10,12 +10,10 @@ mod write;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use unitfile::UnitName;
 
 use crate::encoding::{is_default, millis, seconds};
 use crate::enum_names::names;
-use crate::protocol::NUMBERED_OPERATIONS;
-use crate::{Cluster, MachineId, Phase, Progress, UnknownFields};
+use crate::{MachineId, Phase, Progress, UnknownFields};
 
 pub use step::{Action, Step};
 pub use write::{Edit, OperationWrite, RecordWrite, Write};
@@ -208,37 +206,5 @@ impl Operation {
     pub fn limit_reasons(&mut self) {
         let explained = self.steps.iter_mut().filter(|it| !it.reason.is_empty());
         explained.skip(MAX_REASONS).for_each(|it| it.reason.clear());
-    }
-}
-
-impl Cluster {
-    /// The number of the next operation; none while an earlier release may become the leader.
-    pub fn next_operation_number(&self) -> Option<u64> {
-        let latest = self.operations.values().map(|it| it.number).max();
-        let is_supported = self.machine_without(NUMBERED_OPERATIONS).is_none();
-        is_supported.then(|| latest.unwrap_or(0).saturating_add(1))
-    }
-
-    /// Finds an operation by its number, or the latest `scale` or `rebalance` by its subject.
-    pub fn operation(&self, name: &str) -> Option<&Operation> {
-        let all = self.operations.values();
-        let named = all.filter(|it| it.kind.is_named_by_subject() && it.subject == name);
-        let latest = named.max_by_key(|it| (it.is_running(), it.revision, it.number));
-        latest.or_else(|| self.operations.get(name))
-    }
-
-    /// Whether a machine may stop a unit at any moment to replace its data, or has just done so.
-    pub fn is_data_being_replaced(&self, unit: &UnitName) -> bool {
-        let running = self.operations.values().filter(|it| it.is_running());
-        running
-            .filter_map(Operation::begun_replacement)
-            .any(|it| it.unit == *unit)
-    }
-
-    /// The number of the latest deployment of a unit's set; 0 if there is none.
-    pub fn latest_deployment_of(&self, unit: &str) -> u64 {
-        let set = self.units.get(unit).and_then(|unit| unit.set.as_ref());
-        let latest = set.and_then(|set| self.sets.get(set)?.latest());
-        latest.map_or(0, |deployment| deployment.number)
     }
 }

@@ -17,8 +17,6 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Cluster, Machine};
-
 /// The protocols that a machine supports.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(from = "(u32, u32)", into = "(u32, u32)")]
@@ -183,14 +181,6 @@ pub const NAMES_TABLE: u32 = 7;
 
 /// The protocol that has added the access logs and error pages of single sites.
 pub const SITE_OPTIONS: u32 = 7;
-
-impl Cluster {
-    /// Returns a registered machine that does not support what `protocol` has added.
-    pub fn machine_without(&self, protocol: u32) -> Option<&Machine> {
-        let mut machines = self.machines.values();
-        machines.find(|machine| !machine.protocols.include(protocol))
-    }
-}
 
 #[cfg(test)]
 mod tests {

@@ -20,6 +20,7 @@ mod selector;
 mod spelling;
 mod ties;
 mod update_action;
+mod update_order;
 mod update_policy;
 mod validate;
 mod values;
@@ -49,6 +50,7 @@ pub use selector::MachineSelector;
 pub use spelling::standard_spelling;
 pub use ties::{stop_dependencies, ties};
 pub use update_action::{UpdateAction, can_reload};
+pub use update_order::UpdateOrder;
 pub use update_policy::UpdatePolicy;
 pub use validate::{required_releases, validate};
 pub use values::{DEFAULT_WEIGHT, MAX_INSTANCES, MAX_SETTLE_TIME};
@@ -111,7 +113,7 @@ pub struct Requirements {
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
     /// `UpdateOrder=`.
-    pub update_order: crate::stand_in::UpdateOrder,
+    pub update_order: UpdateOrder,
     /// `VolumeShared=`.
     pub shares_volume: bool,
     /// `DomainFrom=`.

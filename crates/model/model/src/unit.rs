@@ -1,5 +1,7 @@
 //! Units: their records, assignments and states.
 
+mod history;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::str::FromStr;

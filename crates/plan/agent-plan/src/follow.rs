@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::health::Peers;
+use model::health_peers::Peers;
 use model::{HealthStatus, Order, Verb};
 use unitfile::UnitName;
 

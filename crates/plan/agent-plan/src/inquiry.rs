@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use model::handover::HandoverState;
-use model::health::Peers;
+use model::health_peers::Peers;
 use model::{DesiredState, MachineId};
 use unitfile::UnitName;
 

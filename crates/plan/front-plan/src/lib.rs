@@ -14,6 +14,7 @@
 //! | `status` | what operators see |
 
 pub mod caddy;
+mod certificate;
 pub mod connections;
 pub mod directives;
 mod instance;
@@ -24,8 +25,7 @@ mod sites;
 mod status;
 pub mod table;
 
+pub use certificate::Certificate;
 pub use orders::{Advice, Cause, Failure, Orders, Task};
-pub use records::{
-    Account, Certificate, Key, KeyReplacement, OwnSite, PREFIX, Records, Report, SiteOptions,
-};
+pub use records::{Account, Key, KeyReplacement, OwnSite, PREFIX, Records, Report, SiteOptions};
 pub use sites::{Front, Site, Sites};

@@ -3,12 +3,13 @@
 //! Let's Encrypt allows 5 failures an hour for a name, and 300 orders in three hours for an account. It
 //! pauses a name that keeps failing more than once a day for months.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod schedule;
+
 use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Certificate, Front};
+use crate::Certificate;
 
 const MINUTE: u64 = 60;
 const HOUR: u64 = 60 * MINUTE;
@@ -89,17 +90,6 @@ pub struct Orders {
     next_advice: u64,
     /// When advice last led to an order.
     followed_advice: u64,
-}
-
-impl Certificate {
-    /// When two thirds of its life are over.
-    pub(crate) fn renewal(&self) -> u64 {
-        self.expires - self.life() / 3
-    }
-
-    fn life(&self) -> u64 {
-        self.expires.saturating_sub(self.begins)
-    }
 }
 
 impl Orders {
@@ -243,80 +233,6 @@ fn past(time: u64, now: u64) -> u64 {
 /// From when on the last hour has fewer than `limit` of these ascending times.
 fn below_limit(attempts: impl DoubleEndedIterator<Item = u64>, limit: usize) -> u64 {
     attempts.rev().nth(limit - 1).map_or(0, |time| time + HOUR)
-}
-
-impl Front {
-    /// What the leader begins now, beside its tasks for the `busy` host names. Names that keep failing
-    /// come last.
-    pub fn next_task(&self, busy: &BTreeSet<String>, now: u64) -> Option<(&str, Task)> {
-        let orders = &self.records.orders;
-        let mut schedule = self.schedule(now);
-        schedule.retain(|host, _| !busy.contains(*host));
-        let due = schedule
-            .iter()
-            .filter(|(_, time)| **time <= now)
-            .map(|(host, _)| *host);
-        let first = due.min_by_key(|host| {
-            orders.get(*host).map_or((0, true), |orders| {
-                (orders.failures, orders.certificate.is_none())
-            })
-        });
-        if let Some(host) = first {
-            return Some((host, Task::Order));
-        }
-        orders.iter().find_map(|(host, orders)| {
-            let host = host.as_str();
-            if schedule.contains_key(host) {
-                orders
-                    .needs_advice(now)
-                    .then_some((host, Task::AskForAdvice))
-            } else {
-                let is_used = self.hosts.contains_key(host) || busy.contains(host);
-                (!is_used && orders.is_obsolete(now)).then_some((host, Task::Forget))
-            }
-        })
-    }
-
-    /// Whether a challenge can succeed: a machine serves, and none is yet to start its Caddy.
-    pub fn answers_challenges(&self) -> bool {
-        let mut reports = self
-            .machines
-            .iter()
-            .map(|id| self.records.reports.get(id.as_str()));
-        reports.clone().all(|report| report.is_some())
-            && reports.any(|report| report.is_some_and(|report| report.problem.is_empty()))
-    }
-
-    /// Whether the machines of the front serve the present sites, and answer for the present account.
-    pub fn is_up_to_date(&self) -> bool {
-        let version = self.version();
-        self.machines.iter().all(|id| {
-            let report = self.records.reports.get(id.as_str());
-            report.is_some_and(|report| report.version == version)
-        })
-    }
-
-    /// When the next order is due, for each host name that needs certificates.
-    pub(crate) fn schedule(&self, now: u64) -> BTreeMap<&str, u64> {
-        let orders = &self.records.orders;
-        let mut attempts = Vec::from_iter(orders.values().flat_map(|orders| orders.recent(now)));
-        attempts.sort_unstable();
-        let [first, retry] =
-            [PER_HOUR, RETRIES_PER_HOUR].map(|limit| below_limit(attempts.iter().copied(), limit));
-        let due = |host| match orders.get(host) {
-            Some(orders) => {
-                let is_retry = orders.failures > 0 && !orders.requested;
-                orders
-                    .due(&self.settings.authority, now)
-                    .max(if is_retry { retry } else { first })
-            }
-            None => now.max(first),
-        };
-        let needed = self.hosts.keys().filter(|host| {
-            self.settings.enabled && self.is_secure(host) && self.own_certificate(host).is_none()
-        });
-        needed.map(|host| (host.as_str(), due(host))).collect()
-    }
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use api_types::v2::FrontSettings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::Orders;
+use crate::{Certificate, Orders};
 
 /// How the names of the records begin.
 pub const PREFIX: &str = "front/";
@@ -66,17 +66,6 @@ pub enum KeyReplacement {
     Retires(Account),
     /// The certificates are being ordered, and the authority is yet to close this account.
     Closes(Account),
-}
-
-/// A certificate that was checked against its key and its host name.
-#[derive(Clone, Default, Serialize, Deserialize)]
-pub struct Certificate {
-    /// The chain and the private key.
-    pub pem: String,
-    /// The beginning of its life, in seconds since the Unix epoch.
-    pub begins: u64,
-    /// The end of its life.
-    pub expires: u64,
 }
 
 /// What an administrator has added to a host name.

@@ -17,14 +17,13 @@ use super::ties::{peers, stops, stops_with};
 use super::values::split_key_value;
 use super::{
     Expression, ExpressionError, HealthCheck, MachineSelector, Port, Requirements,
-    TemplateReference, references,
+    TemplateReference, UpdateOrder, references,
 };
 use crate::address::UnitAddress;
 use crate::files::files_version;
 use crate::kind::is_job;
 use crate::quadlet::{PodmanVersion, QuadletName};
 use crate::resources::{parse_cpu, parse_memory};
-use crate::stand_in::UpdateOrder;
 use crate::{Namespace, Resources};
 
 /// How many regular expressions a unit may have. Each takes up to half a megabyte of memory.

@@ -312,7 +312,7 @@ pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
     }));
     let auto_port = file.values(SECTION, PORT).find_map(port::parse_auto);
     required.extend(auto_port.map(|_| (format!("{PORT}=auto"), Release::V1_3)));
-    if Requirements::update_order_of(file) == stand_in::UpdateOrder::BlueGreen {
+    if Requirements::update_order_of(file) == super::UpdateOrder::BlueGreen {
         required.push(("UpdateOrder=blue-green".to_owned(), Release::V1_6));
     }
     let public_port = typed::PUBLIC_PORT.option.name;

@@ -82,8 +82,8 @@ types! {
 
     StartsFirst -> bool: "stop-first or start-first", ["start-first"],
         |text| either(text, "stop-first", "start-first");
-    UpdateOrder -> crate::stand_in::UpdateOrder: "stop-first, start-first or blue-green", ["start-first"],
-        crate::stand_in::UpdateOrder::parse;
+    UpdateOrder -> super::UpdateOrder: "stop-first, start-first or blue-green", ["start-first"],
+        super::UpdateOrder::parse;
     UpdateMode -> bool: "restart or reload", ["reload"], |text| either(text, "restart", "reload");
     Balance -> crate::routing::Balance: "local, spread or sticky", ["spread", "sticky"], crate::routing::Balance::parse;
     SpeaksGrpc -> bool: "http or grpc", ["grpc"], |text| either(text, "http", "grpc");

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use model::event::UnitEventRecorder;
-use model::health::Peers;
+use model::health_peers::Peers;
 use model::requirements::{HealthAction, HealthCheck, Probe, validate};
 use model::{Health, HealthStatus, MachineId, Requirements, UnitState};
 use unitfile::{UnitFile, UnitName};

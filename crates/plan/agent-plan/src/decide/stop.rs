@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use model::DesiredState;
 use model::handover::HandoverState;
-use model::stand_in::UpdateOrder;
+use model::requirements::UpdateOrder;
 use unitfile::UnitName;
 
 use super::draft::Draft;

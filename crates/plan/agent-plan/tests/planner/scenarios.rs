@@ -34,7 +34,7 @@ use agent_plan::{
 use model::MachineId;
 use model::content::Digest;
 use model::handover::HandoverState;
-use model::health::Peers;
+use model::health_peers::Peers;
 use model::volume::Access;
 use unitfile::{Hash, UnitName};
 

@@ -264,7 +264,7 @@ impl World {
             Question::Listing => Answer::Listed(false),
             Question::Urgency => Answer::Urgent(false),
             Question::ReadySince => Answer::ReadySince(None),
-            Question::Peers => Answer::Peers(model::health::Peers::default()),
+            Question::Peers => Answer::Peers(model::health_peers::Peers::default()),
         });
         self.observe(Observation::Answered(name.clone(), question, answer));
     }

@@ -11,8 +11,9 @@
 
 use std::time::Duration;
 
+use model::requirements::UpdateOrder;
 use model::rollout::TargetId;
-use model::stand_in::{UpdateOrder, double};
+use model::stand_in::double;
 use model::{DesiredState, Phase, Progress, Readiness, Requirements, Unit};
 use unitfile::{Hash, UnitName};
 

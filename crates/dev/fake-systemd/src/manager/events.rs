@@ -5,40 +5,13 @@ use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use tokio::task::AbortHandle;
 use unitfile::UnitName;
 
-use crate::guard_host::GuardHost;
+use super::Manager;
+use super::guard_host::GuardHost;
 use crate::lock;
-use crate::manager::Manager;
-use crate::unit::Failure;
-
-/// Something that happens to a unit.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Event {
-    ProcessEnded(Option<Failure>),
-    /// `READY=1`
-    Ready,
-    /// `RestartSec=` is over.
-    RestartDue,
-    /// A connection, a time or a file is there.
-    Triggered,
-}
-
-/// What a unit waits for. Dropping it ends the process or timer, and its events are ignored.
-#[derive(Debug)]
-pub(crate) struct Subscription {
-    id: u64,
-    task: Option<AbortHandle>,
-}
-
-impl Drop for Subscription {
-    fn drop(&mut self) {
-        if let Some(task) = &self.task {
-            task.abort();
-        }
-    }
-}
+use crate::subscription::Subscription;
+use crate::unit::{Event, Failure};
 
 /// The connection of a simulated process to its systemd.
 #[derive(Debug, Clone)]

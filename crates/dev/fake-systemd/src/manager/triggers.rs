@@ -8,12 +8,11 @@ use std::time::Duration;
 use tokio::time::Instant;
 use unitfile::{UnitName, UnitType};
 
+use super::Manager;
+use super::jobs::JobType;
 use crate::definition::Dependency::Triggers;
 use crate::disk::LoadState;
-use crate::events::Event;
-use crate::jobs::JobType;
-use crate::manager::Manager;
-use crate::unit::{Failure, State};
+use crate::unit::{Event, Failure, State};
 
 /// `TriggerLimitIntervalSec=`
 const LIMIT_INTERVAL: Duration = Duration::from_secs(2);

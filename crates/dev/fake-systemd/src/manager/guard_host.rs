@@ -7,10 +7,9 @@ use async_trait::async_trait;
 use fence_guard::{Host, Resource};
 use unitfile::UnitName;
 
-use crate::events::Event;
-use crate::jobs::JobType;
-use crate::manager::Manager;
-use crate::unit::Failure;
+use super::Manager;
+use super::jobs::JobType;
+use crate::unit::{Event, Failure};
 use crate::{SIGKILL, lock};
 
 pub(crate) struct GuardHost(pub(crate) Weak<Mutex<Manager>>);

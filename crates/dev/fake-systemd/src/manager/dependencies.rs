@@ -6,10 +6,10 @@ use std::collections::BTreeSet;
 use systemd::SystemdError;
 use unitfile::UnitName;
 
+use super::Manager;
+use super::jobs::JobType;
 use crate::definition::Dependency::{self, After, BindsTo, PartOf, Requires, Requisite, Wants};
 use crate::disk::LoadState;
-use crate::jobs::JobType;
-use crate::manager::Manager;
 use crate::unit::State;
 use crate::{no_such_unit, refused};
 

@@ -7,9 +7,9 @@ use model::run::{Run, RunResult};
 use systemd::{JobResult, RunEnd};
 use unitfile::UnitName;
 
+use super::Manager;
+use super::dependencies::STOPS_WITH;
 use crate::definition::ServiceType;
-use crate::dependencies::STOPS_WITH;
-use crate::manager::Manager;
 use crate::unit::{Failure, State};
 
 /// Units that depend on each other are stopped within this time.

@@ -5,11 +5,10 @@ use std::time::Duration;
 use tokio::time::Instant;
 use unitfile::UnitName;
 
+use super::Manager;
+use super::jobs::JobType;
 use crate::definition::{Command, ServiceType};
-use crate::events::Event;
-use crate::jobs::JobType;
-use crate::manager::Manager;
-use crate::unit::{Failure, State};
+use crate::unit::{Event, Failure, State};
 
 /// The exit status of a process whose credentials systemd cannot read.
 const EXIT_CREDENTIALS: u8 = 243;

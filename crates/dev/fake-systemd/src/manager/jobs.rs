@@ -7,9 +7,9 @@ use systemd::{Job, JobResult};
 use tokio::sync::oneshot;
 use unitfile::{UnitName, UnitType};
 
+use super::Manager;
 use crate::definition::Dependency::{self, After, Before, BindsTo, Requires, Requisite};
 use crate::disk::LoadState;
-use crate::manager::Manager;
 use crate::unit::{Attempt, Failure, State};
 
 /// `StartLimitBurst=`

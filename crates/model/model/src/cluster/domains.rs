@@ -1,0 +1,39 @@
+//! The domains of all units.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use unitfile::UnitName;
+
+use crate::domain::Domain;
+use crate::{Cluster, DesiredState};
+
+impl Cluster {
+    /// The domains to serve, with their units: those of the records, and of the versions that still run.
+    pub fn domains(&self) -> BTreeMap<Domain, BTreeSet<&UnitName>> {
+        let placed = self
+            .units
+            .values()
+            .filter(|it| it.desired != DesiredState::Inactive);
+        let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
+        // only these can add to what is recorded
+        let changing = self.unit_states.iter().filter(|(name, states)| {
+            let unit = self
+                .units
+                .get(*name)
+                .filter(|unit| unit.desired != DesiredState::Inactive);
+            unit.is_none_or(|unit| states.values().any(|state| state.hash != unit.hash))
+        });
+        let services = BTreeSet::from_iter(changing.map(|(name, _)| name.prefix()));
+        let running = self
+            .copies_of(&|unit| services.contains(unit.prefix()))
+            .into_iter()
+            .filter(|it| it.availability.is_listed());
+        let mut domains: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        for (unit, requirements) in recorded.chain(running.map(|it| (it.unit, it.requirements))) {
+            for domain in &requirements.domains {
+                domains.entry(domain.clone()).or_default().insert(unit);
+            }
+        }
+        domains
+    }
+}

@@ -1,0 +1,34 @@
+//! Which machines reach each other through the cluster's network.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use crate::{Cluster, MachineId};
+
+impl Cluster {
+    /// Whether all registered machines reach each other through the network.
+    pub fn is_fully_connected(&self) -> bool {
+        let all = || self.machines.values();
+        all().next().is_some() && all().all(|from| all().all(|to| from.reaches(to)))
+    }
+
+    /// Whether the fault is with a machine that does not reach `unreachable`: these are all other
+    /// registered machines, and two of them reach each other.
+    pub fn is_cut_off(&self, machine: &MachineId, unreachable: &BTreeSet<MachineId>) -> bool {
+        let others = || self.machines.values().filter(|it| it.id != *machine);
+        others().all(|it| unreachable.contains(&it.id))
+            && others().any(|a| others().any(|b| a.id != b.id && a.reaches(b) && b.reaches(a)))
+    }
+
+    /// The values of `Address=` in all units.
+    pub fn unit_addresses(&self) -> BTreeSet<IpAddr> {
+        let requirements = self
+            .units
+            .values()
+            .filter_map(|it| it.requirements.as_ref());
+        requirements
+            .flat_map(|it| &it.addresses)
+            .map(|it| it.ip())
+            .collect()
+    }
+}

@@ -65,6 +65,9 @@ mod tests {
 
     #[tokio::test]
     async fn hosts_known_by_address_only() {
+        if !testkit::host::has_programs(&["ssh-keygen"]) {
+            return;
+        }
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("known hosts");
         let find =

@@ -127,6 +127,9 @@ mod tests {
 
     #[test]
     fn apt_waits_for_a_lock_but_not_after_other_errors() -> Result<()> {
+        if !testkit::host::has_programs(&["apt-get"]) {
+            return Ok(());
+        }
         let root = tempfile::tempdir()?;
         let (lists, config) = (
             root.path().join("var/lib/apt/lists"),

@@ -31,12 +31,17 @@ const WITHOUT_DATA: [&str; 12] = [
 
 /// Returns a link below `volume` to a directory with data, unless the cluster looks after that as well.
 pub(crate) fn find(volume: &Path, is_managed: impl Fn(&Path) -> bool) -> Option<OutsideLink> {
+    find_outside(volume, |target| holds_no_data(target) || is_managed(target))
+}
+
+fn holds_no_data(path: &Path) -> bool {
+    WITHOUT_DATA.iter().any(|place| path.starts_with(place))
+}
+
+fn find_outside(volume: &Path, is_exempt: impl Fn(&Path) -> bool) -> Option<OutsideLink> {
     let root = volume.canonicalize().ok()?;
     let is_elsewhere = |target: &Path| {
-        !target.starts_with(&root)
-            && !root.starts_with(target)
-            && !WITHOUT_DATA.iter().any(|place| target.starts_with(place))
-            && !is_managed(target)
+        !target.starts_with(&root) && !root.starts_with(target) && !is_exempt(target)
     };
     let (mut open, mut count) = (VecDeque::from([root.clone()]), 0);
     while let Some(directory) = open.pop_front().filter(|_| count < MAX_ENTRIES) {
@@ -84,9 +89,7 @@ mod tests {
 
     #[test]
     fn only_a_link_to_other_data_counts() {
-        // below the usual directory for temporary files, nothing counts as data
-        let root =
-            tempfile::tempdir_in(std::env::current_exe().unwrap().parent().unwrap()).unwrap();
+        let root = tempfile::tempdir().unwrap();
         let (volume, disk) = (root.path().join("volume"), root.path().join("disk"));
         for directory in [volume.join("data/spaces"), disk.join("tables")] {
             fs::create_dir_all(directory).unwrap();
@@ -96,7 +99,12 @@ mod tests {
         assert_eq!(find(&volume, |_| false), None);
 
         symlink(&disk, volume.join("data/spaces/1")).unwrap();
-        assert_eq!(find(&volume, |_| false).unwrap().path, "data/spaces/1");
-        assert_eq!(find(&volume, |_| true), None);
+        assert_eq!(
+            find_outside(&volume, |target| target.starts_with("/usr"))
+                .unwrap()
+                .path,
+            "data/spaces/1"
+        );
+        assert_eq!(find_outside(&volume, |_| true), None);
     }
 }

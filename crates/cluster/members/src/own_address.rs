@@ -24,15 +24,8 @@ impl fmt::Debug for AddressReader {
     }
 }
 
-/// All readers ask the same machine, so a new one is no change of its address.
-impl PartialEq for AddressReader {
-    fn eq(&self, _: &Self) -> bool {
-        true
-    }
-}
-
 /// The address at which other machines reach this one, with its name and zone.
-#[derive(Debug, Clone, PartialEq, Default)]
+#[derive(Debug, Clone, Default)]
 pub struct OwnAddress {
     /// The option `public_ip`; empty if it is not set.
     pub configured: String,
@@ -50,6 +43,15 @@ pub struct OwnAddress {
 }
 
 impl OwnAddress {
+    /// Whether both give the other members the same address, name and zone.
+    pub fn publishes_same_as(&self, other: &OwnAddress) -> bool {
+        self.configured == other.configured
+            && self.detected == other.detected
+            && self.port == other.port
+            && self.hostname == other.hostname
+            && self.zone == other.zone
+    }
+
     /// The address to publish, as `host:port`.
     pub fn host_and_port(&self, published: &str) -> String {
         join_port(&self.choose(published), self.port)

@@ -88,7 +88,7 @@ pub struct SiteOptions {
     /// Whether the fronts log its requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub access_log: bool,
-    /// The HTML for visitors whom no instance answers; empty for the default.
+    /// The HTML to show when no instance answers; empty for the default.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub error_page: String,
 }

@@ -141,7 +141,7 @@ pub(crate) fn choose_addresses(
     if is_ipv6_only || !address.configured.is_empty() {
         machine.address = chosen;
     }
-    if *member.own_address.borrow() != address {
+    if !member.own_address.borrow().publishes_same_as(&address) {
         member.own_address.send_replace(address);
     }
 }

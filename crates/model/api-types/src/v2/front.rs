@@ -97,7 +97,7 @@ pub struct SiteChange {
     /// Whether the fronts log its requests.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_log: Option<bool>,
-    /// The HTML for visitors whom no instance answers.
+    /// The HTML to show when no instance answers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub error_page: Option<String>,
 }

@@ -46,7 +46,7 @@ enum Command {
         /// Log its requests for "fleetctl journal --domain"
         #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
         access_log: Option<bool>,
-        /// HTML for visitors whom no instance answers; /dev/null removes it
+        /// HTML to show when no instance answers; /dev/null removes it
         #[arg(long, value_name = "FILE")]
         error_page: Option<PathBuf>,
     },

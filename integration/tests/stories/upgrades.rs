@@ -29,11 +29,11 @@ fn machines_are_upgraded_from_the_previous_release() -> Result<()> {
     )
 }
 
-/// What a busy host does to the story above now and then.
+/// Nothing keeps the lease of a release before 1.5.0.
 fn a_slow_upgrade_restarts_only_fenced_units() -> Result<()> {
     run(
         "slow-upgrade",
-        Version::PREVIOUS,
+        Version::V1_4,
         Backing::EmbeddedStore,
         |cluster, _| {
             let (m2, mut before) = (cluster.machine("m2")?, start_pinned_units(cluster)?);
@@ -160,7 +160,7 @@ fn what_1_0_has_left_on_a_machine_does_no_harm() -> Result<()> {
 }
 
 /// Boots three machines with a released version.
-fn run(
+pub(crate) fn run(
     name: &str,
     version: Version,
     backing: Backing,
@@ -177,7 +177,7 @@ fn released(version: Version) -> Result<Fleet> {
     Ok(Fleet::released(version)?.conf("verbosity=1"))
 }
 
-fn present() -> Result<Fleet> {
+pub(crate) fn present() -> Result<Fleet> {
     Ok(Fleet::built()?.conf("verbosity=1"))
 }
 
@@ -227,7 +227,7 @@ fn upgrade_and_return(cluster: &Cluster, version: Version) -> Result<()> {
 }
 
 /// Replaces fleet on one machine, with the configuration that the cluster has given it.
-fn install(cluster: &Cluster, machine: &Machine, fleet: &Fleet) -> Result<()> {
+pub(crate) fn install(cluster: &Cluster, machine: &Machine, fleet: &Fleet) -> Result<()> {
     let config = machine.read_file("/etc/fleet/fleet.conf")?;
     let config = String::from_utf8_lossy(&config).into_owned();
     let lines = config.lines().filter(|line| {

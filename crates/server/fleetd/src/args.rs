@@ -39,6 +39,8 @@ pub enum Command {
     GuardLease(PathBuf, PathBuf),
     /// Keep the machine's lease while fleetd restarts. Only systemd runs this command.
     KeepLease,
+    /// Start the lease service for an earlier fleetd. Only systemd runs this command.
+    PrepareUpgrade,
     /// Keep this machine in the cluster's network. Only systemd runs this command.
     RunNetwork,
     /// Run while the routes of the front in this directory are valid. Only systemd runs this command.
@@ -155,6 +157,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                     _ => Err(UsageError::Argument(program)),
                 },
                 "keep-lease" => Ok(Command::KeepLease),
+                "prepare-upgrade" => Ok(Command::PrepareUpgrade),
                 "run-network" => Ok(Command::RunNetwork),
                 "stop-services" => Ok(Command::StopServices),
                 "run-task" => arguments
@@ -259,4 +262,10 @@ fn boolean(flag: &'static str, value: Option<&str>, program: &str) -> Result<boo
             program: program.into(),
         }),
     }
+}
+
+/// Returns [`DEFAULT_CONFIG`] if that file exists.
+pub fn default_config_file() -> Option<PathBuf> {
+    let path = PathBuf::from(DEFAULT_CONFIG);
+    path.exists().then_some(path)
 }

@@ -13,6 +13,11 @@ pub use load::{ConfigError, InvalidValue, LoadedConfig, load, parse};
 pub use options::{Config, ConfigOption, OPTIONS};
 
 impl Config {
+    /// Whether the records are in the embedded store. A member of a cluster uses it by default.
+    pub(crate) fn uses_embedded_store(&self, is_member: bool) -> bool {
+        self.embedded_store || (is_member && !self.etcd_servers_set)
+    }
+
     /// Applies the options of a reloaded configuration that can change without a restart. Warns if
     /// others have changed.
     pub fn apply_reloadable(&mut self, reloaded: &Config) {

@@ -14,18 +14,21 @@
 //! | `service` | the service |
 //! | `port` | answers replicas and other fronts on the cluster's port |
 //! | `replicas` | pauses the writers if no replica gets their writes |
+//! | `upgrade` | starts the service for a fleetd 1.5 |
 
 mod handoff;
 mod port;
 mod renewal;
 mod replicas;
 mod service;
+mod upgrade;
 
 use std::time::Duration;
 
 pub(crate) use handoff::{Handoff, LeaseService};
 pub use renewal::{Grants, bridge, renew};
 pub use service::serve;
+pub use upgrade::prepare_upgrade;
 
 /// For how long the lease outlasts fleetd.
 pub const MAX_ABSENCE: Duration = Duration::from_secs(120);

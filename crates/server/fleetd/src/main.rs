@@ -55,6 +55,13 @@ fn main() -> ExitCode {
             log::start(0);
             return run_service(c"fleet-lease", fleetd::lease::serve());
         }
+        Ok(args::Command::PrepareUpgrade) => {
+            return run_service(c"fleet-upgrade", async {
+                fleetd::lease::prepare_upgrade()
+                    .await
+                    .map_err(std::io::Error::other)
+            });
+        }
         Ok(args::Command::RunNetwork) => {
             return run_service(c"fleet-network", network::serve(network::NetworkFiles));
         }
@@ -102,7 +109,7 @@ fn print(line: &str) -> ExitCode {
 
 /// Prints the problems of the configuration. Fails if fleetd would not start with it.
 fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
-    let config_file = config_argument.or_else(default_config_file);
+    let config_file = config_argument.or_else(args::default_config_file);
     match config::load(config_file.as_deref(), std::env::vars()) {
         Ok(loaded) => {
             for warning in &loaded.warnings {
@@ -118,7 +125,7 @@ fn check_config(config_argument: Option<PathBuf>) -> ExitCode {
 }
 
 fn copy_store(config_argument: Option<PathBuf>, direction: Direction) -> anyhow::Result<()> {
-    let config_file = config_argument.or_else(default_config_file);
+    let config_file = config_argument.or_else(args::default_config_file);
     let mut config = config::load(config_file.as_deref(), std::env::vars())?.config;
     Paths::resolve(&mut config, paths::from_environment)?;
     let runtime = tokio::runtime::Runtime::new()?;
@@ -160,7 +167,7 @@ fn report(error: &anyhow::Error) {
 }
 
 fn run(config_argument: Option<PathBuf>) -> anyhow::Result<()> {
-    let config_file = config_argument.or_else(default_config_file);
+    let config_file = config_argument.or_else(args::default_config_file);
     let mut loaded = config::load(config_file.as_deref(), std::env::vars())?;
     let paths = Paths::resolve(&mut loaded.config, paths::from_environment)?;
     let log_level = log::start(loaded.config.verbosity);
@@ -182,9 +189,4 @@ fn run(config_argument: Option<PathBuf>) -> anyhow::Result<()> {
         paths,
     };
     runtime.block_on(process.run(loaded))
-}
-
-fn default_config_file() -> Option<PathBuf> {
-    let path = PathBuf::from(args::DEFAULT_CONFIG);
-    path.exists().then_some(path)
 }

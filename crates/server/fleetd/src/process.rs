@@ -117,8 +117,7 @@ impl Process {
             let (identity, path) = (member.identity.clone(), self.paths.authority.clone());
             AbortOnDropHandle::new(tokio::spawn(identity.publish_authority(path)))
         });
-        let embedded_store =
-            config.embedded_store || (member.is_some() && !config.etcd_servers_set);
+        let embedded_store = config.uses_embedded_store(member.is_some());
         // the store of a new member starts when it has found another one
         let _search = member
             .as_ref()

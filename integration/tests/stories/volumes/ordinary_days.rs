@@ -1,7 +1,7 @@
 //! While nothing has died, a replicated volume costs no write and no restart.
 
 use anyhow::{Result, ensure};
-use integration::{Backing, Cluster, Machine, wait_for};
+use integration::{Backing, Cluster, Machine, Version, wait_for};
 
 use super::{FOLLOW, REPLICATE, ensure_complete, start_ledger, wait_for_start};
 use crate::eventually::{TIMEOUT, wait_for_output, wait_for_text};
@@ -9,6 +9,7 @@ use crate::support::{
     RunningUnits, SLEEP, TTL, ensure_failed_with, ensure_undisturbed, run_story, running_units,
     stories,
 };
+use crate::upgrades::{install, present, run};
 
 /// Starts the ledger on m2, beside a plain unit.
 fn start_application(cluster: &Cluster) -> Result<RunningUnits> {
@@ -76,6 +77,30 @@ stories! {
         holder.read(["sh", "-ec", repair])?;
         ensure_continues(cluster, &before)
     }
+}
+
+fn a_slow_upgrade_stops_nothing() -> Result<()> {
+    run(
+        "slow-1-5",
+        Version::V1_5,
+        Backing::EmbeddedStore,
+        |cluster, _| {
+            start_application(cluster)?;
+            let fenced = format!("{SLEEP}[X-Fleet]\nFence=yes\nMachineOf=orders.service\n");
+            cluster.start("fenced.service", &fenced)?;
+            let before = running_units(cluster)?;
+            for name in ["m2", "m1", "m3"] {
+                let machine = cluster.machine(name)?;
+                machine.write_file(
+                    "/etc/systemd/system/fleet.service.d/slow.conf",
+                    "[Service]\nExecStartPre=/bin/sleep 20\n",
+                )?;
+                install(cluster, machine, &present()?)?;
+                ensure_continues(cluster, &before)?;
+            }
+            Ok(())
+        },
+    )
 }
 
 #[test]
@@ -235,5 +260,6 @@ mod long {
     crate::support::tests! {
         a_fleetd_that_never_returns_costs_no_write,
         a_shutdown_without_fleetd_loses_no_write,
+        a_slow_upgrade_stops_nothing,
     }
 }

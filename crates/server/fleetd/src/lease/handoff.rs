@@ -7,12 +7,17 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 
 use dns::NameFiles;
+use fence_guard::GuardFiles;
 use front::RouteKeeper;
 use model::own_service::LEASE;
 use model::{Machine, MachineId};
 use os::program::own_program;
 use serde::{Deserialize, Serialize};
 use systemd::own_services::{start_transient, systemctl};
+
+use crate::config::Config;
+use crate::paths::Paths;
+use crate::registry_connection::etcd_options;
 
 /// The file with the [`Handoff`]. fleetd locks it, so the kernel tells the service when fleetd has ended.
 pub(super) const PATH: &str = "/run/fleet/lease.json";
@@ -69,6 +74,35 @@ pub(crate) struct Handoff {
 }
 
 impl Handoff {
+    pub(crate) fn new(
+        paths: &Paths,
+        config: &Config,
+        machine: &Machine,
+        has_store: bool,
+        guard: GuardFiles,
+    ) -> Handoff {
+        Handoff {
+            machine: machine.id.clone(),
+            boot_id: machine.boot_id.clone(),
+            key_prefix: config.etcd_key_prefix.clone(),
+            etcd: (!has_store).then(|| etcd_options(config)),
+            identity: paths.identity.clone(),
+            cluster_listen: config.cluster_listen,
+            cluster_port: config.cluster_port,
+            lock: paths.lock.clone(),
+            runtime_units: guard.runtime_units,
+            drop_ins: guard.drop_ins,
+            addresses: paths.directories.addresses.clone(),
+            receipts: paths.directories.receipts.clone(),
+            names: paths
+                .directories
+                .names
+                .as_ref()
+                .map(|names| names.path().to_owned()),
+            own_addresses: machine.own_addresses.clone(),
+        }
+    }
+
     /// Returns none on a machine without the cluster's names, which has no front.
     pub(super) fn route_keeper(&self) -> Option<RouteKeeper> {
         let machine = Machine {

@@ -20,7 +20,6 @@ use crate::config::Config;
 use crate::daemon::Daemon;
 use crate::embedded_store::EmbeddedStore;
 use crate::lease::{self, Grants, Handoff, LeaseService, MAX_ABSENCE};
-use crate::registry_connection::etcd_options;
 
 /// How long the lease service may take to close the cluster's port, and the time between two attempts.
 const PORT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -94,7 +93,7 @@ impl Process {
     }
 
     /// Renews the lease and the routes of the previous fleetd until the result is dropped. The rest of
-    /// the start waits for systemd, which may take long. A fleetd before 1.6.0 has left no service
+    /// the start waits for systemd, which may take long. A fleetd before 1.5.0 has left no service
     /// that does this.
     pub(super) fn renew_inherited_lease(
         &self,
@@ -140,27 +139,8 @@ impl Process {
         early_renewal: AbortOnDropHandle<()>,
     ) -> Restart {
         let guard = daemon.agent().fence().guard_files().clone();
-        let handoff = (!config.systemd_user).then(|| Handoff {
-            machine: machine.id.clone(),
-            boot_id: machine.boot_id.clone(),
-            key_prefix: config.etcd_key_prefix.clone(),
-            etcd: (!has_store).then(|| etcd_options(config)),
-            identity: self.paths.identity.clone(),
-            cluster_listen: config.cluster_listen,
-            cluster_port: config.cluster_port,
-            lock: self.paths.lock.clone(),
-            runtime_units: guard.runtime_units,
-            drop_ins: guard.drop_ins,
-            addresses: self.paths.directories.addresses.clone(),
-            receipts: self.paths.directories.receipts.clone(),
-            names: self
-                .paths
-                .directories
-                .names
-                .as_ref()
-                .map(|names| names.path().to_owned()),
-            own_addresses: machine.own_addresses.clone(),
-        });
+        let handoff = (!config.systemd_user)
+            .then(|| Handoff::new(&self.paths, config, machine, has_store, guard));
         let mut memberships = daemon.memberships();
         let mut adopted = daemon.agent().volumes().users.subscribe();
         let end_early_renewal = async move {

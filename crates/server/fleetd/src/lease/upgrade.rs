@@ -1,0 +1,69 @@
+//! Starts the lease service for a fleetd 1.5 that an upgrade is about to replace.
+//!
+//! That release has no such service, so its successor would have only 2.5 seconds to start. But the
+//! new `fleet.service` is loaded before the restart, and its `ExecStop=` runs the new program while
+//! the old one still has its lease.
+//!
+//! Releases before 1.5.0 are left out: the service cannot send their volumes, which have no lineage.
+
+use std::path::Path;
+use std::time::Duration;
+
+use address::AddressFiles;
+use fence_guard::GuardFiles;
+use os::command;
+use os::program::Run as _;
+use systemd::{Bus, DbusSystemd, OwnJob};
+
+use super::{Handoff, LeaseService};
+use crate::machine::MachineFacts;
+use crate::paths::{self, Paths};
+use crate::{args, config};
+
+const VERSION_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Starts the service if systemd is restarting a fleetd 1.5. Does nothing at any other stop.
+///
+/// # Errors
+/// The configuration is unusable, or systemd does not start the service.
+#[boxed::future]
+pub async fn prepare_upgrade() -> anyhow::Result<()> {
+    let Some(pid) = std::env::var_os("MAINPID") else {
+        return Ok(());
+    };
+    let process = Path::new("/proc").join(pid);
+    if !is_release_1_5(&process.join("exe")).await {
+        return Ok(());
+    }
+    let command_line = std::fs::read_to_string(process.join("cmdline"))?;
+    let arguments = command_line.split_terminator('\0').map(str::to_owned);
+    let args::Command::Run { config: file } = args::parse(arguments)? else {
+        return Ok(());
+    };
+    let file = file.or_else(args::default_config_file);
+    let mut config = config::load(file.as_deref(), std::env::vars())?.config;
+    if config.systemd_user
+        || DbusSystemd::connect(Bus::System).await?.own_job().await? != Some(OwnJob::Restart)
+    {
+        return Ok(());
+    }
+    let paths = Paths::resolve(&mut config, paths::from_environment)?;
+    let facts = MachineFacts {
+        unit_addresses: AddressFiles::new(&paths.directories.addresses),
+        ..MachineFacts::default()
+    };
+    let machine = facts.describe(&config.public_ip, config.metadata.clone())?;
+    let guard = GuardFiles {
+        runtime_units: paths.directories.runtime_units.clone(),
+        drop_ins: paths.directories.units.clone(),
+    };
+    let has_store = config.uses_embedded_store(paths.identity.exists());
+    // the service takes over when this process ends, just before fleetd gets its signal
+    LeaseService::start(&Handoff::new(&paths, &config, &machine, has_store, guard)).await?;
+    Ok(())
+}
+
+async fn is_release_1_5(program: &Path) -> bool {
+    let version = command!(program, "--version").run(VERSION_TIMEOUT).await;
+    version.is_ok_and(|text| text.starts_with("fleetd version 1.5."))
+}

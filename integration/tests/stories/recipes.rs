@@ -1,6 +1,6 @@
 //! Follows `docs/guides/recipes.md`.
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use integration::{Backing, Cluster, backup_programs, conda_environment};
 
 use crate::eventually::wait_for_output;
@@ -67,7 +67,19 @@ fn a_machine_with_data_is_replaced() -> Result<()> {
     cluster
         .lab
         .boot_with(4, |machine| machine.install(&fleet))?;
-    follow(&cluster, "Replace a machine")?;
+    let token = cluster.fleetctl("cluster token")?;
+    let join = token.lines().last().context("no join command")?;
+    cluster.machine("m4")?.read(["sh", "-c", join])?;
+    cluster.fleetctl("--strict drain m3")?;
+    cluster.machine("m3")?.read([
+        "systemctl",
+        "disable",
+        "--now",
+        "fleet.socket",
+        "fleet.service",
+    ])?;
+    cluster.fleetctl("cluster remove m3")?;
+    wait_for_output(&cluster, "cluster status", "Any 1 of 3 machines may fail")?;
     cluster.machine("m3")?.kill()?;
     cluster.wait_for_votes()?;
     wait_for_output(&cluster, QUERY, "Ada").map(drop)
@@ -75,7 +87,9 @@ fn a_machine_with_data_is_replaced() -> Result<()> {
 
 fn the_database_outlives_all_machines() -> Result<()> {
     let old = with_database("recipe-old", 1)?;
-    follow(&old, "Survive the loss of all machines")?;
+    old.fleetctl("volume target /mnt/shared --save-key backup.key")?;
+    old.fleetctl("volume backup db")?;
+    old.fleetctl("volume verify db")?;
     old.machine("m1")?.kill()?;
     let new = cluster("recipe-new", 1, Backing::EmbeddedStore)?;
     copy_shared_storage(&old, &new)?;
@@ -84,7 +98,10 @@ fn the_database_outlives_all_machines() -> Result<()> {
         new.machine("m1")?
             .write_file(&path, old.machine("m1")?.read_file(&path)?)?;
     }
-    follow(&new, "Recover")
+    new.fleetctl("volume target /mnt/shared --key-file backup.key")?;
+    new.fleetctl("volume restore --yes db")?;
+    new.fleetctl("apply --var version=15 crm")?;
+    wait_for_output(&new, QUERY, "Ada").map(drop)
 }
 
 mod long {

@@ -1,5 +1,9 @@
 //! What a copy does for its clients: it renews their leases and tells them who leads. The leader also
 //! notices which of them fall silent, and asks for the changes that [`copies`] decides.
+//!
+//! A *copy* is a member that has the records, and a *client* is a member that passes its requests
+//! on to a copy. A client sends *beats*, and the copy answers with *pulses*. A pulse may invite the
+//! client to take a copy.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -40,7 +44,8 @@ pub(crate) fn attach(node: Arc<Node>, beats: Streaming<Beat>) -> ReceiverStream<
     ReceiverStream::new(stream)
 }
 
-/// Returns when the client has gone.
+/// Answers beats until the client has gone, and stores the client's name in `name`. Also sends a
+/// pulse when the leadership changes or the client is invited.
 async fn answer_beats(
     node: &Node,
     mut beats: Streaming<Beat>,
@@ -69,6 +74,7 @@ async fn answer_beats(
             () = invitation.notified() => pulse.is_invitation = true,
             _ = leadership.changed() => {}
         }
+        // while a member runs a release without clients, every client must take a copy
         pulse.is_invitation |= !members::all_serve_clients(&node.members.borrow());
         pulse.revision = node.state().revision();
         let view = Some(node.view());
@@ -97,7 +103,9 @@ pub(crate) async fn look_after_members(
     let mut leadership = node.leadership.subscribe();
     let mut members = node.members.subscribe();
     let mut silent_copies = node.silent_members.subscribe();
-    // the clients that were heard at the previous check, and the members that were missing then
+    // A cache of two lists: the clients that were heard at the previous check, and the members that
+    // neither were heard nor have a copy. It is rebuilt when the heard clients, the copies or the
+    // leadership change.
     let mut missing: Option<(Vec<String>, Vec<String>)> = None;
     let (mut copies, mut copies_changed) = (Arc::default(), Instant::now());
     loop {
@@ -165,6 +173,7 @@ impl Node {
         is_out.then_some(()).ok_or(ProposeError::TimedOut.into())
     }
 
+    /// Invites a client or dismisses a standby, if `copies::next_change` asks for it.
     fn change_copies(&self, volunteers: &[Volunteer], may_be_new: bool) {
         let members = Arc::clone(&self.members.borrow());
         // a leader that was removed only hands over
@@ -189,7 +198,8 @@ impl Node {
         }
     }
 
-    /// `may_be_new`: the member may have had no time to answer.
+    /// Judges a copy by its health and role. With `may_be_new`, the list of copies has just
+    /// changed: a member that has received nothing yet counts as receiving instead of offline.
     fn copy_state(&self, id: u64, may_be_new: bool) -> CopyState {
         let (roles, health) = (self.roles.borrow(), self.health.borrow());
         match health.members.iter().find(|member| member.id == id) {

@@ -53,7 +53,7 @@ pub(crate) fn next_change<'a>(
     let has_state = |state| copies.iter().filter(move |copy| copy.state == state);
     let online = || copies.iter().filter(|it| it.state != CopyState::Offline);
     let in_zone = |zone: &str| online().filter(|copy| copy.zone == zone).count();
-    // it has lost its copy, or failed to create one
+    // first invite a client that is listed as a copy: it has lost its copy, or failed to create it
     let is_listed = |client: &&Volunteer| copies.iter().any(|copy| copy.name == client.name);
     if let Some(client) = clients.iter().find(is_listed) {
         return Some(CopyChange::Invite(&client.name));
@@ -71,6 +71,9 @@ pub(crate) fn next_change<'a>(
     if online().count() > wanted {
         return Some(CopyChange::Dismiss(spare.name));
     }
+    // The number is right. Invite a client anyway if its zone has at least two copies fewer than
+    // the zone of the spare standby. A later call dismisses the surplus: 4 + 1 copies in two zones
+    // become 4 + 2, and then 3 + 2.
     let spreads = |client: &&Volunteer| in_zone(&client.zone) + 1 < in_zone(spare.zone);
     next.filter(spreads).map(|it| CopyChange::Invite(&it.name))
 }

@@ -40,8 +40,8 @@ pub(crate) const SKIPPED_REVISIONS: i64 = 1_000_000_000;
 /// The file, beside the database, with the address of a member of a later incarnation. A member that
 /// has it never votes again.
 pub(crate) const SUPERSEDED_FILE: &str = "superseded-by";
-/// The same while this member has no leader. After a restore, it must find the new cluster before the
-/// leases of the machines end.
+/// The interval at which a member without a leader asks others. It is short, because after a
+/// restore the member must find the new cluster before the leases of the machines end.
 pub(crate) const LEADERLESS_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum time for an answer. The next round of questions waits for it.
 pub(crate) const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
@@ -93,8 +93,12 @@ pub(crate) fn compare(other: (i64, u64), own: (i64, u64)) -> Ordering {
     }
 }
 
-/// The last revision of this cluster that a later incarnation has, if `revision` is the present one.
-/// `None` if the two have parted before this cluster's own incarnation.
+/// The last revision of this cluster that a later incarnation has, if `revision` is the present
+/// one. `None` if the two have parted before this cluster's own incarnation.
+///
+/// A recovery at revision 500 skips `SKIPPED_REVISIONS` and writes one key, so its incarnation is
+/// 1,000,000,501. Seen from revision 800, the distance rounds to one recovery, and the result is
+/// 500.
 pub(crate) fn last_shared_revision(incarnation: i64, revision: i64) -> Option<i64> {
     let skipped = incarnation.saturating_sub(revision);
     let recoveries = skipped.saturating_add(SKIPPED_REVISIONS / 2) / SKIPPED_REVISIONS;

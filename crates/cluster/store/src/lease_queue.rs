@@ -46,16 +46,17 @@ impl LeaseQueue {
 
     /// Removes a lease.
     pub(crate) fn remove(&mut self, id: i64) {
-        if let Some(term) = self.leases.remove(&id) {
-            self.queue.remove(&(term.deadline, id));
+        if let Some(lease) = self.leases.remove(&id) {
+            self.queue.remove(&(lease.deadline, id));
         }
     }
 
     /// The remaining TTL of a lease in seconds.
     pub(crate) fn left(&self, id: i64, now: Instant) -> Option<i64> {
-        let term = self.leases.get(&id)?;
+        let lease = self.leases.get(&id)?;
         Some(
-            term.deadline
+            lease
+                .deadline
                 .saturating_duration_since(now)
                 .as_secs()
                 .cast_signed(),
@@ -80,7 +81,8 @@ impl LeaseQueue {
         due
     }
 
-    /// Extends all leases if the leader was suspended, as a timer shows that was `due` long ago.
+    /// Notes that a timer which was `due` has fired `now`. If it is more than `SUSPENDED` late,
+    /// extends all leases by the delay.
     pub(crate) fn note_wake_up(&mut self, due: Instant, now: Instant) {
         if now > due + SUSPENDED {
             self.postpone(now - due, now);

@@ -137,7 +137,9 @@ impl Links {
     /// The number of missed members that a voter reaches.
     ///
     /// After an outage, one connection recovers before another, by up to the length of the outage:
-    /// TCP doubles its pauses. The voter must therefore have reached a member for that long.
+    /// TCP doubles its pauses. The voter must therefore have reached a member for that long, up to
+    /// `MAX_RECONNECT`. If m3 last answered the leader at 0 s, and the voter reaches m3 from 4 s
+    /// on, m3 counts from 8 s on.
     fn regained(&self, voter: u64, view: &View) -> usize {
         let is_regained = |(member, answered): &(u64, Instant)| {
             self.period(voter, *member, view.now).is_some_and(|period| {
@@ -148,6 +150,7 @@ impl Links {
         view.missed().filter(is_regained).count()
     }
 
+    /// Whether a voter reaches all members that the leader reaches.
     fn loses_none(&self, voter: u64, view: &View) -> bool {
         view.reached()
             .all(|member| member == voter || self.period(voter, member, view.now).is_some())

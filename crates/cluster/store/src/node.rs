@@ -2,6 +2,9 @@
 //!
 //! Reads are answered from the state. They are linearizable: [`Node::linearize`] waits until the
 //! state contains everything that was committed before.
+//!
+//! Several fields use a `CancellationToken` as a flag that is set once. For example,
+//! `may_vote.cancel()` *permits* voting.
 
 mod clients;
 pub(crate) mod disk;

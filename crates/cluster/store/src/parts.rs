@@ -1,8 +1,9 @@
 //! Changes a member from a client to a copy and back, while it serves requests.
 //!
-//! The client answers until a new copy is complete, and from before an old one leaves. A copy always
-//! begins as a new member of raft, with a new ID: a vote must never come from a member that has
-//! forgotten its log.
+//! A member has up to two *parts*: a copy of the records, and a client that passes requests on to
+//! another member. Both run while the copy arrives or leaves, and the client answers during that
+//! time. A copy always begins as a new member of raft, with a new ID: a vote must never come from a
+//! member that has forgotten its log.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -190,7 +191,8 @@ impl Shared {
         self.end.send_replace(Some(end));
     }
 
-    /// Waits for `event`, unless the store stops first. Meanwhile, the copy does its part.
+    /// Waits for `event`, unless the store stops first. If this member has a copy, runs
+    /// `look_after_members` meanwhile.
     async fn wait<T>(&self, event: impl Future<Output = T>) -> Result<T, Stopped> {
         let replica = self.parts.borrow().replica().cloned();
         let copy_ended = async {
@@ -282,7 +284,8 @@ impl Changes<'_> {
         }
     }
 
-    /// Waits for `event`. If the cluster continues without the copy, nothing changes any more.
+    /// Waits for `event` while this member has a copy. If the cluster turns out to continue without
+    /// that copy, reports it in `left_behind`, and waits only for the store to stop.
     async fn keep<T>(
         &self,
         replica: &Replica,
@@ -304,7 +307,7 @@ impl Changes<'_> {
     /// Registers with the member `host`, and receives a copy.
     async fn take_copy(&self, client: Arc<Client>, host: (&str, &str)) -> Result<(), Stopped> {
         let (shared, options) = (self.shared, self.options);
-        // once it is registered, the cluster counts on the copy
+        // test the disk first, because the cluster counts on the copy once it is registered
         if let Err(error) = shared.wait(write_test_file(&options.dir)).await? {
             return self.decline(&error).await;
         }
@@ -398,7 +401,7 @@ impl Changes<'_> {
     async fn continue_as_client(&self, replica: Replica, client: Arc<Client>) {
         _ = replica.close().await;
         self.shared.set_parts(Parts::Client(client));
-        // services that get no further request keep the node
+        // free the records now, because idle services still hold a reference to the node
         *replica.node.state_mut() = State::default();
         self.shared.quota_exceeded.send_if_modified(std::mem::take);
         let dir = self.options.dir.clone();
@@ -430,7 +433,7 @@ async fn removed(replica: &Replica) {
 }
 
 fn delete_copy(dir: &Path) {
-    // the copy writes it if it notices its removal first
+    // the copy has written this file if it noticed its removal before it was closed
     _ = std::fs::remove_file(dir.join(SUPERSEDED_FILE));
     if let Err(error) = DiskLog::delete(dir) {
         tracing::error!(dir = %dir.display(), %error, "cannot delete the copy of the store");

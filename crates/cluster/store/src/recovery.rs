@@ -122,7 +122,7 @@ pub async fn restore(backup: &Path, dir: &Path) -> Result<Option<PathBuf>, Error
         let mut state = read_state(&DiskLog::open_backup(&backup)?)?;
         state.replay(&Op::DeleteRange(DeleteRangeRequest {
             key: VOLATILE_PREFIX.into(),
-            // `0` follows `/`
+            // the first key after the prefix, because `0` follows `/` in ASCII
             range_end: VOLATILE_PREFIX.replace('/', "0").into(),
             prev_kv: false,
         }));
@@ -226,14 +226,16 @@ fn read_state(disk: &DiskLog) -> Result<State, Error> {
     Ok(state)
 }
 
-/// Replaces the store in `dir` with one of a new cluster, which is a later incarnation of both.
+/// Replaces the store in `dir` with a new cluster that has the records of `state`. Its incarnation,
+/// the revision at which it begins, is above both `state` and the replaced store.
 fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
-    // other members derive it from the incarnation
+    // Take the revision before the writes below. Other members compute it back from the
+    // incarnation, in `last_shared_revision`.
     let last_revision = state.revision();
     for member in members::read(&state).values() {
         state.replay(&members::remove(&member.name));
     }
-    // a store that cannot be read does not count
+    // also stay above the store that is replaced, if it can be read
     let replaced = DiskLog::open(dir).ok().flatten();
     let replaced = replaced.and_then(|disk| disk.revision().ok());
     let replaced = replaced.max(client::read_view(dir).map(|view| view.incarnation));

@@ -78,7 +78,8 @@ fn wanted_voters(
         3..=4 => 3,
         _ => max_voters,
     };
-    // fewer voters than now only if there are fewer members
+    // Take the largest odd number that the eligible members can fill. It may be below the present
+    // number of voters only if `most` is.
     let fewest = most.min(voters.len());
     let mut counts = (fewest..=most).rev().filter(|count| count % 2 == 1);
     let count = counts.find(|count| *count <= eligible.len())?;

@@ -68,18 +68,19 @@ impl Node {
             &roles.voters_outgoing
         };
         let is_next_voter = |id: &u64| roles.voters.contains(id);
-        // a member without others does not check itself
+        // look at this member's disk directly: a member without others does not update `health`
         let hangs_here = |id: u64| id == self.member.identity.member_id && self.disk_hangs();
         let health_of = |id: u64| {
             let known = health.members.iter().find(|known| known.id == id);
             known.filter(|_| leadership.leader.is_some())
         };
-        let saves = |id: &&u64| {
-            let saves = |it: &MemberHealth| (it.online || it.is_behind) && !it.disk_hangs;
-            health_of(**id).is_none_or(saves) && !hangs_here(**id)
+        let can_save = |id: &&u64| {
+            let answers_and_writes =
+                |member: &MemberHealth| (member.online || member.is_behind) && !member.disk_hangs;
+            health_of(**id).is_none_or(answers_and_writes) && !hangs_here(**id)
         };
         let has_quorum =
-            voters.is_empty() || voters.iter().filter(saves).count() * 2 > voters.len();
+            voters.is_empty() || voters.iter().filter(can_save).count() * 2 > voters.len();
         let describe = |member: &Member| {
             let known = health_of(member.id);
             MemberStatus {

@@ -2,6 +2,9 @@
 //!
 //! The leader is best: it answers without asking another member. Any other copy serves while the leader
 //! cannot be reached. A change ends all watches, so a copy that is merely late stays in use.
+//!
+//! A *copy* is a member that has the records, and a *client* is a member without them. Each
+//! recovery or restore begins a later *incarnation* of the cluster.
 
 use std::time::Duration;
 
@@ -39,8 +42,9 @@ pub(super) fn cluster_of(view: &View) -> (i64, u64) {
 
 /// The cluster that a client follows: the latest incarnation, and never one before the `known` one.
 ///
-/// A machine that was recovered after it had been off for long must not take the clients of a cluster
-/// that works. So an incarnation without any of the known copies counts only when those are gone.
+/// While the known cluster may still work, a later incarnation counts only if it includes one of
+/// the known copies. For example, m1, m2 and m3 have the copies and a leader. If m7 is recovered
+/// after it has been off for long, the clients stay. If m1 is recovered, they follow it.
 pub(super) fn choose_cluster(
     known: &View,
     without_leader: Duration,
@@ -63,7 +67,7 @@ pub(super) fn belongs_to(view: &View, cluster: (i64, u64)) -> bool {
     compare(cluster_of(view), cluster).is_eq()
 }
 
-/// The index of the best copy.
+/// The index of the best copy. The criteria are in the order of their importance.
 pub(super) fn choose(offers: &[Offer]) -> Option<usize> {
     let rank = |index: &usize| {
         let offer = offers[*index];

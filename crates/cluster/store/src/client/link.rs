@@ -1,4 +1,8 @@
 //! The connection of a client to one copy.
+//!
+//! A *copy* is a member that has the records. The client sends it *beats*, which may carry the
+//! renewal of a lease. The copy answers with *pulses*, which carry its *view* of the cluster
+//! whenever that has changed.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -122,21 +126,21 @@ impl Link {
     async fn run(self: Arc<Self>, client: Arc<Client>, renewals: mpsc::UnboundedReceiver<Renewal>) {
         let Err(status) = self.exchange(&client, renewals).await;
         tracing::debug!(copy = self.name, %status, "the link to a copy of the store has ended");
-        let with_leader = async || {
+        let describe_if_led = async || {
             let described = describe(&mut PeerClient::new(self.channel.clone())).await;
             described.ok().filter(|it| it.has_leader)
         };
         let state = match status.code() {
             Code::Unauthenticated => {
-                with_leader()
+                describe_if_led()
                     .await
                     .map_or(LinkState::Failed, |copy| LinkState::Refused {
                         cluster_id: copy.cluster_id,
                         incarnation: copy.incarnation,
                     })
             }
-            // a release without clients
-            Code::Unimplemented if with_leader().await.is_some() => {
+            // the other member runs a release without clients, so this member needs its own copy
+            Code::Unimplemented if describe_if_led().await.is_some() => {
                 client.profile.invite(&self);
                 LinkState::Failed
             }

@@ -23,7 +23,8 @@ impl Client {
         Routes::new(PeerServer::from_arc(Arc::clone(self)))
     }
 
-    /// The copy in use. The other member can ask elsewhere, so it need not wait for one.
+    /// Returns the link to the copy in use. Fails at once if there is none, because the asking
+    /// member can turn to another member.
     fn present_link(&self) -> Result<Arc<Link>, Status> {
         self.links.borrow().chosen.clone().ok_or_else(no_copy)
     }

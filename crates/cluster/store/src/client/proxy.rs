@@ -67,8 +67,9 @@ impl Client {
         link.request(answer.map_err(|_| no_copy())).await
     }
 
-    /// Asks each copy with a link, and again until one answers. A late answer still counts: the holder
-    /// measures its lease from before the first question.
+    /// Renews a lease at every copy with a link, and repeats that until one answers. An answer to
+    /// an earlier attempt is safe to use, because the holder counts the lease's time from before
+    /// the first attempt.
     async fn renew(&self, lease: i64) -> LeaseKeepAliveResponse {
         let mut links = self.links.subscribe();
         let mut answers = FuturesUnordered::new();

@@ -1,4 +1,8 @@
 //! Opens and closes the links of a client, and finds copies that it does not know yet.
+//!
+//! A *link* is the connection to one copy, a member that has the records. A client is *troubled*
+//! unless it uses a leader that answers promptly and keeps up. During trouble and for `LINGER`
+//! afterwards, it is *wary*: it keeps links to all copies instead of only the chosen one.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -71,9 +75,9 @@ impl<'a> Search<'a> {
                 () = self.client.changed.notified() => {}
                 Some(hints) = hinted.recv() => self.hints = hints,
                 Ok(()) = place.changed() => {
-                    let now = place.borrow_and_update().address.clone();
+                    let latest = place.borrow_and_update().address.clone();
                     // connections from the previous address are dead
-                    if std::mem::replace(&mut address, now) != address {
+                    if std::mem::replace(&mut address, latest) != address {
                         self.close_links(|_| true);
                     }
                 }
@@ -106,11 +110,13 @@ impl<'a> Search<'a> {
             |link: &Arc<Link>| chosen.is_some_and(|(chosen, ..)| Arc::ptr_eq(chosen, link));
 
         let is_troubled = best.is_none_or(|index| !offers[index].is_ideal());
-        if std::mem::replace(&mut self.is_troubled, is_troubled) || is_troubled {
+        let was_troubled = std::mem::replace(&mut self.is_troubled, is_troubled);
+        if was_troubled || is_troubled {
             self.wary_until = now + LINGER;
         }
         let is_wary = now < self.wary_until;
-        // the watches on the previous link must move too
+        // close the previously used link even while wary, so that its watches move to the chosen
+        // one
         self.close_links(|link| !is_chosen(link) && (is_in_use(link) || !is_wary));
         self.publish_view(chosen.map(|(_, view, pace)| (&**view, *pace)), now);
         let usable = open.iter().map(|(link, ..)| Arc::clone(link));
@@ -178,7 +184,8 @@ impl<'a> Search<'a> {
         let mut copies = self.client.known.borrow().view.copies.clone();
         copies.extend(views.flat_map(|view| view.copies.clone()));
         copies.extend_from_slice(&self.hints);
-        // hints and views of other copies may be more recent
+        // go backwards, so that the addresses from hints and other copies win: they may be more
+        // recent
         for copy in copies.into_iter().rev() {
             let may_try = self.retries.get(&copy.name).is_none_or(|at| now >= *at);
             if may_try && copy.name != self.client.profile.name {

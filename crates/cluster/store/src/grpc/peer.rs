@@ -106,10 +106,10 @@ impl Peer for PeerService {
         request: Request<IdentifyRequest>,
     ) -> Result<Response<Cluster>, Status> {
         let id = request.into_inner().member_id;
-        // 0 asks only whether the member is admitted
-        let is_known = id != 0;
+        // with ID 0, the caller only tests whether its certificate is accepted
+        let names_member = id != 0;
         // without a leader, the list of members may be outdated
-        let is_current = is_known && self.node.linearize().await.is_ok();
+        let is_current = names_member && self.node.linearize().await.is_ok();
         let is_listed = self.node.members.borrow().contains_key(&id);
         Ok(Response::new(Cluster {
             is_removed: is_current && !is_listed,

@@ -24,7 +24,7 @@ const NEW_NAME: &str = "store.redb.new";
 /// redb's cache. It is small, because the file is read only at the start.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// About the size of a new copy.
+/// How much `write_test_file` writes: about the size of a new database file.
 const TEST_BYTES: usize = 2 << 20;
 
 /// The content of a new file.
@@ -72,7 +72,7 @@ pub(super) fn make(path: &Path, content: NewFile<'_>) -> Result<(), Error> {
         source,
     };
     os::file::remove(path).map_err(|error| failed(error.into()))?;
-    // the database keeps the mode of an empty file
+    // create the file empty to set its mode, which redb keeps
     os::file::create(path, 0o600).map_err(|error| failed(error.into()))?;
     let database = builder()
         .create(path)
@@ -175,7 +175,7 @@ pub(crate) async fn write_test_file(dir: &Path) -> Result<(), Error> {
         let write = || {
             make_dir(&dir)?;
             let mut file = fs::File::create(&path)?;
-            // nothing remains, whatever becomes of the write
+            // unlink the open file first, so that nothing remains if the write fails or hangs
             _ = fs::remove_file(&path);
             file.write_all(&vec![0xff; TEST_BYTES])?;
             file.sync_data()

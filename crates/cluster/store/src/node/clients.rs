@@ -1,4 +1,7 @@
 //! The clients that are attached to a copy.
+//!
+//! A *client* is a member without the records. It shows that it is alive by sending *beats* to a
+//! *copy*, a member that has them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +35,8 @@ struct Attached {
     /// Its zone, unless it declines a copy.
     zone: Option<String>,
     heard: Instant,
-    /// Also tells a client's latest connection from earlier ones.
+    /// Notified to invite the client to take a copy. Each connection has its own, so the pointer
+    /// also identifies the connection.
     invitation: Arc<Notify>,
 }
 
@@ -64,6 +68,7 @@ impl Clients {
         }
     }
 
+    /// Removes a client whose connection has ended, unless it has connected again meanwhile.
     pub(crate) fn forget(&self, name: &str, invitation: &Arc<Notify>) {
         let mut clients = self.by_name.lock();
         if clients

@@ -20,7 +20,8 @@ use super::Node;
 /// A disk hangs if a write has taken this long.
 pub(crate) const HANGS_AFTER: Duration = Duration::from_secs(5);
 
-/// Busy disks pause for several seconds, which must not cost a lease.
+/// A member stops renewing leases when a write has taken this long. The limit is generous, because
+/// busy disks pause for several seconds.
 pub(crate) const GIVE_UP_AFTER: Duration = Duration::from_secs(10);
 
 impl Node {

@@ -77,7 +77,8 @@ impl Node {
         }
     }
 
-    /// Renews the leases of a client. There are many, so they share the heartbeats of the leader.
+    /// Renews the leases of a member without a copy. There may be many such members, so the leader
+    /// lets its next heartbeat confirm the renewals instead of sending messages for each.
     pub(crate) async fn renew_for_client(
         &self,
         leases: Vec<i64>,
@@ -138,7 +139,8 @@ impl Node {
         leases: &[i64],
         confirmation: ReadKind,
     ) -> Result<Option<Vec<i64>>, ProposeError> {
-        // the holder is alive: its lease must not expire during the confirmation
+        // Renew twice. The first renewal keeps the leases from expiring while the voters confirm
+        // the leadership. Only the second one, after the confirmation, is reported.
         self.unconfirmed_lease_seconds(leases, true);
         self.confirm(confirmation).await?;
         let seconds = self.unconfirmed_lease_seconds(leases, true);

@@ -121,6 +121,7 @@ async fn deliver(
             tracing::debug!(to = route.to, error = %status, "a member is unreachable");
         }
         tokio::time::sleep(RECONNECT_DELAY).await;
+        // drop the messages that have piled up: raft repeats what it still needs
         while waiting.try_recv().is_ok() {}
     }
 }

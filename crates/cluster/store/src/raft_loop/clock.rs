@@ -44,8 +44,10 @@ impl Clock {
         Some(self.next_tick? + TICK * self.skipped)
     }
 
-    /// Returns the number of ticks that are due. The time after the alarm does not count: a member that was
-    /// suspended must read the waiting heartbeats before it misses them.
+    /// Returns the number of ticks that are due, but none from after the alarm.
+    ///
+    /// If the loop meant to sleep through 3 ticks and was suspended for 5 s, it gets 4 ticks and
+    /// not 50. It would otherwise start an election before it has read the waiting heartbeats.
     pub(super) fn take_due(&mut self, now: Instant) -> u32 {
         let mut due = 0;
         while let Some(next) = self.next_tick.filter(|next| *next <= now) {

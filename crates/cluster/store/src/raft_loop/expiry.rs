@@ -7,7 +7,8 @@ use tokio::time::Instant;
 
 use crate::node::Retention;
 
-/// The most revisions and log entries that never expire. Each may hold a hundred records.
+/// Limits how many of the latest revisions and log entries are kept at any age. It is low, because
+/// each may hold a hundred records.
 const MAX_LASTING: u16 = 100;
 
 /// How far the store has come.
@@ -37,7 +38,10 @@ impl Expiry {
         }
     }
 
-    /// Notes the position if a period has ended. Then returns the last log entry to drop.
+    /// If a period has ended, notes the position and returns the last log entry to drop.
+    ///
+    /// Entries expire up to the position of one period ago, apart from the latest few. If the index
+    /// was 900 then and is 950 now, and 100 entries are kept, the result is 850.
     pub(super) fn advance(
         &mut self,
         now: Instant,

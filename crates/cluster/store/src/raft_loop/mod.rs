@@ -124,7 +124,7 @@ impl RaftLoop {
             skipped,
             node,
         };
-        // committed changes of the roles count before anything is decided
+        // apply the entries that are already committed first, because they may change who votes
         raft_loop.drive(Input::Saved)?;
         if raft_loop.node.may_vote.is_cancelled() {
             let led = raft_loop.lead_if_alone().await;
@@ -374,11 +374,12 @@ impl RaftLoop {
             self.node.roles.send_replace(roles.clone());
         }
         let previous = *self.node.leadership.borrow();
-        if (Leadership {
-            since: previous.since,
-            ..current
-        }) == previous
-        {
+        let is_unchanged = previous
+            == Leadership {
+                since: previous.since,
+                ..current
+            };
+        if is_unchanged {
             return;
         }
         if current.leads && !previous.leads {
@@ -390,7 +391,8 @@ impl RaftLoop {
             self.compacting = false;
         }
         if !current.leads {
-            // the next leader has renewed the leases that this one wanted to revoke
+            // Drop the internal proposals, for which no caller waits. They may revoke leases that
+            // the next leader has renewed.
             self.unproposed
                 .retain(|proposal| self.responses.contains(proposal.request_id));
         }

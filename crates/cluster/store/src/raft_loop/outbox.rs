@@ -24,7 +24,8 @@ impl Outbox {
         self.0.entry(to).or_default().all.push(message);
     }
 
-    /// A heartbeat replaces an earlier one: its answer confirms the reads of both.
+    /// Adds a message of raft. A heartbeat replaces an earlier one to the same member, because the
+    /// answer to the later heartbeat confirms the reads that wait for either.
     pub(super) fn add_raft(&mut self, message: &Message) {
         let messages = self.0.entry(message.to).or_default();
         if message.msg_type() == MessageType::MsgHeartbeat {

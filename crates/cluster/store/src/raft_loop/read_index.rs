@@ -12,7 +12,8 @@ use crate::random::random_id;
 /// raft drops a request if there is no leader. After this time, it is repeated.
 const REPEAT_AFTER: Duration = Duration::from_millis(300);
 
-/// The waiting reads. One request to the leader serves all reads that arrived before it.
+/// The waiting reads. A *round* is one request to the leader, and serves all reads that arrived
+/// before it.
 pub(super) struct ReadIndex {
     member: u64,
     last_round: u64,
@@ -53,7 +54,8 @@ impl ReadIndex {
         }
     }
 
-    /// A heartbeat is being sent, so that a round costs no further packets.
+    /// Lets the patient reads join the next round. It is called when a heartbeat is being sent, so
+    /// that the round costs no further packets.
     pub(super) fn note_heartbeat(&mut self) {
         self.waiting.append(&mut self.patient);
     }

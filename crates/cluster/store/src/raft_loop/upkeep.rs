@@ -217,7 +217,8 @@ impl RaftLoop {
         }
     }
 
-    /// A new leader reports all members that have not answered yet: its predecessor is among them.
+    /// Publishes the members that this leader has not heard for `MEMBER_SILENT`. A new leader
+    /// includes all that it has not heard yet, so that a failed predecessor is reported at once.
     fn report_silent_members(&self) {
         let (own_id, now) = (self.node.member.identity.member_id, Instant::now());
         let is_silent = |id: u64| {
@@ -235,6 +236,8 @@ impl RaftLoop {
         }
     }
 
+    /// Sends the health of all members to each of them, and changes roles or hands the lead over if
+    /// necessary. Only the leader calls it.
     fn check_members(&mut self) -> Result<(), Error> {
         self.note_progress();
         let health = self.health();
@@ -259,7 +262,7 @@ impl RaftLoop {
         }
         self.node.health.send_replace(health);
         if self.node.disk_hangs() {
-            // this leader could not apply new roles
+            // a leader whose disk hangs cannot apply new roles, so it can only hand over
             return match self.successor().filter(|_| self.node.is_dispensable()) {
                 Some(successor) => self.drive(Input::Transfer(successor)),
                 None => Ok(()),

@@ -13,8 +13,10 @@ const KEEP_BYTES: usize = 16 << 20;
 /// The entries that raft may still read.
 #[derive(Debug)]
 pub(super) struct LogCache {
-    /// Index and term of the entry before the first one.
-    base: (u64, u64),
+    /// The index of the entry before the first one.
+    base_index: u64,
+    /// The term of that entry.
+    base_term: u64,
     entries: VecDeque<Entry>,
     bytes: usize,
     hard_state: HardState,
@@ -28,9 +30,10 @@ pub(super) struct LogCache {
 impl LogCache {
     pub(super) fn new(initial: InitialState, kept_entries: u64) -> Self {
         let mut entries = VecDeque::from(initial.entries);
-        let base = entries.pop_front();
+        let base = entries.pop_front().unwrap_or_default();
         Self {
-            base: base.map_or((0, 0), |entry| (entry.index, entry.term)),
+            base_index: base.index,
+            base_term: base.term,
             bytes: entries.iter().map(size).sum(),
             entries,
             hard_state: initial.hard_state,
@@ -43,7 +46,7 @@ impl LogCache {
     /// Adds entries, which replace those from the same index on.
     pub(super) fn append(&mut self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
-        let kept = first.index.saturating_sub(self.base.0 + 1);
+        let kept = first.index.saturating_sub(self.base_index + 1);
         let replaced = self
             .entries
             .drain(self.entries.len().min(kept as usize)..)
@@ -56,7 +59,7 @@ impl LogCache {
     /// Replaces the whole log with a snapshot.
     pub(super) fn reset(&mut self, snapshot: &Snapshot) {
         let metadata = snapshot.get_metadata();
-        self.base = (metadata.index, metadata.term);
+        (self.base_index, self.base_term) = (metadata.index, metadata.term);
         self.entries.clear();
         self.bytes = 0;
         self.applied = metadata.index;
@@ -89,14 +92,14 @@ impl LogCache {
                 return;
             }
             self.bytes -= size(first);
-            self.base = (first.index, first.term);
+            (self.base_index, self.base_term) = (first.index, first.term);
             self.entries.pop_front();
         }
     }
 
     /// The index of the last entry.
     pub(super) fn last(&self) -> u64 {
-        self.base.0 + self.entries.len() as u64
+        self.base_index + self.entries.len() as u64
     }
 
     /// A snapshot of the state after the last applied entry. The state itself is sent separately.
@@ -111,7 +114,7 @@ impl LogCache {
 
     fn position(&self, index: u64) -> Result<usize> {
         let offset = index
-            .checked_sub(self.base.0 + 1)
+            .checked_sub(self.base_index + 1)
             .ok_or(raft::Error::Store(StorageError::Compacted))?;
         usize::try_from(offset).map_err(|_| raft::Error::Store(StorageError::Unavailable))
     }
@@ -145,8 +148,8 @@ impl Storage for LogCache {
     }
 
     fn term(&self, index: u64) -> Result<u64> {
-        if index == self.base.0 {
-            return Ok(self.base.1);
+        if index == self.base_index {
+            return Ok(self.base_term);
         }
         let entry = self.entries.get(self.position(index)?);
         entry
@@ -155,7 +158,7 @@ impl Storage for LogCache {
     }
 
     fn first_index(&self) -> Result<u64> {
-        Ok(self.base.0 + 1)
+        Ok(self.base_index + 1)
     }
 
     fn last_index(&self) -> Result<u64> {

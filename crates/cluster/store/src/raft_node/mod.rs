@@ -34,7 +34,7 @@ pub(crate) struct RaftNode {
     unsaved: Option<Save>,
     /// The number of the last ready that the current write makes durable.
     saving: Option<u64>,
-    /// The number of the last ready.
+    /// The number of the last *ready*: a batch of work that raft hands out, see [`Ready`].
     last_ready: u64,
     /// The number of the last ready that is durable.
     last_saved: u64,
@@ -236,10 +236,10 @@ impl RaftNode {
         Ok(output)
     }
 
-    /// Checks a message before it is processed. Another member must not know of more committed
-    /// entries than this member has: not the leader, because this member has acknowledged what the
-    /// leader confirms, and no follower, because a leader has all committed entries. raft would
-    /// panic, or go on without them.
+    /// Fails if a message shows that this member's log has lost committed entries. The commit index
+    /// of a heartbeat covers only what this member has acknowledged, and a leader has all that its
+    /// followers have committed. So neither index can be beyond the end of an intact log. raft
+    /// itself would panic, or continue without the entries.
     pub(crate) fn check(&self, message: &Message) -> Result<(), Error> {
         let last = self.last_index();
         let is_current = message.term >= self.term();

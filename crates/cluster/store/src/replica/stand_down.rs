@@ -1,4 +1,8 @@
 //! A copy asks the other members whether the cluster continues without it, and then stands down.
+//!
+//! That happens when the member was removed, or when a recovery or restore has begun a later
+//! *incarnation* of the cluster. The member is then *superseded*, and a file beside its database,
+//! the *mark*, keeps it from voting after a restart.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,6 +45,7 @@ enum Answer {
     Removed {
         address: String,
     },
+    /// Its cluster continues without this member's copy.
     Left(NewCluster),
 }
 
@@ -69,7 +74,10 @@ impl Replica {
         left_behind.send_replace(found);
     }
 
-    /// Waits until this member must restart.
+    /// Asks the other members in rounds, and returns when this member must restart.
+    ///
+    /// A voter that starts may vote once another member reports a leader, all have answered, or
+    /// `patience` is over. `may_vote.cancel()` gives that permission.
     async fn stand_down(&self, patience: Duration) -> NewCluster {
         let (node, deadline) = (&self.node, Instant::now() + patience);
         let mark = self.dir().and_then(|dir| superseded_by(&dir));
@@ -85,7 +93,7 @@ impl Replica {
                 _ = timeout(INTERVAL, node.leader_lost()).await;
             }
             let is_in_doubt = self.is_leaderless() && (may_vote || is_superseded);
-            let (mut has_leader, mut is_silent, mut removed_by) = (false, false, None);
+            let (mut has_leader, mut lacks_answer, mut removed_by) = (false, false, None);
             for answer in self.ask_others(is_in_doubt).await {
                 match answer {
                     Answer::Left(cluster) => {
@@ -98,7 +106,7 @@ impl Replica {
                     }
                     Answer::Removed { address } => removed_by = Some(address),
                     Answer::Known { has_leader: has } => has_leader |= has,
-                    Answer::None => is_silent = true,
+                    Answer::None => lacks_answer = true,
                 }
             }
             node.is_removed
@@ -110,7 +118,7 @@ impl Replica {
                 if self.is_leaderless() {
                     sleep(LEADERLESS_INTERVAL).await;
                 }
-            } else if has_leader || !is_silent || Instant::now() >= deadline {
+            } else if has_leader || !lacks_answer || Instant::now() >= deadline {
                 node.may_vote.cancel();
             } else {
                 sleep(RETRY_DELAY).await;
@@ -131,8 +139,8 @@ impl Replica {
         answers.collect().await
     }
 
-    /// The addresses and names of the other members. With a leader, only voters ask, and only those
-    /// that the leader misses. Only the leader knows which clients it misses.
+    /// Returns the members to ask, as names by address. While there is a leader, only voters ask,
+    /// and they skip the copies that are online. The leader also skips the clients that it hears.
     fn others_to_ask(&self, reach: &ClusterOptions) -> BTreeMap<String, String> {
         let node = &self.node;
         let members = node.members.borrow();
@@ -170,8 +178,8 @@ impl Replica {
         others
     }
 
-    /// Asks a member. Without a leader, this member is in doubt whether it still belongs to the same
-    /// cluster.
+    /// Asks a member whether it belongs to a later incarnation. With `is_in_doubt`, this member has
+    /// no leader, and also asks whether it is still a member of the same incarnation.
     async fn ask(
         &self,
         mut client: PeerClient<Channel>,
@@ -188,7 +196,8 @@ impl Replica {
             Ordering::Greater => {
                 let question = client.identify(IdentifyRequest { member_id: 0 });
                 let answer = timeout(ANSWER_TIMEOUT, question).await;
-                // asked again if there is no answer
+                // without an answer, the cluster counts as closed to this member until it is asked
+                // again
                 let is_open = matches!(answer, Ok(Ok(_)));
                 if self.yields_to(other.incarnation, is_open) {
                     return Answer::Left(NewCluster { address, is_open });
@@ -200,7 +209,8 @@ impl Replica {
                 );
                 return Answer::Known { has_leader: false };
             }
-            // a member of this cluster without a leader would wait for one before it answers
+            // Continue with the question about membership. Skip it for a member of this cluster
+            // that has no leader, which would wait for one before it answers.
             Ordering::Equal
                 if is_in_doubt && (has_leader || other.cluster_id != own.cluster_id) => {}
             _ => return Answer::Known { has_leader },
@@ -233,7 +243,9 @@ impl Replica {
 
     /// Whether this member gives up its cluster for a later incarnation. `is_open`: that one admits it.
     ///
-    /// A machine that was off while most voters were replaced must not end their cluster.
+    /// It does so if most present voters had joined before the two histories parted. If m1 was off
+    /// while m4 and m5 became two of the three voters, a recovery of m1 must not end their cluster.
+    /// They follow m1 only if they have no leader and m1 admits them.
     fn yields_to(&self, incarnation: i64, is_open: bool) -> bool {
         let voters = self.node.roles.borrow().voters.clone();
         let (revision, joined) = {
@@ -243,7 +255,8 @@ impl Replica {
         let Some(shared) = last_shared_revision(incarnation, revision) else {
             return is_open;
         };
-        // a restore removes the other members first
+        // a voter that is no longer listed counts as known, because a restore removes the other
+        // members first
         let was_known = |id: &&u64| joined.get(*id).is_none_or(|joined| *joined <= shared);
         let knew_majority = voters.iter().filter(was_known).count() * 2 > voters.len();
         knew_majority || (is_open && self.is_leaderless())

@@ -49,7 +49,8 @@ pub(crate) fn read(
     for record in mvcc.since(from) {
         let revision = record.kv.mod_revision;
         let full = batch.events.len() >= limit.events || bytes >= limit.bytes;
-        if full && revision >= batch.next {
+        let begins_revision = revision >= batch.next;
+        if full && begins_revision {
             return Ok(batch);
         }
         batch.next = revision + 1;
@@ -70,12 +71,12 @@ fn size(event: &Event) -> usize {
 
 impl WatchFilter {
     fn matches(&self, record: &Record) -> bool {
-        let kind = if record.is_tombstone() {
+        let wants_kind = if record.is_tombstone() {
             self.deletes
         } else {
             self.puts
         };
-        kind && self.range.contains(&record.kv.key)
+        wants_kind && self.range.contains(&record.kv.key)
     }
 }
 

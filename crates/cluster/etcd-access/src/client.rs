@@ -348,14 +348,16 @@ impl Etcd {
                     if !is_transient {
                         return Err(error);
                     }
-                    // the server works, and the login has taken some of the time
+                    // `Server::call` has replaced the expired token. Retry without a fail-over, and
+                    // restart the timeout once, because the login has used some of it.
                     if error.is_token_expired() && !std::mem::replace(&mut has_new_token, true) {
                         deadline = Instant::now() + timeouts.call;
                         continue;
                     }
                     error
                 }
-                // the last attempt had little time: the one before tells the cause
+                // the deadline of the whole call has cut this attempt short, so report the error of
+                // the previous attempt if there was one
                 Err(_) if attempt_deadline == deadline => previous_error
                     .take()
                     .unwrap_or(Error::TimedOut { operation }),

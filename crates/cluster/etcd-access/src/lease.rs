@@ -49,6 +49,7 @@ impl LeaseInfo {
 
     /// Whether less than a third of the time remains: at least one renewal has been missed.
     pub fn is_expiring(&self) -> bool {
+        // add a second, because `remaining` is rounded down
         self.is_expired() || (self.remaining + 1) * 3 <= self.granted
     }
 
@@ -220,6 +221,8 @@ impl Etcd {
             renewed.send_replace(requested);
             self.record_contact();
             self.health.renewals.succeed();
+            // Detect a proxy with a second renewal on the new stream: etcd answers it at once, but
+            // a proxy does not (see `PROXY_DELAY`). Keep the stream only if that renewal succeeds.
             if is_new
                 && self.is_external()
                 && let Some((keeper, responses)) = &mut stream

@@ -15,7 +15,7 @@ use tonic::{Code, Status};
 
 /// The time for etcd to check a password, which is slow by design.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// A token is replaced on suspicion only from this age on.
+/// The age from which `suspect_token` replaces a token.
 const MIN_TOKEN_AGE: Duration = Duration::from_secs(10);
 
 /// A server, which is connected to when it is first needed.
@@ -106,7 +106,8 @@ impl Server {
         response
     }
 
-    /// Gets a token that is newer than `refused`, if there are credentials.
+    /// Gets a new token, if there are credentials. `refused` is when the rejected request was sent:
+    /// a token that has arrived since then is kept. With `None`, any token is kept.
     pub(crate) async fn refresh_token(&self, refused: Option<Instant>) -> Result<(), EtcdError> {
         match self.log_in(refused) {
             Some(login) => login.await.map_err(std::io::Error::from)?,
@@ -124,7 +125,8 @@ impl Server {
         }
     }
 
-    /// Concurrent calls share one login. It is a task, so that it outlasts their timeouts.
+    /// Starts the login for `refresh_token`; `None` without credentials. Concurrent calls share one
+    /// login. It runs as a task, so that it continues when its callers time out.
     fn log_in(&self, refused: Option<Instant>) -> Option<JoinHandle<Result<(), EtcdError>>> {
         let Credentials { username, password } = self.credentials.clone()?;
         let (mut client, token_time) = (self.client.clone(), self.token_time.clone());

@@ -104,6 +104,9 @@ impl Membership {
     }
 
     /// Claims `claimed`, which is `unit` itself or the service of its address.
+    ///
+    /// The first transaction assumes that there is no claim yet. If it fails, the records that it
+    /// has read either decide the outcome, or correct the assumptions for the next attempt.
     async fn claim_for(
         &self,
         claimed: &UnitName,

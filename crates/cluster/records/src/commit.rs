@@ -34,10 +34,15 @@ impl Leadership {
     /// Writes changes to the schedule, in order. Each change is written completely or not at all;
     /// as many as possible share a transaction.
     ///
-    /// Two kinds of change are out of order. Headers of schedules are deleted first: a machine that
-    /// is back and does not know yet that its lease had expired would stop its global units if it
-    /// saw removals under a valid header. Unit files are deleted last, each only if it was not
-    /// written in the meantime. Many assignments in a row keep their order only for each machine.
+    /// There are three exceptions to the order.
+    ///
+    /// The header of a schedule, `schedule/<machine>`, is deleted first. A machine that is back,
+    /// and does not know yet that its lease had expired, would stop its global units if it saw
+    /// removals under a valid header.
+    ///
+    /// Unit files are deleted last, each only if it was not written in the meantime.
+    ///
+    /// A long run of assignments is grouped by machine, and keeps its order only for each machine.
     ///
     /// # Errors
     /// [`CommitError::Deposed`] if another machine leads. Changes of earlier transactions have been
@@ -274,7 +279,7 @@ fn in_order_of_writing(changes: &[Change]) -> Vec<(usize, &Change)> {
     let mut ordered = Vec::from_iter(changes.iter().enumerate());
     let rows = ordered
         .chunk_by_mut(|(_, first), (_, next)| assigned_to(first).and(assigned_to(next)).is_some());
-    // an assignment has two operations, and fewer share a transaction anyway
+    // sort only runs that need several transactions; each assignment takes two operations
     for row in rows.filter(|row| 2 * row.len() > MAX_TXN_OPS) {
         row.sort_by_key(|&(_, change)| assigned_to(change));
     }

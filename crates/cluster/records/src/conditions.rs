@@ -1,4 +1,7 @@
 //! The conditions of this machine, and the checks that the leader asks for.
+//!
+//! A *condition* is the result of one check: true, false or unknown. Its *subject* is what was
+//! checked.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -24,6 +27,8 @@ impl OwnConditions {
     /// Notes the result of a check. It is published if its status or its reason has changed.
     pub fn set(&self, subject: Subject, mut condition: Condition) {
         self.found.send_if_modified(|all| {
+            // `since` stays while the status does; `true_until` is when a condition that is not
+            // true last stopped being true
             let lasting = all
                 .get(&subject)
                 .filter(|known| known.status == condition.status);

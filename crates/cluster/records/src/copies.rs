@@ -1,4 +1,7 @@
 //! The copies of the files of units: which manifests are needed, and which machines have them.
+//!
+//! A *manifest* lists the shipped files of a unit. A *copy* is a manifest with all those files on
+//! one machine.
 
 use std::collections::BTreeMap;
 
@@ -235,7 +238,8 @@ impl Membership {
             }
         }
         let obsolete = leases.keys();
-        let obsolete = obsolete.filter(|id| id.1 == *machine && !desired.contains_key(&id.0));
+        let obsolete = obsolete
+            .filter(|(manifest, holder)| holder == machine && !desired.contains_key(manifest));
         writes.extend(obsolete.map(|id| keyspace.delete::<CopyRecord>(id)));
         for batch in writes.chunks(MAX_TXN_OPS) {
             let txn = Txn::new().when([self.is_registered()]).and_then(batch);

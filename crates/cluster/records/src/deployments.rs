@@ -2,6 +2,9 @@
 //!
 //! A deployment can be much larger than a transaction. Its content, unit files and credential values
 //! are written first, and have no effect. One transaction then adds it to the record of its set.
+//!
+//! A *set* is the units that `fleetctl apply` manages from one directory. The *content* of a
+//! deployment lists its units, their order and its credentials.
 
 mod advance;
 mod data_steps;
@@ -155,8 +158,9 @@ impl Registry {
             records.push((key, records::encode(&part)));
             parts += 1;
         }
-        // The leader may be about to delete any other file, unless it is written again. Those of the
-        // latest deployment stay: if another one follows it first, this one is not recorded.
+        // Write even the unit files that exist, because the leader may be about to delete them as
+        // unused. Only the files of the set's latest deployment are safe to skip: they stay while
+        // it is the latest, and if it is replaced first, this deployment is not recorded.
         let latest = cluster.sets.get(&plan.set).and_then(SetRecord::latest);
         let latest = latest.and_then(|latest| cluster.deployment_content(latest));
         let kept: BTreeSet<Hash> = latest.iter().flat_map(Content::unit_files).collect();

@@ -25,8 +25,8 @@ impl Registry {
             return Ok(false);
         }
         let key = self.machine_key(machine);
-        // A revocation cannot have conditions. Without its registration, the machine can claim
-        // nothing under this lease any more.
+        // Delete the registration first, because a transaction can have conditions and a revocation
+        // cannot. Without its registration, the machine can make no new claim.
         let txn = Txn::new()
             .when([
                 Compare::mod_revision(key, CompareOp::Less, cluster.revision + 1),

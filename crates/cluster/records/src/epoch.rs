@@ -3,6 +3,9 @@
 //! An old schedule may order a machine to stop units that are still wanted. So after each rollback,
 //! the machine ignores the schedule until a leader has begun a new *epoch* and decided the schedule
 //! again.
+//!
+//! For example, a machine that follows epoch 3 requires epoch 4 after a rollback. Further rollbacks
+//! do not raise that number until the machine has followed epoch 4.
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;

@@ -17,9 +17,10 @@
 //!   owner is alive: joining fails without having written anything. (Two renewals must be seen,
 //!   because etcd itself extends leases once when its leader changes.)
 //!
-//! The registration of another boot ends the machine's claims. If another computer has made them, such
-//! as the original of a cloned machine, its units may still run. The machine then waits until the
-//! claims are gone, or the registration has been absent for as long as they last.
+//! Registering with another boot id ends the machine's claims, its rights to run fenced units. But
+//! the claims may be those of a *twin*: another computer with the same id, such as the original of
+//! a cloned machine, whose units may still run. The machine then waits until the claims are gone,
+//! or the registration has been absent for as long as they last.
 //!
 //! A registration that moves to another lease keeps its create-revision, the machine's generation:
 //! the schedule stays valid.
@@ -84,6 +85,7 @@ impl Registry {
     #[boxed::future]
     pub async fn join(&self, machine: &Machine, ttl: Duration) -> Result<Membership, JoinError> {
         let ttl_seconds = i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX).max(1);
+        // for how long consecutive reads have found no registration
         let mut absent_for = Duration::ZERO;
         loop {
             let read_at = Instant::now();

@@ -116,6 +116,8 @@ impl Mirror {
         Arc::make_mut(&mut self.cluster).revision = update.revision;
     }
 
+    /// Replaces the content with a complete listing. Malformed records are handled last, because a
+    /// unit without a previous value falls back to its assignment in the new content.
     fn replace_all(&mut self, records: &[KeyChange]) {
         let previous = std::mem::take(&mut self.cluster);
         let previous_leases = std::mem::take(&mut self.leases);
@@ -159,6 +161,7 @@ impl Mirror {
                 Ok(change) => change,
                 Err(Malformed) => {
                     let last_known = self.keyspace.last_known(record.key(), &self.cluster);
+                    // keep the last valid value; without one, the record counts as deleted
                     match last_known {
                         Some(_) => None,
                         None => self.keyspace.deleted(record.key()),

@@ -1,8 +1,9 @@
 //! Follows and writes what the leader derives from all records, so that other machines need not read them:
 //! the tables of the [front](front_plan::table) and of the [names](model::names::table).
 //!
-//! The seal is on a short lease, which the leader renews only while the table is current. The table of a
-//! leader that hangs therefore stops counting long before another leader is elected.
+//! A table counts only while it has its *seal*, an entry on a short lease. The leader renews that
+//! lease only while the table is current. The table of a leader that hangs therefore stops counting
+//! long before another leader is elected.
 
 #![expect(private_bounds, reason = "only this crate defines kinds of records")]
 
@@ -18,9 +19,12 @@ use model::routing::{PORT_RESERVATION, ROUTE_LIFETIME};
 use crate::records::{self, Leader, Record};
 use crate::{MAX_TXN_OPS, Registry};
 
-/// The length of the seal's lease. An election in the store renews every lease, so a seal may last
-/// twice this long. A route that an outdated table has confirmed must expire while its port is
-/// still reserved.
+/// The length of the seal's lease.
+///
+/// An outdated table confirms routes until its seal ends, and each route then lasts another
+/// `ROUTE_LIFETIME`. Both times together must fit into `PORT_RESERVATION`, so that no route
+/// outlasts the reservation of its port. The lease gets only half of the difference, because an
+/// election in the store renews every lease.
 const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
 /// A record of a table.
@@ -160,6 +164,7 @@ impl<E: TableEntry> TableWriter<E> {
             .filter(|(name, entry)| *name != E::SEAL && stored.get(*name) != Some(entry));
         let mut writes = Vec::from_iter(changed.map(|(name, entry)| keyspace.put(name, entry)));
         let mut obsolete = Vec::from_iter(stored.keys().filter(|name| !table.contains_key(*name)));
+        // delete an obsolete seal first, so that a partly deleted table does not count
         obsolete.sort_by_key(|name| *name != E::SEAL);
         writes.extend(obsolete.into_iter().map(|name| keyspace.delete::<E>(name)));
         if !self.commit(&writes).await? {
@@ -181,7 +186,8 @@ impl<E: TableEntry> TableWriter<E> {
         Ok(())
     }
 
-    /// Returns when the watch shows the writes, or false if another machine leads.
+    /// Executes the writes, and waits until the watch shows them. Returns false if another machine
+    /// leads.
     async fn commit(&mut self, writes: &[etcd_client::TxnOp]) -> Result<bool, Error> {
         for batch in writes.chunks(MAX_TXN_OPS) {
             let txn = Txn::new().when([self.is_leader.clone()]).and_then(batch);

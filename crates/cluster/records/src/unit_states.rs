@@ -79,6 +79,8 @@ impl Membership {
     async fn write_in_sequence(&self, writes: &[TxnOp]) -> Result<(), MemberError> {
         let sequence = &self.write_sequence;
         let indeterminate_requests = self.registry.etcd.indeterminate_requests();
+        // A request without an answer may still arrive. Rewrite the sequence record first, so that
+        // such a request fails its comparison.
         if sequence.indeterminate_requests.load(Relaxed) != indeterminate_requests {
             let put = self.registry.keyspace.put_on_lease(
                 &self.machine.id,

@@ -214,7 +214,8 @@ impl Registry {
             reads.push(self.keyspace.get::<Unit>(name));
         }
         if let Some(UnitEvents { writer, events }) = events {
-            // the record takes the place that `batches` has left for a file
+            // the events fit into the transaction: `batches` counts an operation for the file of
+            // each unit, and a unit with an event has no file
             let events = batch
                 .iter()
                 .filter_map(|&index| events.get(&writes[index].name));

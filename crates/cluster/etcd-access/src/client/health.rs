@@ -1,4 +1,8 @@
 //! Whether the store works for this client, judged by the calls that it makes anyway.
+//!
+//! A *failure* is the latest error of a watch, of lease renewals or of writes. It becomes a
+//! *fault*, which [`Etcd::fault`] reports, when it has lasted for `GRACE`. A refused write is a
+//! fault at once.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -17,6 +21,7 @@ const DENIAL_LASTS: Duration = Duration::from_secs(30);
 
 #[derive(Clone)]
 struct Failure {
+    /// When the failure becomes a fault.
     counts_from: Instant,
     error: String,
 }
@@ -26,11 +31,13 @@ struct Failure {
 pub(crate) struct Activity(Mutex<Option<Failure>>);
 
 impl Activity {
-    /// Returns whether the activity had failed.
+    /// Clears the failure. Returns whether there was one.
     pub(crate) fn succeed(&self) -> bool {
         self.0.lock().take().is_some()
     }
 
+    /// Records an error that becomes a fault after `grace`. Further errors replace its text, but
+    /// never postpone that time.
     fn fail(&self, error: &Error, grace: Duration) {
         let (mut failure, latest) = (self.0.lock(), Instant::now() + grace);
         *failure = Some(Failure {
@@ -49,7 +56,8 @@ impl Activity {
 #[derive(Default)]
 pub(crate) struct Health {
     writes: Activity,
-    /// Outlasts each lease: one that cannot be renewed expires before its failure counts.
+    /// The renewals of all leases. They share one activity, because a lease that cannot be renewed
+    /// may expire before its failure becomes a fault.
     pub(crate) renewals: Activity,
     streams: Mutex<Vec<Weak<Activity>>>,
     /// The latest operation that was denied. The rights may cover the test write, but not all keys.
@@ -73,6 +81,7 @@ impl Health {
         self.suspect();
     }
 
+    /// Remembers that etcd has denied an operation, and forgets it when that operation succeeds.
     pub(crate) fn note_transaction(&self, operation: &'static str, error: Option<&Error>) {
         let mut denied = self.denied.lock();
         match error {
@@ -90,6 +99,7 @@ impl Health {
         }
     }
 
+    /// Wakes the caller of [`Etcd::suspected`].
     pub(crate) fn suspect(&self) {
         self.suspected.notify_one();
     }

@@ -6,6 +6,9 @@
 //! another one.
 //!
 //! Some releases show the status only to root. The checks of revisions and of history then remain.
+//!
+//! For example, a server has reported 5,000 applied entries. If a server reports 12 after a later
+//! read, etcd was restored, however high its revision is.
 
 use parking_lot::Mutex;
 
@@ -82,7 +85,8 @@ impl Etcd {
             Err(error) if error.is_unreachable() && known.is_some() => return Err(error),
             Err(_) => return Ok(false),
         };
-        // behind a proxy, the status may be from another member, which lags
+        // Compare the applied entries only if the same member has answered both requests. Behind a
+        // proxy, the status may come from another member, which merely lags.
         let is_restored = known.is_some_and(|known| {
             known.cluster != log.cluster || (log.member == member && log.applied < known.applied)
         });

@@ -90,7 +90,8 @@ impl Leadership {
             .await
     }
 
-    /// Returns the revision of the last transaction that has succeeded.
+    /// Writes units and rollouts in batches, each under `guards`. Returns the revision of the last
+    /// transaction that has succeeded.
     async fn write_all(&self, writes: &[Write], guards: &[Compare]) -> Result<Option<i64>, Error> {
         let writes = self.guard_writes(writes).await?;
         let mut revision = None;
@@ -125,7 +126,7 @@ impl Leadership {
             .map(drop)
     }
 
-    /// Returns the revision of the transaction, or `None` if a comparison has failed.
+    /// Executes `then` if all comparisons hold. Returns the revision, or `None` if one has failed.
     pub(crate) async fn write_if(
         &self,
         label: &'static str,
@@ -138,7 +139,8 @@ impl Leadership {
         Ok(response.succeeded().then_some(revision))
     }
 
-    /// Omits the writes of units whose records are not the expected ones.
+    /// Turns each write into operations, with the comparisons that its record is unchanged. Omits
+    /// the writes of units whose records already differ from the expected ones.
     async fn guard_writes(&self, writes: &[Write]) -> Result<Vec<Guarded>, Error> {
         let keyspace = &self.registry.keyspace;
         let mut stored = self.read_changed_units(writes).await?;
@@ -150,8 +152,9 @@ impl Leadership {
                 machine,
             } => {
                 let (revision, record) = stored.remove(name).unwrap_or_default();
-                // a malformed record is overwritten
-                if record != *from && (record.is_some() || revision == 0) {
+                // skip a unit that has changed since the plan, but overwrite a malformed record
+                let is_malformed = record.is_none() && revision != 0;
+                if record != *from && !is_malformed {
                     return None;
                 }
                 let mut operations = self.unit_operations(name, to.as_ref());

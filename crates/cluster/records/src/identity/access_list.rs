@@ -70,7 +70,8 @@ impl IdentityRecords {
         }
     }
 
-    /// The range contains the join tokens as well, but not the CA.
+    /// The range of all keys from `member/` to the last user. The network, the CA's replacement and
+    /// the join tokens sort between them. The CA, with its private key, is outside.
     pub(super) fn access_list_range(&self) -> Range {
         Range {
             start: format!("{}member/", self.prefix).into(),

@@ -156,9 +156,11 @@ impl IdentityRecords {
         Ok(())
     }
 
-    /// Writes the value and the record of a version, each only if it is missing. A missing value is
-    /// later than a record that comes from a backup, and becomes the latest one in its place: the next
-    /// deployment would otherwise return the units to the value of the backup.
+    /// Writes the value and the record of a version, each only if it is missing.
+    ///
+    /// An existing record is replaced in one case: it comes from a backup that lacks this value. If
+    /// the backup has version A and units already use B, then B becomes the latest version. The
+    /// next deployment would otherwise return the units to A.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -170,7 +172,8 @@ impl IdentityRecords {
         let value = TxnOp::put(value_key.clone(), write.value.clone(), None);
         let found = self.etcd.get(RESTORING, key.clone()).await?;
         let revision = found.header().map_or(0, |header| header.revision());
-        // a restore leaps far ahead
+        // a record that is this far behind comes from a backup, because a restore skips more than
+        // `MAX_ADVANCE` revisions
         if let Some(stored) = found.kvs().first()
             && revision - stored.mod_revision() > MAX_ADVANCE
             && let Some(restored) = decode::<CredentialRecord>(stored)
@@ -296,7 +299,8 @@ impl IdentityRecords {
         let previous = self.credential_value(name, &value.previous).await?;
         let write = || {
             let latest: CredentialRecord = decode(stored.as_ref()?)?;
-            // the encryption adds the same number of bytes to each value
+            // derive the plain size of the previous value without decrypting it: the encryption
+            // adds the same number of bytes to each value
             let overhead = (withdrawn?.len() as u64).saturating_sub(latest.size);
             let record = CredentialRecord {
                 version: value.previous.clone(),

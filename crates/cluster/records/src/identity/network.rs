@@ -43,7 +43,8 @@ impl IdentityRecords {
         self.write_network(list, network, changed_at).await
     }
 
-    /// Ends the trial of a network, unless the record has changed.
+    /// Marks a network as active, unless its record differs from `trial`. Until then, a new network
+    /// only tests its paths.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.

@@ -148,7 +148,7 @@ pub struct UserRecord {
     /// The certificate with which the user has replaced the CA. It counts as long as the old CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_fingerprint: Option<String>,
-    /// With what browsers act as this user, oldest first. They end with the record.
+    /// The sign-in links and browser sessions of this user, oldest first. They end with the record.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub sign_ins: Vec<SignIn>,
     /// Set by [`limited_to`](Self::limited_to).
@@ -195,8 +195,9 @@ pub enum SignInKind {
 impl UserRecord {
     /// Limits a new user to these namespaces, if there are any.
     ///
-    /// Releases before 1.4.0 would ignore the limit. They find a user who has no certificate and has
-    /// expired, and so admit neither fleetctl nor a browser.
+    /// Releases before 1.4.0 would ignore the limit, so the fingerprint and the expiry move into
+    /// [`UserLimit`]. Those releases then see an expired user without a certificate, and admit
+    /// neither fleetctl nor a browser.
     #[must_use]
     pub fn limited_to(mut self, namespaces: Vec<Namespace>) -> Self {
         if !namespaces.is_empty() {

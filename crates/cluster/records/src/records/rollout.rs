@@ -12,8 +12,8 @@ impl Record for RolloutProgress {
     const PREFIX: &'static str = "rollout/";
     type Id = (UnitName, BaseRevision);
 
-    /// Decodes a step. A malformed step counts as an empty one, because no other step can be based
-    /// on its revision.
+    /// Decodes a step. A malformed step counts as an empty one, so that the rollout's revision
+    /// advances. If it were ignored, the next step would need the same key, which is taken.
     fn decode(value: &[u8]) -> Result<Self, DecodeError> {
         Ok(serde_json::from_slice(value).unwrap_or_else(|error| {
             tracing::warn!(%error, "ignoring a malformed step of a rollout");

@@ -35,7 +35,7 @@ text_by_display!(
     UnitName, MachineId, Hash, Digest, VolumeName, Subject, String, u32
 );
 
-/// No machine ID has an `@`.
+/// The ID of a machine, or `@all`. The two cannot be confused, because no machine ID has an `@`.
 impl Text for Checker {
     fn parse(text: &str) -> Result<Self, DecodeError> {
         Ok(match text {

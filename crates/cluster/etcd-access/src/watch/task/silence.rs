@@ -12,8 +12,10 @@ use super::{StreamEnd, WATCHING, WatchTask};
 use crate::server::Server;
 use crate::{Error, Range, random_u64};
 
-/// After which silence the range is read: behind a proxy or after a stall, and otherwise.
+/// How long a watch may be silent before the range is read to look for missed changes. Applies
+/// behind a proxy, and after a stream has stalled.
 const PROXY_SILENCE: Duration = Duration::from_secs(5);
+/// The same limit in all other cases.
 const SILENCE: Duration = Duration::from_secs(120);
 /// The time for a change to arrive, after a read has found it.
 const DELIVERY: Duration = Duration::from_secs(3);
@@ -42,7 +44,8 @@ impl WatchTask {
         StreamEnd::Stalled(Error::etcd(WATCHING, cause.into()))
     }
 
-    /// Takes the place of a watch that a proxy does not open.
+    /// Polls the range instead of watching it, for a proxy that does not open the watch. Asks for a
+    /// new listing at the first change, or after `POLLS` reads.
     pub(super) async fn poll(&mut self, server: &Server) -> StreamEnd {
         let mut revision = self.next_revision - 1;
         if let Some(end) = self.handle_created(revision, server).await {
@@ -58,7 +61,8 @@ impl WatchTask {
         StreamEnd::RelistNeeded
     }
 
-    /// Whether a record was written or deleted after `revision`, which becomes the present one.
+    /// Whether a record was written or deleted after `revision`. Advances `revision` to etcd's
+    /// present one. A deleted key cannot be read, so deletions show only in the number of keys.
     async fn has_changed(&self, revision: &mut i64) -> Result<bool, Error> {
         let reads = [
             GetOptions::new().with_count_only().with_revision(*revision),
@@ -97,8 +101,11 @@ fn ended_by(error: Error) -> StreamEnd {
     }
 }
 
-/// Returns an end for the same keys that no other client uses; no key has the bytes 0 or 0xff. A proxy
-/// joins the watches of equal ranges, even to a watch that has stalled.
+/// Returns a range end that covers the same keys, but that no other client uses. A proxy merges the
+/// watches of equal ranges, and would attach a new watch to one that has stalled.
+///
+/// For example, the prefix `unit/` ends at `unit0`. The new end is `unit/`, the byte 0xff and eight
+/// random bytes. This works because no key contains the bytes 0 or 0xff.
 pub(super) fn unique_end(range: &Range) -> Vec<u8> {
     let random = random_u64().to_be_bytes();
     match range.end.split_last() {

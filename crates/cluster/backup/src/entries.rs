@@ -12,7 +12,8 @@
 //! end
 //! ```
 //!
-//! A manifest follows all its contents, and each content occurs once.
+//! A *content* is the bytes of one shipped file, and a *manifest* lists the files of a unit. A
+//! manifest follows all its contents, and each content occurs once.
 
 use std::collections::{HashMap, HashSet};
 use std::fs::File;

@@ -1,4 +1,7 @@
 //! [`Contents`], and the state that its parts share.
+//!
+//! A *content* is the bytes of one shipped file. A *manifest* lists the files of a unit, and a
+//! *copy* is a manifest with all its contents on one machine.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,4 +1,6 @@
 //! Gets contents from other machines, over the cluster's port.
+//!
+//! A *content* is the bytes of one shipped file, and a *manifest* lists the files of a unit.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -123,6 +125,7 @@ impl Contents {
             .await
     }
 
+    /// Waits until no other task fetches this manifest. Others wait while the result exists.
     async fn turn_to_fetch(&self, manifest: Digest) -> OwnedMutexGuard<()> {
         let turn = {
             let mut fetching = self.0.fetching.lock();
@@ -135,7 +138,8 @@ impl Contents {
         turn.lock_owned().await
     }
 
-    /// The machines to ask, at least one. The reconciler may not have seen the latest records.
+    /// Returns the machines to ask, at least one. Reads the records again if the reconciler knows
+    /// of no other machine with a copy, because its view may be outdated.
     async fn sources(&self, manifest: Digest) -> Result<Vec<MachineId>, Error> {
         let sources = |copies| plan::sources(copies, &manifest, &self.0.machine);
         let known = self.0.copies.borrow().clone().unwrap_or_default();

@@ -2,6 +2,10 @@
 //!
 //! Every machine evaluates the same rules on the same records, so they agree without talking to
 //! each other. This module has no clock and no I/O.
+//!
+//! A *manifest* lists the shipped files of a unit, and a *content* is the bytes of one file. A
+//! machine that has a manifest and all its contents has a *copy*, and is a *holder*. A manifest is
+//! *named* while a unit file refers to it.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -96,7 +100,8 @@ impl Situation<'_> {
             let fetches = !complete && (repairs || self.is_chosen(manifest, &ranking));
             if fetches {
                 plan.fetch.insert(*manifest);
-                // until a damaged manifest is replaced, its contents look unused
+                // postpone the sweep while the manifest is missing or damaged, because its contents
+                // look unused; sweep anyway if space is needed
                 plan.sweep &= local.holding != Some(Holding::NoManifest) || self.needs_space;
             }
             let record = CopyRecord {
@@ -130,11 +135,14 @@ impl Situation<'_> {
         machines
     }
 
-    /// Whether this machine takes one of the missing copies. A machine that has failed keeps
-    /// trying, and the next one steps in.
+    /// Whether this machine takes one of the missing copies. Zones without a copy are served first,
+    /// and the rest follows the ranking.
+    ///
+    /// A machine whose fetch has failed still counts itself, but the others skip it. If one copy is
+    /// missing and the ranking is m1, m2, then m1 fetches it. After m1 has failed, both try.
     fn is_chosen(&self, manifest: &Digest, ranking: &[&MachineId]) -> bool {
-        let others = |machine: &&MachineId| *machine != self.machine;
-        let holders: BTreeSet<_> = self.copies.holders(manifest).filter(others).collect();
+        let is_other = |machine: &&MachineId| *machine != self.machine;
+        let holders: BTreeSet<_> = self.copies.holders(manifest).filter(is_other).collect();
         let failed: BTreeSet<_> = self
             .copies
             .problems(manifest)
@@ -143,18 +151,18 @@ impl Situation<'_> {
         let missing = self.copies.desired(self.voters);
         let missing = missing.saturating_sub(holders.len());
         let mut records = self.copies.of(manifest);
-        let has_source = records.any(|(machine, record)| record.complete && others(&machine));
+        let has_source = records.any(|(machine, record)| record.complete && is_other(&machine));
         let is_candidate = |machine: &&MachineId| {
-            !holders.contains(machine) && (!failed.contains(machine) || !others(machine))
+            !holders.contains(machine) && (!failed.contains(machine) || !is_other(machine))
         };
-        let mut others = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
-        let mut chosen = self.take_for_zones(&holders, &mut others);
+        let mut eligible = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
+        let mut chosen = self.take_for_zones(&holders, &mut eligible);
         // machines of earlier releases have no zone, and count on all others to follow the ranking
         if self.copies.zones.len() < self.copies.machines.len() {
             chosen.extend(ranking.iter().copied().filter(is_candidate).take(missing));
         } else {
             let missing = missing.saturating_sub(chosen.len());
-            chosen.extend(others.into_iter().take(missing));
+            chosen.extend(eligible.into_iter().take(missing));
         }
         has_source && chosen.contains(&self.machine)
     }
@@ -184,9 +192,11 @@ impl Situation<'_> {
     }
 }
 
-/// How many machines, in the order of their IDs, must look out for missing copies although they have no
-/// files. Among those without files, the first ones are chosen, except any that have failed. The others
-/// are a reserve for machines that go down.
+/// Returns how many machines, in the order of their IDs, must watch for missing copies even if they
+/// have no files yet.
+///
+/// Machines without files are chosen in that order, so only the first few can get a turn. The
+/// number leaves a reserve for machines that go down or whose fetches have failed.
 pub fn candidates(copies: &Copies, voters: usize) -> usize {
     let records = copies.records.values().map(BTreeMap::len);
     2 * voters.max(SMALL_CLUSTER) + records.max().unwrap_or(0)

@@ -1,4 +1,7 @@
 //! Keeps this machine's copies and its records about them in agreement with the [plan](crate::plan).
+//!
+//! A *manifest* lists the shipped files of a unit. A *copy* is a manifest with all those files on
+//! one machine.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -41,7 +44,7 @@ struct Reconciler {
 struct Tracked {
     last_needed: Instant,
     was_named: bool,
-    /// The bytes in the store when the running fetch began.
+    /// The size of the store in bytes when the running fetch began; `None` if no fetch runs.
     fetching: Option<u64>,
     /// Why and when the last fetch has failed.
     failure: Option<FetchFailure>,
@@ -80,7 +83,8 @@ impl Contents {
             } else {
                 INTERVAL
             };
-            // a machine becomes a candidate when those before it are lost, which no watch of its own shows
+            // Poll while copies are missing, even without any files here. This machine may have to
+            // take a copy when machines with lower IDs are lost, and may not be watching them.
             let has_work = !reconciler.manifests.is_empty()
                 || lacks_copies(reconciler.watch.copies(), self.0.voters);
             tokio::select! {
@@ -108,6 +112,7 @@ impl Contents {
         first.iter().filter(is_ahead).count() < count
     }
 
+    /// Verifies stored files at intervals, and wakes the reconciler when damage was found.
     async fn scrub(&self) -> Infallible {
         let mut damaged = 0;
         loop {
@@ -158,7 +163,7 @@ impl Reconciler {
             return;
         };
         self.start_fetches(&plan.fetch);
-        // before anything is deleted, so that no record promises a copy that is gone
+        // publish before deleting, so that no record promises a copy that is gone
         if let Err(error) = membership.publish_copies(&plan.publish, &self.watch).await {
             tracing::debug!(%error, "publishing the copies of files failed");
             return;

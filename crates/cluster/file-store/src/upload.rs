@@ -2,6 +2,9 @@
 //!
 //! An upload has no session. The client asks how far it has come and sends what is missing, until
 //! the answer is [`Upload::Complete`]. So it resumes after any interruption, even on another machine.
+//!
+//! A *manifest* lists the shipped files of a unit, and a *content* is the bytes of one file. Each
+//! request *reserves* the manifest, so that machines keep it although no unit file names it yet.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -177,9 +180,9 @@ impl Contents {
             return Upload::Complete;
         }
         let required = copies.required(self.0.voters);
-        let able = copies.machines.len() - copies.problems(manifest).count();
+        let machines_without_problem = copies.machines.len() - copies.problems(manifest).count();
         match copies.problems(manifest).next() {
-            Some((machine, problem)) if able < required => Upload::Blocked {
+            Some((machine, problem)) if machines_without_problem < required => Upload::Blocked {
                 reason: format!(
                     "a new version needs its files on {required} machines; machine {}: {problem}",
                     machine.short()

@@ -48,7 +48,8 @@ impl Keyspace {
         let key = self.key(key)?;
         let end = match end.0[..] {
             [] => [&key[..], &[0]].concat(),
-            // all further keys; `0` follows `/`
+            // etcd's notation for "all further keys": end at `key0`, the first key after the prefix
+            // `key/`
             [0] => format!("{}key0", self.prefix).into_bytes(),
             _ => self.key(end)?,
         };
@@ -78,7 +79,8 @@ impl Keyspace {
     fn op(&self, op: Op, usage: &mut Usage) -> Result<TxnOp, Error> {
         match op {
             Op::Put(Put { key, value, lease }) => {
-                // the lease of a machine or another login is not for this one to use, or to detect
+                // report the lease of a machine or another login as missing, so that this login can
+                // neither use nor detect it
                 if lease.0 != 0 && !usage.sizes.contains_key(&self.lease_key(lease.0)) {
                     return Err(Error::LeaseNotFound);
                 }

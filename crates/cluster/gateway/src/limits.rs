@@ -6,5 +6,5 @@ pub(crate) const QUOTA_BYTES: usize = 1 << 20;
 /// The watches of a login on each machine.
 pub(crate) const MAX_WATCHES: usize = 8;
 
-/// The leases of a deleted login end after this time.
+/// The longest lease. It limits how long the leases of a deleted login remain.
 pub(crate) const MAX_LEASE_SECONDS: i64 = 3600;

@@ -1,4 +1,8 @@
 //! What one login may use of this machine.
+//!
+//! The rate limit is a budget of time. Each request and each byte moves `spent_until` forward, and
+//! requests are refused while that is `BURST` or more ahead of the clock. An idle login can
+//! therefore send about 100 small requests at once, and about 20 per second after that.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -99,7 +99,8 @@ impl Session {
     }
 
     async fn renew(&mut self, lease: i64) -> Result<i64, Error> {
-        // the client hides the answer to the renewal with which it opens the stream
+        // renew twice: opening the stream renews the lease, but `etcd_client` does not return the
+        // TTL of that renewal
         let (mut keeper, mut answers) = match self.client.lease_keep_alive(lease).await {
             Err(etcd_client::Error::LeaseKeepAliveError(_)) => return Ok(0),
             opened => opened?,
@@ -122,7 +123,8 @@ impl Session {
 fn guarded(op: Op) -> Transaction {
     match &op {
         Op::Put(put) if put.lease.0 != 0 && put.key.0.ends_with(b"/leader") => Transaction {
-            // no comparison of values holds for a missing key
+            // The write is in the failure branch: "has another value" is false both if the key has
+            // the same value and if it is missing.
             compare: vec![Comparison {
                 key: Binary(put.key.0.clone()),
                 target: Target::Value,

@@ -59,14 +59,15 @@ async fn forward(mut messages: WatchStream, login: &Login, lines: &Lines) -> Opt
         let message = messages.message().await.ok()??;
         let events = response::events(&login.keyspace, &message);
         send(format!("{events}\n"), login, lines)?;
-        // Patroni 3 ignores this field, and would wait for events forever
+        // end the stream, because Patroni 3 ignores `canceled` and would wait for events forever
         if message.canceled() {
             return None;
         }
     }
 }
 
-/// Returns when the token is no longer valid. Its empty lines reveal a client whose machine is gone.
+/// Checks the token at intervals, and returns when the check fails. Sends an empty line each time,
+/// so that the connection breaks if the client's machine is gone.
 async fn check_client(logins: &Logins, token: &Token, lines: &Lines) -> Option<()> {
     loop {
         sleep(CHECK_INTERVAL).await;

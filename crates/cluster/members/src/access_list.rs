@@ -1,4 +1,5 @@
-//! The certificates that currently count.
+//! The access list: the certificates of members and users that the cluster accepts. Such a
+//! certificate is said to *count*.
 //!
 //! The records may be unreadable when they are needed most: the members must accept each other
 //! before they can elect a leader. A copy of the last known list is therefore kept on the disk.
@@ -21,8 +22,8 @@ use super::caller::check_expiry;
 /// The copy in the directory of the machine's identity.
 const FILE: &str = "access-list.json";
 
-/// Maximum time between two looks at the clock while a certificate is in use that expires. The clock may
-/// be set.
+/// Maximum time between two checks whether a certificate in use has expired. A single timer would
+/// miss a change of the system clock.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The access list as this machine knows it.
@@ -135,8 +136,9 @@ impl CurrentAccessList {
         self.unknown_machine.notified().await;
     }
 
-    /// Asks the other members for their lists if this machine is behind NAT. A leader that it does not
-    /// know has no tunnel through which it could connect.
+    /// Asks the other members for their lists if this machine is behind NAT. A refresh usually
+    /// begins when an unknown machine connects, but a new leader has no tunnel to this machine
+    /// until this machine knows it.
     pub(super) fn refresh_behind_nat(&self) {
         if self
             .list

@@ -116,9 +116,9 @@ impl CurrentIdentity {
         changed.await.unwrap_or(Ok(()))
     }
 
-    /// Switches to the new certificate if a member, whose certificate is verified, has done so. A machine
-    /// that was off since it prepared cannot learn that from the records: it needs the new certificate
-    /// to read them.
+    /// Switches to the prepared certificate if `member` already shows a verified certificate of the
+    /// new CA. A machine that was off during the switch cannot learn of it from the records,
+    /// because it needs the new certificate to read them.
     pub(super) async fn follow(self: &Arc<Self>, member: &CertificateOwner) {
         if member.ca_generation > self.loaded().lineage.generation
             && let Err(error) = self.change(NextIdentity::switch).await

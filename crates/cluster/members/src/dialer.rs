@@ -56,7 +56,7 @@ impl Dialer {
             let errors = socket.as_fd().try_clone_to_owned()?;
             let error = match socket.connect(address).await {
                 Ok(stream) if stream.peer_addr().is_ok() => {
-                    // the option would end the connection at the first ICMP error
+                    // switch the option off: it would end the connection at the first ICMP error
                     setsockopt(&stream, sockopt::Ipv4RecvErr, &false)?;
                     return Ok(stream);
                 }

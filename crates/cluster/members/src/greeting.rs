@@ -3,6 +3,9 @@
 //! Members of Flotilla 1.2.0 and later agree on [`PROTOCOL`] in the TLS handshake. Then both send a
 //! [`Greeting`], decide whether they [admit](super::instances) the other side, and send their
 //! [`Verdict`]. HTTP/2 follows. Each message is JSON after its length in two bytes.
+//!
+//! A *copy* is a clone of a member's machine, with the same certificate. The two differ in their
+//! *instance*, the random ID of each fleetd process.
 
 use std::io;
 

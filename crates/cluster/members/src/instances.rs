@@ -84,7 +84,8 @@ impl Instances {
         let mut addresses = Vec::from_iter(published);
         addresses.extend(previous.map(|previous| previous.address));
         addresses.dedup();
-        // a restart or a reboot at the same address needs no question
+        // Look for another running instance only if this one is new and at an unexpected address. A
+        // new instance at a known address is a restart or a reboot.
         if !is_known && !addresses.contains(&instance.address) {
             for address in addresses {
                 match ask(address.clone()).await {

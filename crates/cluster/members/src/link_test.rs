@@ -28,7 +28,8 @@ pub(super) const PATH: &str = "/fleet/v2/cluster/echo";
 pub(super) const LIMIT: Duration = Duration::from_millis(1_500);
 /// Time after which small packets are tried as well.
 const SMALL_DELAY: Duration = Duration::from_millis(200);
-/// If small packets take longer, a slow link or a busy machine may explain the large ones.
+/// Large packets count as lost only if small ones are answered within this time. Otherwise a slow
+/// link or a busy machine may be why the large ones timed out.
 const PROMPT: Duration = Duration::from_millis(300);
 /// Fills a packet of any size, including a jumbo frame.
 pub(super) const LARGE_BYTES: usize = 10_000;
@@ -47,8 +48,11 @@ pub(super) async fn test(
     .await
 }
 
-/// `large` may use any address of the member. `large_again` uses the same one as `small`, and must
-/// confirm a loss of large packets.
+/// Judges a link in up to two rounds, each with a small and a large exchange. The second round runs
+/// only if the large exchange has failed while the small one has worked.
+///
+/// `large` may use any address of the member. `large_again` uses the same address as `small`, so
+/// that the two differ in the size of their packets and not in their path.
 async fn classify<S: Future<Output = Result<Duration, LinkState>>>(
     small: impl Fn() -> S,
     large: impl Future<Output = io::Result<()>>,
@@ -59,11 +63,12 @@ async fn classify<S: Future<Output = Result<Duration, LinkState>>>(
         sleep(SMALL_DELAY).await;
         small().await
     };
-    // the first success of `large` ends both
-    let first = tokio::try_join!(async { large.await.err().ok_or(()) }, async {
+    // `try_join!` returns at the first `Err`. Turn a success of `large` into `Err(())`, so that a
+    // working link does not wait for the small exchange.
+    let first_round = tokio::try_join!(async { large.await.err().ok_or(()) }, async {
         Ok(delayed.await)
     });
-    let first = match first {
+    let first = match first_round {
         Err(()) => return LinkState::Works,
         Ok((_, Err(state))) => return state,
         Ok((_, Ok(duration))) => duration,

@@ -27,6 +27,7 @@ const MAX_ADDRESSES: usize = 16;
 pub(super) struct LocalNetwork {
     socket: UdpSocket,
     port: u16,
+    /// What is added to a member's port to get its UDP port: 1 with WireGuard, otherwise 0.
     offset: u16,
     identity: Arc<CurrentIdentity>,
 }
@@ -95,7 +96,7 @@ impl LocalNetwork {
 
     /// Receives the next packet that may be an announcement.
     pub(super) async fn receive(&self) -> io::Result<[u8; PACKET_LENGTH]> {
-        // one byte more than a valid packet
+        // leave room for one more byte, so that a longer packet is not cut to the valid length
         let mut buffer = [0; PACKET_LENGTH + 1];
         loop {
             let length = self.socket.recv(&mut buffer).await?;
@@ -134,7 +135,7 @@ fn link(interface: &InterfaceAddress) -> Option<(IpAddr, SocketAddr)> {
         return Some((ipv4.ip().into(), (broadcast, 0).into()));
     }
     let ipv6 = address.as_sockaddr_in6()?.ip();
-    // other addresses of the interface are announced
+    // announce only addresses that another machine can connect to without naming an interface
     let is_usable = !(ipv6.is_unicast_link_local() || ipv6.is_multicast() || ipv6.is_loopback());
     let scope = if_nametoindex(interface.interface_name.as_str()).ok()?;
     let all_nodes = SocketAddrV6::new(ALL_NODES, 0, 0, scope);

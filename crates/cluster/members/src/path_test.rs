@@ -92,6 +92,8 @@ impl ClusterHandle {
     }
 }
 
+/// Connects to a port. If it `echoes`, as a test port does, also checks that a small and a large
+/// message come back.
 async fn try_port(port: SocketAddr, echoes: bool) -> LinkState {
     let mut stream = match timeout(LIMIT, TcpStream::connect(port)).await {
         Ok(Ok(stream)) => stream,

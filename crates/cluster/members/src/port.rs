@@ -37,9 +37,10 @@ const ANONYMOUS_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum time for clients to read their last responses when the port closes.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Maximum number of connections of members. Users have a limit of their own, so that they cannot
-/// keep the members apart, and each of them another one.
+/// Maximum number of connections of all members together.
 const MAX_MEMBER_CONNECTIONS: usize = 16_384;
+/// Maximum number of connections of all users together. It is a separate limit, so that users
+/// cannot keep members from connecting. `client_limits` also limits each single user.
 const MAX_USER_CONNECTIONS: usize = 8192;
 
 /// Number of connections that the operating system keeps until they are accepted.
@@ -148,8 +149,9 @@ impl ClusterPort {
         self.number
     }
 
-    /// Ends the handshake of each client for which any member will do, such as fleetctl. It then turns to
-    /// the next member, which it would not do after a response.
+    /// From now on, fails the TLS handshake of clients that ask for any member instead of this
+    /// machine, such as fleetctl. They try the next member after a failed handshake, but not after
+    /// an error response.
     pub fn require_machine_name(&self) {
         self.port.needs_machine_name.store(true, Ordering::Relaxed);
     }
@@ -238,7 +240,7 @@ impl Port {
         let caller = self.access_list.caller(owner.as_ref());
         let is_superseded = |owner| self.access_list.is_superseded(owner);
         if caller == Caller::Anonymous && owner.as_ref().is_some_and(is_superseded) {
-            // the member would keep this connection, instead of opening one with its new certificate
+            // close the connection, so that the member opens another one with its new certificate
             return;
         }
         let client = match &caller {
@@ -273,6 +275,7 @@ impl Port {
             Caller::Machine(_) => &self.member_slots,
             _ => &self.user_slots,
         };
+        // serve an anonymous or refused client only briefly, unless it uses a login of the gateway
         let Some(owner) = owner.filter(|_| caller != Caller::Anonymous && !is_refused) else {
             let max_duration = if is_refused {
                 REFUSAL_TIMEOUT

@@ -28,7 +28,8 @@ use tokio::time::{Instant, sleep_until, timeout, timeout_at};
 use super::MemberConnector;
 pub(super) use witnesses::{PATH, answer};
 
-/// With 5 % of the packets lost in each direction, all of them fail once in ten billion times.
+/// The number of probes for each address. With 5 % of the packets lost in each direction, all of
+/// them fail once in ten billion times.
 const PROBES: u32 = 10;
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -89,7 +90,8 @@ pub(super) async fn probe(
     probe_with(addresses, connect, is_machine).await
 }
 
-/// `own` are the addresses that the machine has published or connects from.
+/// Decides which answer counts at each address, as in the table above. `own` are the addresses that
+/// the machine has published or connects from.
 fn required_proofs(
     own: &BTreeSet<SocketAddr>,
     found: impl Iterator<Item = SocketAddr>,
@@ -105,9 +107,12 @@ fn required_proofs(
     own.iter().copied().chain(found).map(with_proof).collect()
 }
 
-/// `is_machine` tells whether a connection has the machine's certificate; none if it has no member's.
+/// Connects to all addresses in up to `PROBES` rounds, until one gives the required proof.
+/// `is_machine` tells whether a connection shows the machine's certificate; `None` if it shows no
+/// member's.
 ///
-/// Counts probes and not time: while this process is suspended, it learns nothing.
+/// The limit is a number of rounds and not a deadline, so that a suspension of this process does
+/// not make the machine look unreachable.
 async fn probe_with<S, C, I>(
     mut addresses: BTreeMap<SocketAddr, Proof>,
     connect: impl Fn(SocketAddr) -> C,
@@ -140,7 +145,8 @@ where
                     continue;
                 }
             };
-            if shown.ok().flatten().unwrap_or(proof == Proof::AnyAnswer) {
+            let has_right_certificate = shown.ok().flatten();
+            if has_right_certificate.unwrap_or(proof == Proof::AnyAnswer) {
                 return Reachability::Reachable;
             }
             addresses.remove(&address);

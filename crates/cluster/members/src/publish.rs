@@ -17,8 +17,9 @@ use super::{ClusterHandle, OwnAddress, PublishError};
 const MIN_RETRY_DELAY: Duration = Duration::from_millis(200);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(15);
 
-/// Saving the access list takes time for each member. Changes are collected for so long afterwards, so
-/// that many joins cost a machine the same share of its time in a cluster of any size.
+/// The pause after saving the access list, for each member in it: 1 s with 1,000 members. Changes
+/// are collected meanwhile. A longer list takes longer to save, so many joins cost a machine the
+/// same share of its time in a cluster of any size.
 const PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
 
 /// Publishes this machine's certificate and address, and follows the access list.
@@ -46,7 +47,8 @@ pub async fn follow_identity_records(
             publish_reliably(cluster, directory, &current, memberships).await?;
             tokio::select! {
                 Ok(()) = address.changed() => {}
-                // the record may have had another certificate by then; `cluster` has the sender
+                // publish again with a new certificate, because the address is written only if the
+                // record lists the certificate in use
                 _ = identity.changed() => {}
             }
         }

@@ -44,7 +44,7 @@ pub async fn add_this_machine(
     let Some((present, authority)) = present.zip(records.authority().await?) else {
         return Ok(None);
     };
-    // the restored network gives the machine its place
+    // drop the WireGuard peer: the machine gets a new one in the restored network
     let mut member = MemberRecord {
         peer: None,
         renewal: None,
@@ -67,7 +67,8 @@ pub async fn add_this_machine(
     Ok(new_identity)
 }
 
-/// This machine's record. The access list needs no leader, but may be empty just after a restore.
+/// Returns this machine's record. Tries the access list first, which needs no leader, and then the
+/// store, because the list may be empty just after a restore.
 async fn present_record(cluster: &ClusterHandle) -> Option<MemberRecord> {
     let list = cluster.access_list.subscribe();
     if let Some(listed) = list.borrow().members.get(&cluster.machine) {
@@ -100,7 +101,8 @@ pub(super) async fn replace_identity(
         unknown_fields: UnknownFields::default(),
     };
     let identity = issue(&cluster.machine, authority, &mut member)?;
-    // the record first: a machine without one is locked out, while this function can be repeated
+    // Write the record before the identity. After an interruption between the two, this function
+    // runs again. In the other order, the machine would be locked out.
     let written = cluster.records.put_member(&cluster.machine, &member);
     written.await?;
     Ok(identity.save(directory)?)

@@ -51,8 +51,8 @@ struct KnownIdentity {
 impl KnownIdentity {
     fn restore(&self, directory: &Path, machine: &MachineId) -> Result<(), identity::Error> {
         match MachineIdentity::restore_certificates(directory, &self.ca, &self.certificate) {
-            // no other machine has to accept a new key, and fleetd gets its certificate from the CA in
-            // the records
+            // The only member can replace a lost key, because no other machine has to accept it.
+            // Create a temporary identity; fleetd then issues one from the CA in the records.
             Err(_) if self.is_only_member => {
                 MachineIdentity::of_first_member(machine, None)?.save(directory)
             }

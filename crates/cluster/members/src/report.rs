@@ -92,7 +92,8 @@ impl ClusterHandle {
         }
     }
 
-    /// The request names machines and no addresses, so only members are connected to.
+    /// Tests the link to a member; `None` for this machine or an unknown ID. It takes an ID and not
+    /// an address, so that a request can cause connections only to members.
     pub(super) async fn test_link(&self, id: &str) -> Option<Link> {
         let id = MachineId::parse(id).ok().filter(|id| *id != self.machine)?;
         let (address, began) = (self.access_list.address(&id)?, Instant::now());
@@ -124,8 +125,11 @@ impl ClusterHandle {
     }
 }
 
-/// The smallest difference between two clocks that explains when a request was sent and received,
-/// and when its answer was. Delays therefore never look like a wrong clock.
+/// Returns by how many milliseconds the other clock is certainly ahead; negative if it is behind.
+/// `sent` and `received` are times of this machine, `began` and `ended` of the other one.
+///
+/// With `[0, 530, 540, 100]`, the other clock is between 440 and 530 ahead. The result is the value
+/// closest to zero, 440, so that delays never look like a wrong clock.
 fn clock_ahead([sent, began, ended, received]: [i64; 4]) -> i64 {
     let (least, most) = (ended.saturating_sub(received), began.saturating_sub(sent));
     0.max(least).min(most)

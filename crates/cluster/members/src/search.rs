@@ -81,11 +81,12 @@ impl Search {
                      do not find this machine by themselves"
                 );
             }).ok();
-            let switched = async {
+            let wireguard_toggled = async {
                 _ = list
                     .wait_for(|it| it.network.is_some() != has_wireguard)
                     .await;
-                // the interface keeps the port until it is removed
+                // after the network was disabled, wait until WireGuard's interface is gone and has
+                // freed the UDP port
                 while list.borrow().network.is_none() && if_nametoindex(INTERFACE).is_ok() {
                     sleep(MIN_INTERVAL).await;
                 }
@@ -93,7 +94,7 @@ impl Search {
             tokio::select! {
                 never = self.search() => return never,
                 never = self.listen() => return never,
-                () = switched => {}
+                () = wireguard_toggled => {}
             }
             self.network = None;
         }

@@ -16,7 +16,8 @@ use tokio::sync::watch;
 #[derive(Debug, Clone)]
 pub struct Vault(pub IdentityRecords);
 
-/// Enters the value with a name into a view of several, or removes it.
+/// Updates a view, the caller's collection of decrypted values. The arguments are the view, the
+/// name of a value, and its bytes; `None` removes the value.
 pub type Enter<T> = fn(&mut T, &str, Option<&[u8]>);
 
 impl Vault {
@@ -97,7 +98,7 @@ impl Vault {
     pub(crate) async fn encrypt_again(&self) -> io::Result<()> {
         let cipher = self.cipher().await?;
         for entry in self.0.vault_entries("").await.map_err(io::Error::other)? {
-            // a damaged one is reported by its reader
+            // skip a value that cannot be decrypted: reading it reports the error
             if let Some(stored) = &entry.value
                 && let Ok(value @ Some(_)) = cipher.encrypt_again(&label(&entry.name), stored)
             {
@@ -161,7 +162,8 @@ impl Vault {
     }
 }
 
-/// No credential has a colon in its name.
+/// The label that the encryption binds a value to. It differs from the labels of all credentials,
+/// because their names have no colon.
 fn label(name: &str) -> String {
     credential_label("fleet:vault", name)
 }

@@ -1,4 +1,7 @@
 //! Where each content is, as read from the directory.
+//!
+//! A *content* is the bytes of one shipped file. A large content is an *object*, with a file of its
+//! own. Small contents that arrived together share one file, a *pack*.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -61,6 +64,7 @@ pub(super) struct StoredFile {
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Stamp {
     pub(super) size: u64,
+    /// The file's ctime: seconds and nanoseconds.
     changed: (i64, i64),
 }
 
@@ -124,7 +128,7 @@ impl Index {
         }
         let packs = list(directory, PACKS).filter_map(|name| name.parse().ok());
         let mut packs: Vec<u64> = packs.filter(|number| *number > 0).collect();
-        // a later pack has the replacement of a damaged content
+        // load the packs in order, so that the replacement of a damaged content takes precedence
         packs.sort_unstable();
         for number in packs {
             let size = index.add_file(directory, FileId::Pack(number));
@@ -140,7 +144,7 @@ impl Index {
                 Some(content) => {
                     index.incoming.entry(content).or_default().size = Stamp::of(&path).size;
                 }
-                // a pack that was being written; if it stays, it takes a few megabytes
+                // delete an unfinished pack; a failure only wastes a few megabytes
                 None => _ = fs::remove_file(path),
             }
         }

@@ -68,9 +68,9 @@ impl ContentStore {
                 }
                 Err(error) => error,
             };
-            // otherwise a sweep has moved the content to another pack
+            // try again only if the location has changed, as when a sweep has rewritten the pack
             if self.index().location(content) == Some(location) {
-                return Err(self.judge(content, location, error));
+                return Err(self.discard_if_damaged(content, location, error));
             }
         }
     }
@@ -79,7 +79,7 @@ impl ContentStore {
     fn read_part(&self, open: &mut OpenContent, part: &mut [u8]) -> io::Result<()> {
         let (content, location) = (open.content, open.location);
         let read = open.file.read_exact_at(part, location.start + open.offset);
-        read.map_err(|error| self.judge(content, location, error))?;
+        read.map_err(|error| self.discard_if_damaged(content, location, error))?;
         open.offset += part.len() as u64;
         if let Some(hasher) = &mut open.hasher {
             hasher.update(part);
@@ -93,8 +93,14 @@ impl ContentStore {
         }
     }
 
-    /// Discards a content if an error is about its file. A lack of memory or descriptors is not.
-    fn judge(&self, content: Content, location: Location, error: io::Error) -> io::Error {
+    /// Discards a content if the error shows that its file is missing or damaged, and returns the
+    /// error to report. Other errors, such as a lack of memory or descriptors, discard nothing.
+    fn discard_if_damaged(
+        &self,
+        content: Content,
+        location: Location,
+        error: io::Error,
+    ) -> io::Error {
         const DAMAGE: [Errno; 4] = [Errno::ENOENT, Errno::EIO, Errno::EBADMSG, Errno::EUCLEAN];
         match error.raw_os_error().map(Errno::from_raw) {
             Some(errno) if DAMAGE.contains(&errno) => self.discard(content, location, errno.desc()),
@@ -114,7 +120,7 @@ impl ContentStore {
             index.damaged += 1;
             if let FileId::Object(_) = file {
                 index.files.remove(&file);
-                // if it stays, its replacement overwrites it
+                // ignore a failure: the next fetch overwrites the file
                 _ = fs::remove_file(&path);
             }
         }

@@ -1,4 +1,7 @@
 //! Deletes the contents that no kept manifest lists, and looks for damaged ones.
+//!
+//! A *content* is the bytes of one shipped file, and a *manifest* lists the files of a unit. Small
+//! contents share a file, a *pack*. To delete one of them, a sweep writes the rest to a new pack.
 
 use std::collections::{BTreeMap, HashSet};
 use std::io;
@@ -76,8 +79,9 @@ impl ContentStore {
         Ok(Some(listed))
     }
 
-    /// Removes the other contents from the index, and returns the files that have unused bytes.
-    /// Those with nothing else come first: they free the space to write the others again.
+    /// Removes the contents that are not `listed` from the index, and returns the files that have
+    /// unused bytes. Completely unused files come first: deleting them frees the space for
+    /// rewriting the partly used packs.
     fn forget_unlisted(&self, listed: &HashSet<Digest>) -> Vec<FileId> {
         let mut index = self.index();
         index.contents.retain(|digest, _| listed.contains(digest));

@@ -1,4 +1,8 @@
 //! Adds contents to the store.
+//!
+//! A *content* is the bytes of one shipped file, and arrives in *parts*. Contents that fit into one
+//! part are written together to one file, a *pack*. A larger content grows in `incoming/` until it
+//! is complete.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -106,6 +110,9 @@ impl ContentStore {
         result
     }
 
+    /// Appends the bytes of `part` that the file at `path` does not have yet. Verifies and commits
+    /// the file when it is complete. `hashed` is the number of bytes hashed so far, and their
+    /// hasher.
     fn extend(
         &self,
         path: &Path,

@@ -27,7 +27,7 @@ pub(super) async fn run(cluster: &ClusterHandle) -> Infallible {
             }
             backoff.reset();
         }
-        // `cluster` has the senders
+        // neither call fails, because `cluster` owns the senders
         tokio::select! {
             _ = lists.changed() => {}
             _ = identities.changed() => {}
@@ -50,7 +50,7 @@ fn next_step(
     loaded: &Loaded,
 ) -> Option<(MemberStep, Progress)> {
     let progress = Progress::of(loaded, list.ca_replacement.as_ref()?)?;
-    let reported = progress.reported_in(list.members.get(&cluster.machine)?)?;
+    let reported = progress.recorded_stage(list.members.get(&cluster.machine)?)?;
     let phase = progress.replacement.phase;
     Some((phase.member_step(progress.stage, reported)?, progress))
 }
@@ -75,9 +75,9 @@ impl Progress {
         })
     }
 
-    /// What a record says of this machine's latest certificate. `None` if another machine with this ID
-    /// uses a certificate of the new CA: that one is the member.
-    fn reported_in(&self, member: &MemberRecord) -> Option<Stage> {
+    /// The stage that a member's record shows for this machine's latest certificate. `None` if
+    /// another machine with this ID already uses a certificate of the new CA, and so is the member.
+    fn recorded_stage(&self, member: &MemberRecord) -> Option<Stage> {
         match reported_stage(member, &self.replacement) {
             stage if member.latest_certificate() == self.certificate => Some(stage),
             Stage::Old | Stage::Prepared => Some(Stage::Old),
@@ -86,8 +86,8 @@ impl Progress {
     }
 
     /// The record with this progress. `None` if it must stay as it is.
-    fn report_in(&self, member: &MemberRecord) -> Option<MemberRecord> {
-        self.reported_in(member).filter(|it| *it < self.stage)?;
+    fn updated_record(&self, member: &MemberRecord) -> Option<MemberRecord> {
+        self.recorded_stage(member).filter(|it| *it < self.stage)?;
         let (certificate, fingerprint) = (self.certificate.clone(), self.fingerprint.clone());
         Some(match self.stage {
             Stage::Old => return None,
@@ -133,7 +133,7 @@ async fn take(
             tracing::info!("the CA is replaced: this machine has a new key and certificate");
         }
         MemberStep::Report => {
-            let report = |member: &MemberRecord| progress.report_in(member);
+            let report = |member: &MemberRecord| progress.updated_record(member);
             records.update_member(&cluster.machine, report).await?;
         }
     }

@@ -1,8 +1,8 @@
 //! Begins the next phase of a replacement of the CA when the members are ready.
 //!
-//! Any member may do that, so that no failure leaves a replacement unfinished: each write compares the
-//! record that it changes. Of the members that are ready, the n-th looks every n-th time, which keeps
-//! the load of a large cluster low.
+//! Any member may do that, so that no failure leaves a replacement unfinished: each write compares
+//! the record that it changes. To keep the load of a large cluster low, the first of the ready
+//! members checks every 0.5 s, the second every 1 s, the third every 1.5 s, and so on.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -103,7 +103,8 @@ async fn participants(
             let is_awaited = can_answer && stage < replacement.phase.goal();
             Participant {
                 stage,
-                // after an outage of the store, machines register one after the other
+                // also ask a machine that is not registered: after an outage of the store, machines
+                // register one after the other
                 is_on: registered.contains_key(id)
                     || (is_awaited && cluster.responds(id, ANSWER_TIMEOUT).await),
                 is_voter: store.get(id).is_some_and(|it| it.role == StoreRole::Voter),

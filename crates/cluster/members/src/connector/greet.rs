@@ -1,4 +1,8 @@
 //! Exchanges the [greeting](crate::greeting) with another member.
+//!
+//! An *instance* is one fleetd process, with a random ID. A *copy* is a clone of a member's
+//! machine, with the same certificate. Each side sends its instance, decides whether the other side
+//! is a copy, and sends that decision as its *verdict*.
 
 use std::io;
 use std::net::IpAddr;
@@ -16,8 +20,9 @@ use crate::greeting::{Greeting, Verdict, is_expected, receive, send};
 use crate::instances::Instance;
 use crate::{Caller, MemberConnector};
 
-/// Maximum time for a machine to accept a question for its instance; a lost packet is repeated after a
-/// second. A machine that boots with a new address waits so long for its previous one.
+/// Maximum time for the TCP connection in `instance_at`. It allows for one lost packet, which is
+/// repeated after a second. It is short because it delays a machine that boots with a new address,
+/// while its previous address is tried.
 const ACCEPT_TIMEOUT: Duration = Duration::from_millis(1200);
 
 /// Maximum time for a busy fleetd to answer then.
@@ -57,7 +62,8 @@ impl MemberConnector {
         if let Some(machine) = member.as_ref().filter(|_| other.is_copy) {
             instances.note_copy(machine, ip);
         }
-        // Each of two instances of one machine may take itself for the member: only others decide.
+        // Refuse another instance of this same machine, without a verdict. Each of the two would
+        // call the other one the copy, so only other members can decide.
         let is_twin = other.instance != own.instance
             && member
                 .as_ref()

@@ -3,6 +3,10 @@
 //! systemd runs a service for each address, which has the address only while this machine is granted
 //! it: see the crate `address`. The agent grants the addresses that it has claimed, renews the grants
 //! with the machine's lease, and releases a claim when the machine does not have the address any more.
+//!
+//! A *claim* is the record that reserves an address for one machine of the cluster. A *grant* is a
+//! local file that tells the service until when it may keep the address. A *need* is a grant that
+//! is not valid yet, and only tells the service to wait.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -153,7 +157,7 @@ impl Addresses {
         while self.claims.is_current(&tenure) {
             renewals.borrow_and_update();
             if self.files.has_expired(ip) {
-                self.report(ip, Some("the machine's lease was not renewed in time"));
+                self.record_event(ip, Some("the machine's lease was not renewed in time"));
             }
             let is_granted = || self.with_grant(ip, |_| ()).is_some();
             let problem = match self.with_grant(ip, |granted| self.files.grant(&granted.grant())) {
@@ -164,9 +168,9 @@ impl Addresses {
             let report = self.files.report(ip);
             let is_added = problem.is_empty() && report.added;
             if is_added {
-                self.report(ip, None);
+                self.record_event(ip, None);
             } else if !report.added && !report.problem.is_empty() {
-                self.report(ip, Some(&report.problem));
+                self.record_event(ip, Some(&report.problem));
             }
             let problem = (!problem.is_empty()).then(|| Problem {
                 is_from_service: report.problem == problem,
@@ -185,7 +189,7 @@ impl Addresses {
 
     /// Records an event if the machine has got or lost an address since the previous one. `loss` is the
     /// reason for which it does not have the address.
-    fn report(&self, ip: IpAddr, loss: Option<&str>) {
+    fn record_event(&self, ip: IpAddr, loss: Option<&str>) {
         if let Some(event) = self.with_grant(ip, |granted| granted.event(loss)).flatten() {
             self.publisher.push_event(event);
         }

@@ -2,6 +2,10 @@
 //!
 //! The planner decides when to acquire and release a claim. `fence` and `addresses` bind its subject to
 //! the machine's lease.
+//!
+//! A *claim* is a record that reserves its *subject*, a fenced unit or an address, for one machine.
+//! A *rollback* means that the store was restored to an earlier state, which may lack claims that
+//! are still in use.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -187,7 +191,7 @@ impl Claims {
         self.state.lock().held.entry(name.clone()).or_default();
     }
 
-    /// Returns whether the machine has had the claim.
+    /// Removes a claim from memory, but not from the records. Returns whether the machine had it.
     pub(crate) fn forget(&self, name: &UnitName) -> bool {
         self.state.lock().held.remove(name).is_some()
     }

@@ -36,7 +36,8 @@ pub struct Containers {
     has_resolver: bool,
     places: Places,
     resolutions: Resolutions,
-    /// The instances of a template load their image once.
+    /// Held while an image is loaded, so that the instances of a template load their image only
+    /// once.
     loading: tokio::sync::Mutex<()>,
 }
 
@@ -70,7 +71,7 @@ impl Containers {
         self.version.subscribe()
     }
 
-    /// Returns false if podman is installed and does not tell its version.
+    /// Updates `version`. Returns false if podman is installed and does not tell its version.
     async fn read_version(&self) -> bool {
         let version = match self.podman.installation() {
             Some(_) => match self.podman.version().await {
@@ -205,6 +206,7 @@ impl Containers {
         })
     }
 
+    /// Loads the image that fleetctl has sent with a Quadlet, unless podman has it already.
     async fn load(
         &self,
         quadlet: &Quadlet,
@@ -228,7 +230,8 @@ impl Containers {
         }
     }
 
-    /// The login for the pulls of a Quadlet's own commands. A unit starts even if the store is down.
+    /// Returns the registry login for a Quadlet whose own commands may pull an image. Gives up
+    /// after [`LOGIN_TIMEOUT`], so that the unit starts even if the store is down.
     pub(crate) async fn login(&self, file: &UnitFile) -> Option<Vec<u8>> {
         Quadlet::of(file).filter(Quadlet::may_pull)?;
         let login = tokio::time::timeout(LOGIN_TIMEOUT, self.credential(file, REGISTRY_LOGIN));

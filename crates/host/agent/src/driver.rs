@@ -167,6 +167,8 @@ impl Driver {
             self.log_claim(name, result);
         }
         if let Observation::Unit(name, event) = &observation {
+            // ignore a failed health check of a unit that could not answer, because a backup had
+            // frozen it or the guard had paused it
             if matches!(event, UnitEvent::Checked { result: Err(_), .. })
                 && (self.agent.files.is_frozen(name) || self.agent.fence.was_paused(name))
             {
@@ -176,6 +178,7 @@ impl Driver {
             if matches!(event, UnitEvent::Changed(_, Outcome::FinishedEarlier)) {
                 self.agent.publisher.set_finished(name);
             }
+            // Read the unit's status again after these events.
             // systemd reports no change of a file, and the signal of a start may precede its reply.
             // It may have restarted a unit while the journal was searched for the cause of its failure.
             if matches!(

@@ -108,7 +108,8 @@ impl Executor for Agent {
 }
 
 impl Agent {
-    /// The machine's own units cannot be entered.
+    /// Returns the installed version of the service in which a command is to run. Fails for units
+    /// that fleetd has not written, such as the machine's own.
     fn version_to_enter(&self, unit: &UnitName) -> Result<Arc<Version>, ExecError> {
         if unit.unit_type() != UnitType::Service {
             return Err(ExecError("only a service runs commands".to_owned()));
@@ -121,6 +122,9 @@ impl Agent {
         version.ok_or_else(|| ExecError(missing.to_owned()))
     }
 
+    /// Returns the unit files for a command. In an ordinary service, the command runs on the
+    /// machine, or with `--container` in the service's container. In a Quadlet, it runs in the
+    /// running container, or in a new one if the unit is down or is a job.
     async fn service_texts(
         &self,
         service: &Service<'_>,

@@ -15,7 +15,9 @@ use crate::failure::with_causes;
 use crate::unit_files::{FileError, Reservation};
 
 impl Agent {
-    /// Makes the tree of the manifest complete. An intact one needs no other machine.
+    /// Makes sure that the shipped files in `manifest` are unpacked in their directory, the *tree*,
+    /// and sets their modification time. Contents are fetched only if the tree is missing or
+    /// damaged.
     pub(crate) async fn fetch_tree(
         &self,
         spec: &UnitSpec,
@@ -33,8 +35,8 @@ impl Agent {
         }
         let (tree, began) = (trees.tree(manifest), Instant::now());
         let (present, previous) = (tree.clone(), trees.tree_of(unit));
-        let known = tree.time();
-        let mut time = known;
+        let current_time = tree.time();
+        let mut time = current_time;
         if previous.as_ref() != Some(&tree) {
             let submitted = Box::pin(time::submitted(&self.registry, unit, manifest)).await;
             // after a rollback, the earlier files must look newer than those that they replace
@@ -45,7 +47,7 @@ impl Agent {
         }
         let time = time.unwrap_or_else(SystemTime::now);
         if blocking(move || present.verify()).await? {
-            if known != Some(time) {
+            if current_time != Some(time) {
                 blocking(move || tree.set_time(time))
                     .await?
                     .map_err(file_failure)?;

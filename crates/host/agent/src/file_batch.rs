@@ -35,12 +35,15 @@ pub(crate) struct FileBatch {
     pub(crate) claims: Vec<(Claim, Assignment)>,
     pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
+    /// Timers that must start without their stamp, the file with the time of their last run.
     pub(crate) harmful_stamps: Vec<UnitName>,
+    /// Jobs and timers whose earlier runs are looked up before they start.
     pub(crate) resumes: Vec<(Arc<Version>, Assignment)>,
 }
 
 impl FileBatch {
-    /// The other actions accompany a write, a check or a restart.
+    /// Whether the batch has nothing to do. The fields that are not tested here only accompany a
+    /// write, a check or a restart.
     pub(crate) fn is_empty(&self) -> bool {
         self.removals.is_empty()
             && self.writes.is_empty()

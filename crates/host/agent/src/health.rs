@@ -36,16 +36,16 @@ use network::Connector;
 
 /// How many characters of a check's output are kept.
 const MAX_OUTPUT: usize = 200;
-/// Checks at longer intervals begin together at multiples of this time. Waking a thread costs more than a
-/// check over the loopback interface.
+/// Checks with an interval of at least two ticks begin together at multiples of this time, because
+/// waking a thread costs more than a check over the loopback interface.
 const TICK: Duration = Duration::from_millis(500);
 
-/// The closed port of a starting unit is tried again after this part of the time since its start, and
-/// at least this pause.
+/// While a starting unit refuses connections, the next attempt follows after the time waited so far
+/// divided by this number: 100 ms after 1.6 s. [`CLOSED_PORT_PAUSE`] is the minimum.
 const CLOSED_PORT_DIVISOR: u32 = 16;
 const CLOSED_PORT_PAUSE: Duration = Duration::from_millis(10);
 
-/// The longest series of successes that is reported together. The first series are shorter.
+/// Repeated successes are reported in series of 1, 2, 4 and so on, up to this length.
 const MAX_UNREPORTED: u64 = 64;
 
 /// The result of one check. The error is its output.
@@ -126,7 +126,7 @@ impl Checks {
     }
 }
 
-/// The check of one run of a unit, from the end of the previous one to its own.
+/// The task that checks one run of a unit. It begins when the unit's previous task has cleaned up.
 pub(crate) struct CheckTask {
     job: CheckJob,
     previous: Option<oneshot::Receiver<()>>,
@@ -141,6 +141,7 @@ struct CheckJob {
     /// The units that could take the port before this run began.
     rivals: Vec<UnitNames>,
     run: u64,
+    /// The time by which a starting unit must pass; none if the unit is not starting.
     ready_by: Option<Instant>,
     /// The time from which ticks are counted.
     epoch: Instant,
@@ -169,6 +170,10 @@ impl CheckTask {
 
 impl CheckJob {
     /// Checks the unit again and again. Never returns.
+    ///
+    /// A starting unit is checked at the pace of [`starting_pause`], until it passes or `ready_by`
+    /// is reached. Then the regular interval applies. Failures and the first success are reported
+    /// at once, further successes only as counts.
     async fn repeat(&self, commands: &mut CommandRunner<'_>) {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
@@ -203,22 +208,22 @@ impl CheckJob {
                 result = listener::confirm(&self.version, &self.rivals, peer).await;
             }
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
-            let is_repeated = had_passed && has_passed;
-            unreported += u64::from(is_repeated);
+            let has_passed_again = had_passed && has_passed;
+            unreported += u64::from(has_passed_again);
             if unreported == series || (unreported > 0 && !has_passed) {
                 let (run, count) = (self.run, std::mem::take(&mut unreported));
                 self.report(UnitEvent::Passed { run, count });
                 series = (2 * series).min(MAX_UNREPORTED);
             }
-            if !is_repeated {
+            if !has_passed_again {
                 let (run, result) = (self.run, result.map_err(|output| one_line(&output)));
                 self.report(UnitEvent::Checked { run, result });
             }
             let now = Instant::now();
-            due = if ready_by
-                .take_if(|time| has_passed || *time <= now)
-                .is_some()
-            {
+            let has_start_ended = ready_by
+                .take_if(|deadline| has_passed || *deadline <= now)
+                .is_some();
+            due = if has_start_ended {
                 now + self.offset()
             } else if ready_by.is_some() {
                 failures = failures.saturating_add(1);

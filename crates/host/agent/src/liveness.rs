@@ -18,8 +18,8 @@ impl Liveness {
         *self.reconciler.lock() = Some(results);
     }
 
-    /// The reconciler repeats a call because systemd does not answer. A restart of fleetd would not
-    /// change that.
+    /// Lets the waiting probes succeed. The reconciler calls this while systemd does not answer,
+    /// because a restart of fleetd would not help.
     pub(crate) fn waits_for_systemd(&self) {
         self.waits_for_systemd.notify_waiters();
     }

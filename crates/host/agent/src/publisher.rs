@@ -23,8 +23,9 @@ use crate::runs::RunWriter;
 
 /// After each write, changes are collected for this long.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
-/// While starts wait for systemd, the progress of starts is collected for this long for each of them, up to the
-/// maximum. Each write costs all copies of the store a flush, and the leader a plan.
+/// Each start that waits for systemd lets changes be collected this much longer: 500 ms for 10
+/// starts. An urgent change ends the wait. Batching pays, because each write costs all copies of
+/// the store a flush, and the leader a plan.
 const BATCH_INTERVAL_PER_START: Duration = Duration::from_millis(50);
 const MAX_BATCH_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -32,7 +33,8 @@ const MIN_RETRY_PAUSE: Duration = Duration::from_millis(100);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 /// Longest time between two comparisons with the records; the shortest is half of it.
 const CHECK_INTERVAL: Duration = Duration::from_secs(80);
-/// The interval while a new epoch is about to begin.
+/// The time between two comparisons after a rollback of the store, until the leader begins a new
+/// epoch.
 const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The states of this machine's units, and the changes that are not published yet.

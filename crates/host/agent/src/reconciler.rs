@@ -3,6 +3,9 @@
 //! Everything that happens wakes one loop: a new schedule, a changed unit in systemd, the result of a
 //! background task, a renewed lease, or the time that the latest plan has named. The planner then looks
 //! at the complete state, so that no event is needed to be correct.
+//!
+//! The *epoch* increases after each rollback of the store, so a schedule of an earlier epoch is
+//! outdated. An *orphan* is a unit that the schedule neither assigns nor removes; it keeps running.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -25,7 +28,8 @@ use crate::unit_files::ProvisionalUnits;
 /// After each reconciliation, the loop pauses for this many times its duration. A burst of changes
 /// does not keep a processor busy.
 const PAUSE_FACTOR: u32 = 3;
-/// It pauses this much longer for each further start that waits for systemd, so that their news share a plan.
+/// The loop pauses this much longer for each waiting start after the first, so that one plan
+/// handles the results of several starts.
 const PAUSE_PER_START: Duration = Duration::from_millis(1);
 const MAX_COUNTED_STARTS: u32 = 100;
 /// Pauses below the resolution of the timer are skipped.
@@ -173,6 +177,8 @@ impl Reconciler {
         self.intents.orders = orders.collect();
     }
 
+    /// Has the planner remove the [`ProvisionalUnits`] that the confirmed schedule does not assign
+    /// here.
     fn settle_provisional_units(&mut self) {
         let (machine, assignments) = (&self.driver.machine, &self.schedule.assignments);
         let is_unassigned = |name: &UnitName| machine.has(name) && !assignments.contains_key(name);

@@ -1,4 +1,6 @@
 //! Starts, reloads and stops units, and keeps their launch marks.
+//!
+//! A launch mark is a file that tells the next agent that fleetd has started a unit.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -87,8 +89,9 @@ impl StartStop {
         tokio::join!(in_order, run_all(paused.map(stop_unit)));
     }
 
-    /// Lets systemd see the jobs of a batch together, if it may have an order to keep. A single job is one
-    /// transaction already. A hold costs systemd as much as several units.
+    /// Keeps systemd from running the jobs of a batch until the result is dropped, so that `After=`
+    /// and `Before=` apply among them. A hold costs systemd as much as several units, so a single
+    /// job and a batch without any order get none.
     async fn hold(&self, batch: &[&Version], mut related: BTreeSet<UnitName>) -> Hold {
         let has_order = |version: &&Version| {
             may_ask_for_order(version)
@@ -168,8 +171,9 @@ impl StartStop {
             .systemd
             .status(std::slice::from_ref(&names.systemd))
             .await;
+        let may_be_up_again = stop.may_return && result == JobResult::Done;
         match status.map_err(stop_failed)?.remove(&names.systemd) {
-            Some(status) if !status.is_up() || stop.may_return && result == JobResult::Done => {
+            Some(status) if !status.is_up() || may_be_up_again => {
                 if !status.is_up() {
                     Box::pin(stop_containers(&stop.version)).await?;
                 }
@@ -344,8 +348,8 @@ pub(crate) async fn reload_unit(systemd: &dyn Systemd, version: &Version) -> Tas
     TaskResult::of_units([(names.record.clone(), UnitEvent::ReloadEnded(result))])
 }
 
-/// Whether `After=` makes a cycle of a job and the rest of its batch. The job then follows the others, as a
-/// boot breaks a cycle and continues.
+/// Whether systemd has refused a job because of an ordering cycle with the rest of its batch. Such
+/// a job is requested again after the others have ended.
 fn is_cycle(job: &Result<Queued, SystemdError>) -> bool {
     job.as_ref().is_err_and(SystemdError::is_cycle)
 }

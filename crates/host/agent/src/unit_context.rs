@@ -119,9 +119,10 @@ pub(crate) fn read_drop_ins(paths: &[PathBuf]) -> Result<Vec<UnitFile>, String> 
     paths.iter().map(read).collect()
 }
 
-/// Expands the specifiers that would otherwise stand for the name of this service. `is_unescaped`:
-/// systemd reads backslashes in the value as escapes.
-pub(crate) fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) -> String {
+/// Expands the specifiers that depend on the unit's name, so that `%n` means web.service even in
+/// fleet-health-web.service. Set `escape_backslashes` for options in which systemd reads a
+/// backslash as an escape.
+pub(crate) fn with_names_of(unit: &UnitName, value: &str, escape_backslashes: bool) -> String {
     let mut expanded = String::new();
     let mut chars = value.chars();
     while let Some(char) = chars.next() {
@@ -140,7 +141,7 @@ pub(crate) fn with_names_of(unit: &UnitName, value: &str, is_unescaped: bool) ->
                 continue;
             }
         };
-        expanded += &name.replace('\\', if is_unescaped { r"\\" } else { r"\" });
+        expanded += &name.replace('\\', if escape_backslashes { r"\\" } else { r"\" });
     }
     expanded
 }

@@ -16,8 +16,9 @@ pub struct VolumeLink {
 }
 
 impl VolumeLink {
-    /// Holds a version back until the keeper has seen it: it may need its image at another path.
-    fn ask_again(&self, user: &VolumeUser) {
+    /// Withdraws the access to the volumes of a unit that is down, so that its new version starts
+    /// only after the keeper has seen it. The version may need the volume's image at another path.
+    fn withdraw_access(&self, user: &VolumeUser) {
         let volumes = user.version.spec.requirements.managed_volumes();
         if let Some(volumes) = volumes.filter(|_| !user.is_up) {
             self.access.send_modify(|all| {
@@ -28,6 +29,7 @@ impl VolumeLink {
         }
     }
 
+    /// Tells the keepers which units use volumes. Newly assigned versions wait for a new grant.
     pub(crate) fn set_users(&self, users: Vec<VolumeUser>) {
         self.users.send_if_modified(|known| {
             let is_new = known.as_ref() != Some(&users);
@@ -40,7 +42,7 @@ impl VolumeLink {
             users
                 .iter()
                 .filter(|user| user.is_assigned && !is_known(user))
-                .for_each(|user| self.ask_again(user));
+                .for_each(|user| self.withdraw_access(user));
             *known = Some(users);
             is_new
         });

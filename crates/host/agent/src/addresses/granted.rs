@@ -14,7 +14,7 @@ pub(super) struct GrantedAddress {
     /// The grant without its end.
     pub(super) need: Grant,
     pub(super) unit: UnitName,
-    /// In which the address was claimed.
+    /// The tenure during which the address was claimed. The claim is certain only while it lasts.
     pub(super) tenure: Tenure,
     /// Whether the machine has the address according to the latest event.
     pub(super) is_reported: bool,
@@ -44,7 +44,7 @@ impl GrantedAddress {
         }
     }
 
-    /// Returns whether the problem is another one than before.
+    /// Stores the problem, and logs a new one. Returns whether it has changed.
     pub(super) fn set_problem(&mut self, problem: Option<Problem>) -> bool {
         if self.problem == problem {
             return false;

@@ -22,7 +22,8 @@ pub(super) struct AddressService<'a> {
     systemd: &'a dyn Systemd,
     files: &'a AddressFiles,
     ip: IpAddr,
-    /// The installed program may be of an earlier release again, so one attempt is enough.
+    /// Whether an outdated process was killed. That is done only once, because after a downgrade
+    /// the next process would be outdated too.
     was_replaced: bool,
 }
 

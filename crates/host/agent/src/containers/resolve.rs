@@ -16,7 +16,8 @@ use super::Containers;
 /// How long a request waits for the end of a pull.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
 
-/// How long an outcome waits for its client. A later one must not get an old digest.
+/// How long the outcome of a pull is kept for its client. The time is short, so that a later client
+/// does not get an outdated digest.
 const OUTCOME_TIME: Duration = Duration::from_secs(5);
 
 /// The pulls whose outcome no client has got yet.
@@ -24,6 +25,7 @@ const OUTCOME_TIME: Duration = Duration::from_secs(5);
 pub(super) struct Resolutions(Mutex<BTreeMap<Image, watch::Receiver<PullState>>>);
 
 impl Resolutions {
+    /// Forgets the pull that reports to `state`. A newer pull of the same image stays.
     fn end(&self, image: &Image, state: &watch::Receiver<PullState>) {
         self.0
             .lock()

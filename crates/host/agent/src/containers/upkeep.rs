@@ -21,6 +21,8 @@ const COLLECTION_INTERVAL: Duration = Duration::from_secs(600);
 const MIN_AGE: Duration = Duration::from_secs(3600);
 
 impl Agent {
+    /// Generates the services of Quadlets again when podman changes, and removes unused images now
+    /// and then. Never returns.
     pub(crate) async fn follow_podman(&self) {
         let podman = &self.containers.podman;
         let (mut followed, mut collect_at) = (None, Instant::now());
@@ -41,7 +43,7 @@ impl Agent {
         }
     }
 
-    /// Replaces the services of another podman, as a daemon-reload would on one machine. The units keep
+    /// Replaces the services that another version of podman has generated. The units keep
     /// running. Returns false if that must be tried again. `must_reload` remains set until systemd has
     /// read the new services.
     async fn regenerate_services(&self, must_reload: &mut bool) -> bool {

@@ -40,7 +40,7 @@ impl Driver {
         self.agent.volumes.set_users(self.machine.volume_users());
         let mut work = Work::default();
         for (name, action) in plan.actions {
-            self.sort(name, action, &mut work);
+            self.dispatch(name, action, &mut work);
         }
         self.start_work(work, intents);
         self.end_fetches();
@@ -49,7 +49,8 @@ impl Driver {
         plan.is_final
     }
 
-    /// Tells the planner which fenced units the guard has paused or taken.
+    /// Tells the planner which fenced units the guard (the crate `fence-guard`) has paused, and
+    /// which have lost their right to run.
     fn observe_fence(&mut self) {
         let paused = self.paused.borrow_and_update().clone();
         let units = paused.into_iter().filter_map(|resource| match resource {
@@ -75,7 +76,7 @@ impl Driver {
     }
 
     /// Adds an action to its group, or carries it out if it has none.
-    fn sort(&mut self, name: UnitName, action: Action, work: &mut Work) {
+    fn dispatch(&mut self, name: UnitName, action: Action, work: &mut Work) {
         let batch = &mut work.batch;
         let version = self.machine.version(&name).cloned();
         match action {
@@ -196,6 +197,7 @@ impl Driver {
         self.spawn(async move { drop(results.send(task.await)) });
     }
 
+    /// Saves a note of the planner on disk, where the next agent finds it.
     fn write_note(&self, unit: &UnitName, note: Note) {
         let files = &self.agent.files;
         let written = match note {

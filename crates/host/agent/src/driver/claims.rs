@@ -1,4 +1,7 @@
 //! Acquires and releases the claims that the planner names, and tells it which ones the machine has.
+//!
+//! A claim is a record that reserves a fenced unit or an address for one machine. The claim on an
+//! address has the name of that address's service.
 
 use std::sync::Arc;
 
@@ -13,7 +16,8 @@ use super::Driver;
 use crate::agent::Agent;
 use crate::task_result::TaskResult;
 
-/// The task of the latest action on a claim. It may outlast the result, until the next action.
+/// The task that acquires a claim. For an address, it keeps running after it has reported the
+/// result (see [`acquire`]). The next action on the claim aborts it.
 pub(super) struct ClaimTask {
     task: AbortHandle,
     logged_problem: Option<String>,
@@ -52,7 +56,7 @@ impl Driver {
         });
     }
 
-    /// Returns the problem that was logged last.
+    /// Aborts the task of a claim, and returns the problem that was last logged for it.
     fn end_claim_task(&mut self, name: &UnitName) -> Option<String> {
         let earlier = self.claim_tasks.remove(name)?;
         earlier.task.abort();

@@ -1,4 +1,7 @@
 //! Reads the status of units from systemd.
+//!
+//! An *ending* says why a started unit is inactive again, for example because it has finished or
+//! was skipped. The status alone does not show that, and systemd soon forgets it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -25,6 +28,8 @@ type Statuses = BTreeMap<UnitName, Status>;
 type Endings = BTreeMap<UnitName, Ending>;
 
 impl Driver {
+    /// Reads the status of the units that an earlier agent has left, and follows the starts that
+    /// are still in progress.
     pub(super) async fn read_adopted_units(&mut self) {
         let names = Vec::from_iter(self.machine.versions().map(|(name, _)| name.clone()));
         let mut status = self.read_status(&names).await;
@@ -117,7 +122,8 @@ impl Driver {
         users.map(|(name, _)| name.clone()).collect()
     }
 
-    /// Adds the details that the planner needs. `timed` are the units that need the time of their state.
+    /// Passes statuses to the planner, together with the endings. For the units in `timed`, it adds
+    /// since when they have had their state.
     async fn observe_status(&mut self, mut status: Statuses, timed: &Statuses) {
         let systemd = self.agent.systemd();
         let versions = status.keys().filter_map(|name| self.machine.version(name));
@@ -127,7 +133,7 @@ impl Driver {
             .observe(systemd, &Vec::from_iter(versions.cloned()))
             .await;
         let mut stopped = self.reset_failed_stops(&mut status).await;
-        let mut times = optional(timed.is_empty(), systemd.state_times(timed)).await;
+        let mut times = read_details(timed.is_empty(), systemd.state_times(timed)).await;
         let ended = status
             .iter()
             .filter(|(name, status)| self.machine.needs_ending(name, status));
@@ -244,7 +250,7 @@ impl Driver {
 
     async fn read_restarts(&mut self, mut names: Vec<UnitName>) {
         names.retain(|name| self.machine.needs_restarts(name));
-        let restarts = optional(names.is_empty(), self.agent.systemd.restarts(&names)).await;
+        let restarts = read_details(names.is_empty(), self.agent.systemd.restarts(&names)).await;
         for (name, count) in restarts {
             self.observe(Observation::Unit(name, UnitEvent::Restarts(count)));
         }
@@ -300,7 +306,7 @@ impl Driver {
 
 /// Reads details of units, unless there are no units. All units count as changed when systemd answers
 /// again, so a failure only delays the details.
-async fn optional<T>(
+async fn read_details<T>(
     is_empty: bool,
     read: impl Future<Output = Result<BTreeMap<UnitName, T>, SystemdError>>,
 ) -> BTreeMap<UnitName, T> {

@@ -33,7 +33,8 @@ const VOLUME_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) struct Command {
     pub(super) words: Vec<String>,
     pub(super) ends: CommandEnds,
-    /// The fleetd of a user cannot create it.
+    /// Passes the command to `task`. It is an error if fleetd runs as an ordinary user, who cannot
+    /// create the socket.
     pub(super) socket: io::Result<TaskSocket>,
     /// Runs fleetd's program, which gets the command through `socket` and executes it.
     pub(super) task: ServiceFile,
@@ -49,7 +50,8 @@ pub(super) struct ServiceFile {
 /// How a service has ended.
 enum End {
     Exit(u8),
-    /// It has one of the [`SETUP_FAILURES`], which a command may have too, and this line in the journal.
+    /// The exit code is one of the [`SETUP_FAILURES`], and the journal has this line about it. The
+    /// command itself may also have exited with such a code.
     NotSetUp(u8, String),
     Failed(String),
     /// Its client, its unit or the machine has ended it.
@@ -71,7 +73,8 @@ impl Agent {
         })
     }
 
-    /// Returns the last frame, when no process of the command is left.
+    /// Runs a command until none of its processes is left. Returns the last frame for the client:
+    /// the exit status, or a failure.
     pub(super) async fn run_command(
         &self,
         command: Command,
@@ -148,7 +151,8 @@ impl Agent {
         end
     }
 
-    /// Returns whether systemd has given its last answer.
+    /// Stops a service. Returns false if the connection to systemd has failed, so that the stop
+    /// must be repeated.
     async fn try_stop(&self, service: &UnitName) -> bool {
         match self.systemd.stop(service).await {
             Ok(job) => job.result().await != JobResult::Lost,

@@ -53,7 +53,9 @@ pub(super) async fn relay<F: Future<Output = Frame>>(
     command.await;
 }
 
-/// Returns when the client has left, or has sent more than it may.
+/// Queues the client's input, and resizes the terminal. An empty frame ends the input. Returns when
+/// the client leaves, sends input after the end, or has sent more than [`INPUT_WINDOW`] bytes that
+/// are still unread.
 async fn receive(
     mut frames: Receiver<Frame>,
     queue: &UnboundedSender<Vec<u8>>,
@@ -79,7 +81,8 @@ async fn receive(
     }
 }
 
-/// Closes the pipe at the end of the input. Never returns.
+/// Writes the queued input to the command, and acknowledges each part to the client. Closes the
+/// pipe at the end of the input. Never returns.
 async fn write_input(
     mut pipe: pipe::Sender,
     mut queued: UnboundedReceiver<Vec<u8>>,
@@ -106,7 +109,7 @@ async fn send_output(mut pipe: pipe::Receiver, frame: fn(Vec<u8>) -> Frame, to: 
     }
 }
 
-/// Returns when the response is closed.
+/// Pings the client regularly, until the response is closed.
 async fn ping(to_client: &Sender<Frame>) {
     let pings = async {
         while to_client.send(Frame::Ping).await.is_ok() {

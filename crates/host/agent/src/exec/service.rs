@@ -10,15 +10,15 @@ use unitfile::{UnitFile, UnitName, quote_argument, quote_word};
 
 use crate::unit_context::{context, with_names_of};
 
-/// The command without a name: the best shell that the machine or the image has.
+/// The command to run if the client names none: bash if it exists, otherwise sh.
 const SHELL: [&str; 3] = [
     "/bin/sh",
     "-c",
     "command -v bash >/dev/null && exec bash; exec sh",
 ];
 
-/// Kills the processes that have the variable `$0`. Those of `podman exec` are in the container's
-/// control group, and would outlive the service.
+/// A script that kills the processes whose environment contains `$0`, which is `FLEET_EXEC=ID`. The
+/// processes of `podman exec` are in the container's control group, and would outlive the service.
 const KILL_MARKED: &str =
     r#"PATH=/usr/bin:/bin; grep -lsxzF "$0" /proc/[0-9]*/environ | cut -d/ -f3 | xargs -r kill -9"#;
 
@@ -88,7 +88,8 @@ impl Service<'_> {
             let values = files[0].values(section, option);
             values.map(|value| with_names_of(self.unit, value, true))
         };
-        // its volumes, networks and pod; `Requires=` would run the command again after their restart
+        // start the container's volumes and networks, but with `Wants=`: `Requires=` would run the
+        // command again after their restart
         let needed = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
         let needed = Vec::from_iter(needed.filter(|unit| {
             unit.ends_with("-volume.service") || unit.ends_with("-network.service")
@@ -102,7 +103,8 @@ impl Service<'_> {
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
         let secrets =
             generated("Service", "ExecStopPost").filter(|line| line.contains(" secret rm "));
-        // after systemd has killed conmon, the first attempt only notices that
+        // remove the container twice: after systemd has killed conmon, the first attempt only
+        // notices that conmon is gone
         for line in [remove.clone(), remove].into_iter().chain(secrets) {
             let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
         }
@@ -120,7 +122,8 @@ impl Service<'_> {
         }
     }
 
-    /// `wrapper` is the command line that goes before the command, and `options` are further lines.
+    /// Returns the unit file that runs the command through `fleetd run-task`. `wrapper` goes before
+    /// the command, as in `podman exec web`, and `options` are further lines of the file.
     fn task(
         &self,
         files: &[&UnitFile],

@@ -1,4 +1,7 @@
 //! Binds fenced units to the lease when they are claimed, and unbinds them when they are down.
+//!
+//! The *claim* is the record that reserves a unit for this machine. Writing it yields a fencing
+//! *token*, which goes into a local file. Without that file, systemd cannot start the unit.
 
 use agent_plan::{Claim, Failure, Subject, Wait};
 use fence_guard::Resource;
@@ -29,17 +32,17 @@ impl Fence {
         let (membership, mut new_token) = (&tenure.membership, None);
         // write the claim, unless the unit already runs under it: a running unit keeps its token,
         // and keeps its claim even after it has lost its assignment
-        if !(is_in_use && membership.has_claim(name).await.map_err(unanswered)?) {
+        let runs_under_claim = is_in_use && membership.has_claim(name).await.map_err(unanswered)?;
+        if !runs_under_claim {
             let written = self
                 .claims
                 .write(&tenure, claim, assignment, is_in_use)
                 .await;
-            if has_token
-                && matches!(
-                    written.as_ref().map_err(Failure::wait),
-                    Err(Some(Wait::Claim(_)))
-                )
-            {
+            let is_claimed_elsewhere = matches!(
+                written.as_ref().map_err(Failure::wait),
+                Err(Some(Wait::Claim(_)))
+            );
+            if has_token && is_claimed_elsewhere {
                 // let the guard stop the unit, because restored records give the claim to another
                 // machine; the planner will order a stop as well
                 self.revoke(&resource);

@@ -1,4 +1,8 @@
 //! Publishes the end of the machine's lease for the guard, and keeps the guard running.
+//!
+//! The guard is the service of the crate `fence-guard`. A *resource* is a fenced unit or a
+//! replicated volume: fleetd grants it by writing a file, and the guard stops or pauses it when the
+//! lease ends.
 
 use std::sync::Weak;
 use std::time::Duration;
@@ -19,7 +23,8 @@ use crate::failure::systemd_failure;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Fence {
-    /// Lets the guard close what is still open. Call this before the machine gives its lease up.
+    /// Revokes all resources, and tells the guard that the lease ends now. Call this before the
+    /// machine gives its lease up.
     pub fn end_lease(&self) {
         let (mut state, now) = (self.state.lock(), self.systemd.uptime());
         state.has_left = true;
@@ -75,6 +80,7 @@ impl Fence {
         confirmed.map_err(|error| self.write_failure(&error))
     }
 
+    /// Moves the resources that are neither granted nor being revoked to `state.ended`.
     fn note_ended(&self, state: &mut FenceState) {
         let has_ended = |resource: &Resource| {
             !self.guard.is_granted(resource) && !self.guard.is_revoked(resource)
@@ -169,6 +175,7 @@ pub(super) fn time_left(membership: &Membership) -> Result<Duration, Failure> {
     left.ok_or_else(|| Failure::transient("this machine's lease is not being renewed"))
 }
 
+/// Tells the guard the new end of the lease after each renewal, while it has resources to guard.
 pub(super) async fn publish_renewals(
     fence: Weak<Fence>,
     mut memberships: watch::Receiver<Membership>,

@@ -2,6 +2,10 @@
 //!
 //! The keeper of each volume asks the records who holds it. A unit continues if all its volumes have
 //! stayed on this machine, and no other machine has its claim.
+//!
+//! The guard (the crate `fence-guard`) pauses the writers of replicated volumes when the machine's
+//! lease ends. fleetd later *confirms* a unit, which lets it continue, or *revokes* it, which kills
+//! it.
 
 use std::collections::BTreeSet;
 use std::sync::Weak;

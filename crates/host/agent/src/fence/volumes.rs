@@ -1,4 +1,8 @@
 //! What the keeper of a volume asks of the fence.
+//!
+//! A *keeper* is the task in the crate `volumes` that manages one volume on this machine. The
+//! *holder* is the machine with the valid data. The *guard* pauses the writers of a volume when the
+//! machine's lease ends.
 
 use std::io;
 use std::path::Path;

@@ -25,6 +25,8 @@ pub(super) async fn submitted(
     UNIX_EPOCH.checked_add(Duration::from_secs(seconds))
 }
 
+/// Returns the Unix time since which the versions of the unit have had this manifest. If versions 4
+/// and 5 have it and version 3 has another, that is the time of version 4.
 async fn read(registry: &Registry, unit: &UnitName, manifest: Digest) -> Option<u64> {
     let service = Rollout::service(unit);
     // include the template: an instance that was added later has the time of its template

@@ -47,7 +47,9 @@ pub(super) async fn prepare(
     close_private(agent, batch, results).await;
 }
 
-/// Returns whether systemd must reload its files. The batch restarts the units in `restarts` afterwards.
+/// Gives the units that are down new automatic ports in place of those that other programs have
+/// taken. Returns whether systemd must reload its files. The batch restarts the units in `restarts`
+/// afterwards.
 async fn replace_taken(
     systemd: &dyn Systemd,
     files: &UnitFiles,
@@ -82,8 +84,8 @@ async fn replace_taken(
     must_reload
 }
 
-/// Keeps units with private ports from starting until these are closed. In a closed network, any unit may
-/// have some.
+/// Closes the private ports in the packet filter. If that fails, the units with such ports do not
+/// start. If the cluster's network is closed, that applies to all written and checked units.
 async fn close_private(agent: &Agent, batch: &FileBatch, results: &mut Results) {
     let Err(error) = agent.close_ports().await else {
         return;

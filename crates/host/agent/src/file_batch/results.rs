@@ -19,11 +19,13 @@ impl Results {
     }
 
     pub(super) fn set_change(&mut self, name: &UnitName, change: FileChange) {
-        self.0.entry(name.clone()).or_default().0 = change;
+        let (recorded_change, _) = self.0.entry(name.clone()).or_default();
+        *recorded_change = change;
     }
 
     pub(super) fn set_outcome(&mut self, name: &UnitName, outcome: Outcome) {
-        self.0.entry(name.clone()).or_default().1 = outcome;
+        let (_, recorded_outcome) = self.0.entry(name.clone()).or_default();
+        *recorded_outcome = outcome;
     }
 
     /// Notes that systemd does not know the unit's files as they are, so that their change must be

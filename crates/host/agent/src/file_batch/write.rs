@@ -16,7 +16,8 @@ use crate::failure::systemd_failure;
 use crate::unit_files::{Contents, Credentials, Generated, UnitFiles};
 
 impl Agent {
-    /// Returns whether systemd must reload its files, because it may not notice the changes.
+    /// Writes the unit files of a batch, and notes each outcome in `results`. Returns whether
+    /// systemd must reload its files, because it may not notice the changed drop-ins.
     pub(super) async fn write_files(&self, batch: &FileBatch, results: &mut Results) -> bool {
         let versions = &batch.writes;
         let name = |version: &Arc<Version>| version.spec.names.record.clone();
@@ -33,9 +34,9 @@ impl Agent {
             read_credentials(self.credentials.as_deref(), &self.files, &accepted).await;
         let (files, running) = (Arc::clone(&self.files), batch.running.clone());
         let written = run_blocking(move || {
-            let none = Ok(Credentials::new());
+            let no_credentials = Ok(Credentials::new());
             let write = |version: &Arc<Version>| {
-                let credentials = credentials.get(&version.hash).unwrap_or(&none);
+                let credentials = credentials.get(&version.hash).unwrap_or(&no_credentials);
                 let credentials = credentials.as_ref().map_err(Failure::clone)?;
                 let name = &version.spec.names.record;
                 let contents = Contents {
@@ -119,7 +120,7 @@ impl Agent {
     }
 }
 
-/// Returns whether the drop-ins of the unit have changed.
+/// Writes the files of one unit. Returns whether its drop-ins have changed.
 fn write_file(
     files: &UnitFiles,
     contents: &Contents<'_>,

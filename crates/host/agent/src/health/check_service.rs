@@ -10,10 +10,12 @@ use unitfile::{UnitFile, UnitName};
 
 use crate::unit_context::{context, with_names_of};
 
-/// Ends the output of the command with the line that has asked for it, and the exit status.
+/// Shell code that runs the command once for each line of input. After the output, it prints that
+/// line and the exit status. `$$` is how a unit file writes `$`.
 const LOOP: &str = r#"while read -r end; do (exec "$$@") </dev/null 2>&1; echo "$$end $$?"; done"#;
 
-/// Looks for the program in the unit's `$PATH`, and then in the directories of its first argument.
+/// Shell code that replaces the program's name in `$2` with its path, and drops `$1`. It searches
+/// the unit's `$PATH`, and then the directories in `$1`.
 const SEARCH: &str = r#"set -f; IFS=:; for end in $$PATH $$1; do case $$2 in */*) end=$$2; break;; esac; end=$$end/$$2; test -f "$$end" && test -x "$$end" && break; end=$$2; done; unset IFS; shift 2; set -- "$$end" "$$@""#;
 
 /// Where systemd looks for the program of a service without `ExecSearchPath=`.
@@ -41,6 +43,7 @@ pub(super) fn text(
     )
 }
 
+/// Returns the unit's `ExecSearchPath=`, or systemd's default. An empty value resets the list.
 fn search_path(files: &[&UnitFile]) -> String {
     let lines = Vec::from_iter(
         files

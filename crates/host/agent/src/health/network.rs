@@ -104,8 +104,8 @@ impl Connector {
         Err(format!("cannot connect to {}: {error}", address.authority))
     }
 
-    /// The certificate is not verified. It names the service and not `localhost`, and a check sends no
-    /// secret.
+    /// Performs the TLS handshake without verifying the certificate: that names the service and not
+    /// `localhost`, and a check sends no secret.
     async fn secure(
         &mut self,
         stream: TcpStream,
@@ -170,14 +170,16 @@ async fn exchange(
     }
 }
 
-/// Leaves out the query of the location, which may have a token.
+/// Describes a redirect, as in `HTTP 302 Found to /login`. Leaves out the query, which may contain
+/// a token.
 fn describe_redirect(response: &Response<Incoming>) -> Option<String> {
     let status = Some(response.status()).filter(StatusCode::is_redirection)?;
     let location = String::from_utf8_lossy(response.headers().get(LOCATION)?.as_bytes());
     Some(format!("HTTP {status} to {}", location.split('?').next()?))
 }
 
-/// The output of a failure is the status, and the beginning of a body that is no web page.
+/// Passes a response with a status from 200 to `max_status`. The output of a failure is the status
+/// and, unless the body is HTML, its beginning.
 async fn judge(response: Response<Incoming>, max_status: u16) -> Verdict {
     let (head, mut body) = response.into_parts();
     let has_passed = (200..=max_status).contains(&head.status.as_u16());

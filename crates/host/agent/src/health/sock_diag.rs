@@ -17,9 +17,9 @@ const DUMP: u16 = 0x301;
 const TCP_LISTEN: u32 = 10;
 const INET_DIAG_CGROUP_ID: u16 = 21;
 /// The sizes of `nlmsghdr`, `inet_diag_req_v2` and `inet_diag_msg`.
-const HEADER: usize = 16;
-const REQUEST: usize = 56;
-const SOCKET: usize = 72;
+const HEADER_SIZE: usize = 16;
+const REQUEST_SIZE: usize = 56;
+const SOCKET_SIZE: usize = 72;
 
 /// Returns the IDs of the cgroups whose sockets may accept a connection to `peer`.
 pub(super) fn listening_cgroups(peer: SocketAddr) -> io::Result<Vec<u64>> {
@@ -31,13 +31,16 @@ pub(super) fn listening_cgroups(peer: SocketAddr) -> io::Result<Vec<u64>> {
         loop {
             let length = recv(netlink.as_raw_fd(), &mut buffer, MsgFlags::empty())?;
             let mut rest = &buffer[..length];
+            // each message begins with its length (4 bytes) and its type (2)
             while let Some(length) = field(rest, 0).map(u32::from_ne_bytes) {
                 // the end of the list, or an error such as that of a kernel without IPv6
                 if field(rest, 4) != Some(SOCK_DIAG_BY_FAMILY.to_ne_bytes()) {
                     continue 'families;
                 }
                 let length = length as usize;
-                let message = rest.get(HEADER..length).ok_or(io::ErrorKind::InvalidData)?;
+                let message = rest
+                    .get(HEADER_SIZE..length)
+                    .ok_or(io::ErrorKind::InvalidData)?;
                 cgroups.extend(cgroup_if_accepting(message, family, peer));
                 rest = rest.get(length.next_multiple_of(4)..).unwrap_or_default();
             }
@@ -46,18 +49,22 @@ pub(super) fn listening_cgroups(peer: SocketAddr) -> io::Result<Vec<u64>> {
     Ok(cgroups)
 }
 
+/// Builds the request for all listening TCP sockets of an address family.
 fn request(family: AddressFamily) -> Vec<u8> {
-    let mut request = Vec::from(((HEADER + REQUEST) as u32).to_ne_bytes());
+    let mut request = Vec::from(((HEADER_SIZE + REQUEST_SIZE) as u32).to_ne_bytes());
     request.extend(SOCK_DIAG_BY_FAMILY.to_ne_bytes());
     request.extend(DUMP.to_ne_bytes());
-    request.resize(HEADER, 0);
+    request.resize(HEADER_SIZE, 0);
     request.extend([family as u8, SockProtocol::Tcp as u8, 0, 0]);
     request.extend((1_u32 << TCP_LISTEN).to_ne_bytes());
-    request.resize(HEADER + REQUEST, 0);
+    request.resize(HEADER_SIZE + REQUEST_SIZE, 0);
     request
 }
 
-/// Reads an `inet_diag_msg` and the attributes that follow it.
+/// Returns the cgroup of a socket if it listens at `peer`.
+///
+/// `message` is an `inet_diag_msg`, with the port at byte 4 and the address at byte 8. Attributes
+/// follow, each with its length (2 bytes), its type (2) and its value, padded to a multiple of 4.
 fn cgroup_if_accepting(message: &[u8], family: AddressFamily, peer: SocketAddr) -> Option<u64> {
     let port = u16::from_be_bytes(field(message, 4)?);
     let ip = match family {
@@ -67,7 +74,7 @@ fn cgroup_if_accepting(message: &[u8], family: AddressFamily, peer: SocketAddr) 
     if port != peer.port() || !(ip.is_unspecified() || ip == peer.ip()) {
         return None;
     }
-    let mut attributes = message.get(SOCKET..)?;
+    let mut attributes = message.get(SOCKET_SIZE..)?;
     while field(attributes, 2)? != INET_DIAG_CGROUP_ID.to_ne_bytes() {
         let length = usize::from(u16::from_ne_bytes(field(attributes, 0)?));
         attributes = attributes.get(length.max(4).next_multiple_of(4)..)?;

@@ -30,7 +30,8 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(20);
 const GENERATOR_TIMEOUT: Duration = Duration::from_secs(150);
 
 impl Podman {
-    /// Something that changes when podman is installed, upgraded or removed. It costs one system call.
+    /// Returns the inode, time and size of the generator, which change when podman is upgraded;
+    /// none if it is not installed. This costs one system call.
     pub(crate) fn installation(&self) -> Option<(u64, i64, u64)> {
         let file = fs::metadata(&self.generator).ok()?;
         Some((file.ino(), file.mtime(), file.len()))

@@ -59,7 +59,8 @@ impl Podman {
     }
 }
 
-/// A text with the digests of all layers that podman has. It does not read those again.
+/// Returns a text with the digests of all layers that podman has. These need not be copied, because
+/// podman does not read them again.
 async fn present_layers() -> io::Result<String> {
     let images = podman(&["images", "--quiet"]).await?;
     let line = ["image", "inspect", "--format={{.RootFS.Layers}}"]
@@ -72,6 +73,8 @@ async fn present_layers() -> io::Result<String> {
     }
 }
 
+/// Writes an image as a directory that podman can pull from. `contents` are the configuration and
+/// then the layers. Those whose digests occur in `present` are listed, but not copied.
 fn write(
     directory: &Path,
     contents: &[Content],

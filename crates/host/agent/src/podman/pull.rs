@@ -105,9 +105,11 @@ impl Pull<'_> {
         Err(error)
     }
 
-    /// The digests under which the machine has seen an image, the best first. That of a list of images
-    /// also serves machines with other processors; podman does not say which one that is, nor which of
-    /// several lists the tag stands for now.
+    /// Returns the names `REPOSITORY@DIGEST` under which podman knows an image, the best first.
+    ///
+    /// A digest stands for one image, or for a manifest list, which also serves other
+    /// architectures. podman does not say which, so the registry is asked. The list that the tag
+    /// stands for now ranks first, then `known`, then any other list.
     async fn references(
         &self,
         id: &str,
@@ -130,12 +132,13 @@ impl Pull<'_> {
         if references.len() < 2 {
             return Ok(references);
         }
-        let current = self.list(name).await;
+        let current = self.manifest_list(name).await;
         let mut ranked = Vec::new();
         for reference in references {
-            let list = self.list(&reference).await;
+            let list = self.manifest_list(&reference).await;
             let is_current = current.is_some() && list == current;
             let is_known = Some(reference.as_str()) == known;
+            // `false` sorts first
             ranked.push(([!is_current, !is_known, list.is_none()], reference));
         }
         ranked.sort_by_key(|(rank, _)| *rank);
@@ -143,7 +146,7 @@ impl Pull<'_> {
     }
 
     /// The list of images that the registry has under a name; none for a single image.
-    async fn list(&self, reference: &str) -> Option<String> {
+    async fn manifest_list(&self, reference: &str) -> Option<String> {
         let mut options = self.options();
         options.retain(|option| {
             option.starts_with("--authfile") || option.starts_with("--tls-verify")
@@ -212,7 +215,7 @@ impl Pull<'_> {
         })
     }
 
-    /// Reports the progress until it has stopped.
+    /// Reports the progress of a pull. Returns only if nothing has arrived for [`STALL_TIMEOUT`].
     async fn watch(&self, layers: &Path) -> io::Error {
         let name = self.image.reference.split('@').next().unwrap_or_default();
         (self.progress)(format!("pulling {name}"));

@@ -1,4 +1,6 @@
 //! Notices new runs of jobs, and new stamps of timers.
+//!
+//! A stamp is the file in which systemd keeps the time of a persistent timer's last run.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,6 +107,8 @@ impl RunObserver {
         Some(run)
     }
 
+    /// Passes an update to the writer if it is new. If a run has begun before the end of the
+    /// previous one was seen, the writer looks that end up in the journal.
     fn report(&self, name: &UnitName, update: RunUpdate) {
         let mut seen = self.seen.lock();
         let previous = seen.latest.insert(name.clone(), update.clone());

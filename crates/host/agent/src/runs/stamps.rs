@@ -1,4 +1,6 @@
 //! Removes the stamps that timers must not start with, and those of timers that have left.
+//!
+//! A stamp is the file in which systemd keeps the time of a persistent timer's last run.
 
 use model::MachineId;
 use model::run::returns_to;

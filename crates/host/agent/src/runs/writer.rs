@@ -15,7 +15,7 @@ use unitfile::UnitName;
 use super::stamps::remove_leftovers;
 use crate::failure::with_causes;
 
-/// How many updates of a unit wait while the records are unavailable. They fill a log.
+/// How many updates of a unit are kept while the records are unavailable: enough to fill its log.
 const MAX_UPDATES: usize = 4 * MAX_RUNS;
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(500);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(10);
@@ -66,7 +66,8 @@ impl RunWriter {
         push_bounded(periods, period, MAX_RUNS);
     }
 
-    /// Removes the stamp of a timer when it is recorded, unless the timer is to return.
+    /// Notes that a timer has left the machine. Its stamp (the time of its last run) is deleted
+    /// once the records have it, unless the timer is to return.
     pub(super) fn timer_removed(&self, timer: &UnitName) {
         self.pending.lock().removed_timers.insert(timer.clone());
         self.has_work.notify_one();
@@ -100,6 +101,7 @@ impl RunWriter {
             updates.retain(|update| !is_written(unit, update));
             !updates.is_empty()
         });
+        // the runs whose end was just written still need their last line from the journal
         for (unit, log) in changed {
             for run in log.runs {
                 let has_output = matches!(run.result, RunResult::Succeeded | RunResult::Failed);

@@ -26,7 +26,7 @@ impl UnitFiles {
         directory.join(format!("{unit}.d/{name}"))
     }
 
-    /// Returns whether the file has changed.
+    /// Writes a drop-in, and creates its directory. Returns whether the file has changed.
     pub(super) fn write_drop_in(
         &self,
         unit: &UnitName,

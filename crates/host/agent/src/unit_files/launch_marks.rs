@@ -118,8 +118,9 @@ impl UnitFiles {
         write_number(&self.orders(), name, serial)
     }
 
-    /// Notes that a unit without the mark of a request or an order has had none. Earlier releases write no
-    /// such marks.
+    /// Creates the directories for the marks of start requests and orders. Once they exist, a
+    /// missing mark means that the unit has had no request. Before, it means nothing, because
+    /// earlier releases write no such marks.
     pub(crate) fn begin_marking_requests(&self) -> Result<(), FileError> {
         create_directory(&self.start_requests(), 0o755)?;
         create_directory(&self.orders(), 0o755)

@@ -3,6 +3,10 @@
 //!
 //! A machine that has left gets no orders to remove units, so it removes these itself if its next schedule
 //! lacks them. In a later epoch they stay as orphans, because the records may have lost them.
+//!
+//! A new *epoch* begins after each rollback of the store. For example, m1 boots without the cluster
+//! and starts web.service. When m1 gets a schedule without web.service, it removes the unit, unless
+//! the store was restored from a backup meanwhile.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -38,13 +38,14 @@ pub(crate) use tree::Tree;
 
 const VERSIONS: &str = ".versions";
 const PREVIOUS: &str = ".previous";
-/// A process may have resolved the link at its start, and read that tree for as long as it runs.
+/// The directory of the links that keep the tree with which a running unit was started. A process
+/// may have resolved its link at the start, and read that tree for as long as it runs.
 const STARTED: &str = ".started";
 /// The directories in the root that have links, and the root itself.
 const LINK_DIRECTORIES: [&str; 4] = [PREVIOUS, STARTED, FILES_APART, ""];
 /// The extension of a tree that is being deleted.
 const DELETED: &str = "deleted";
-/// Among the marks of this boot: one for each tree whose files were verified.
+/// The directory with a mark for each tree whose files were verified since the boot.
 const VERIFIED: &str = ".fleet-verified";
 
 /// Keeps a tree from being deleted. Its lock is held while the tree is verified or unpacked, and has the

@@ -38,7 +38,9 @@ impl Hook for FenceHook {
     }
 
     fn adopt(&self, files: &UnitFiles, versions: &[&Version]) -> Result<bool, FileError> {
-        // 1.0.0 fenced units at their first start, and does not remove the drop-ins of later releases
+        // Add missing drop-ins and remove stale ones. Release 1.0.0 leaves both cases behind: it
+        // fences a unit only at its first start, and does not remove the drop-ins of later
+        // releases.
         let (mut is_changed, mut fenced) = (false, Vec::new());
         for Version { file, spec, .. } in versions {
             if spec.requirements.fence {
@@ -166,7 +168,8 @@ impl UnitFiles {
     }
 }
 
-/// Whether the freezer finds all processes of a unit.
+/// Whether the guard can find all processes of a unit to freeze them, including those in
+/// containers.
 fn can_be_paused(name: &UnitName, file: &UnitFile) -> bool {
     let commands = engine_commands(name, file);
     !uses_container_engine(file)

@@ -2,6 +2,10 @@
 //!
 //! A service gets a resolv.conf of its own, which takes a mount namespace. Mounts that a service makes
 //! there stay hidden from the machine, so only services that may use the names get the drop-in.
+//!
+//! The *relay* is the local DNS server that this resolv.conf names. A unit's *view* tells the relay
+//! how to answer that unit. The *resolver* is a fixed address for programs whose own configuration
+//! names a DNS server.
 
 mod filter;
 mod mentions;
@@ -92,8 +96,8 @@ impl UnitFiles {
             None if is_filtered => view.filter = filter,
             None => {}
         }
-        let own = files.set_view(name, &view);
-        let own = own.or_file_error("write to", files.path())?;
+        let unit_view = files.set_view(name, &view);
+        let unit_view = unit_view.or_file_error("write to", files.path())?;
 
         let mut drop_in = format!(
             "# written by fleetd: the unit uses the cluster's DNS names\n\
@@ -104,16 +108,16 @@ impl UnitFiles {
             .requirements
             .files
             .map(|manifest| self.trees.tree(manifest));
-        if mentions::in_unit(version, credentials, resolver_is_mentioned_in)
+        let uses_resolver = mentions::in_unit(version, credentials, resolver_is_mentioned_in)
             || tree.is_some_and(|tree| mentions::in_tree(&tree.path, resolver_is_mentioned_in))
-            || (quadlet.is_none() && self.is_resolver_configured(version))
-        {
+            || (quadlet.is_none() && self.is_resolver_configured(version));
+        if uses_resolver {
             drop_in +=
                 &format!("Wants={RESOLVER_SOCKET}\nAfter={RESOLVER_SOCKET} {RESOLVER_SERVICE}\n");
         }
         drop_in += "[Service]\n";
         if is_filtered {
-            let addresses = Vec::from_iter(own.addresses.iter().map(IpAddr::to_string));
+            let addresses = Vec::from_iter(unit_view.addresses.iter().map(IpAddr::to_string));
             drop_in += &format!("IPAddressAllow={}\n", addresses.join(" "));
         }
         if lists_interfaces(&version.file) {
@@ -125,13 +129,15 @@ impl UnitFiles {
                 || mentions::in_unit(version, credentials, are_mentioned_in))
             && !self.has_other_command(name)
         {
-            drop_in += &format!("{}ExecStart=\n", container_options(&own));
+            drop_in += &format!("{}ExecStart=\n", container_options(&unit_view));
             drop_in.extend(commands.iter().map(|it| format!("ExecStart={it}\n")));
         }
         drop_in += &match quadlet {
-            Some(_) => container_options(&own),
-            None if namespace.is_some() => format!("{WITHOUT_RESOLVED}{}", service_options(&own)),
-            None => service_options(&own),
+            Some(_) => container_options(&unit_view),
+            None if namespace.is_some() => {
+                format!("{WITHOUT_RESOLVED}{}", service_options(&unit_view))
+            }
+            None => service_options(&unit_view),
         };
         self.write_drop_in(name, DROP_IN, &drop_in)
     }
@@ -142,8 +148,8 @@ impl UnitFiles {
         texts.any(|text| text.contains("ExecStart=") && !text.starts_with("# written by fleetd"))
     }
 
-    /// Removes the drop-in if it repeats the command of the present version, which the next must not run.
-    /// Returns whether it has.
+    /// Removes the drop-in if it overrides `ExecStart=`, so that the next version of the unit does
+    /// not run the present version's command. Returns whether it was removed.
     fn remove_repeated_command(&self, name: &UnitName) -> Result<bool, FileError> {
         let text = std::fs::read_to_string(self.drop_in_path(name, DROP_IN)).unwrap_or_default();
         Ok(text.contains("\nExecStart=") && self.remove_drop_in(name, DROP_IN)?)
@@ -178,8 +184,9 @@ impl UnitFiles {
     }
 }
 
-/// The C library would ask nscd, which reads the machine's resolv.conf. Its directory can be hidden only
-/// once it exists.
+/// Returns the options that give a service its own resolv.conf. They also hide nscd, which would
+/// answer from the machine's resolv.conf. `After=` is needed because only an existing directory can
+/// be hidden.
 fn service_options(view: &UnitView) -> String {
     let resolv_conf = escape_specifiers(&view.resolv_conf);
     format!(

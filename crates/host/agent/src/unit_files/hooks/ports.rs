@@ -131,8 +131,9 @@ impl UnitFiles {
     }
 }
 
-/// The search begins at a port that follows from the names. So a port that has become free rarely goes
-/// to another unit, which would get the requests of clients that still have it.
+/// Returns a free port. The search begins at a hash of the names of the unit and the port. So a
+/// port that has become free rarely goes to another unit, which would get the requests of clients
+/// that still use it.
 fn choose(unit: &UnitName, name: &str, taken: &[u16]) -> io::Result<u16> {
     let hash = Hash::of(&format!("{unit} {name}")).to_string();
     let first = usize::from_str_radix(&hash[..6], 16).unwrap_or_default() % AUTO_PORT_RANGE.len();

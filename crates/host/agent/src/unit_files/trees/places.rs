@@ -1,4 +1,8 @@
 //! Where a unit has the link to its files.
+//!
+//! The link of web.service is usually `/opt/fleet/web`, and a Quadlet keeps its data in
+//! `/var/opt/fleet/web`. On some systems `/opt` is `/var/opt`, so both would need the same path.
+//! The directories are then *joined*, and the link is kept *apart*, in `/opt/fleet/.files/web`.
 
 use std::path::PathBuf;
 
@@ -29,7 +33,8 @@ impl Places {
         os::file::is_same(&self.files, &self.data)
     }
 
-    /// Whether a unit's data needs the usual place of its link. It may be that of an earlier version.
+    /// Whether a unit's link must be kept apart, because the usual path is needed for its data.
+    /// Data that an earlier version has left there counts too.
     pub(crate) fn has_link_apart(&self, unit: &UnitName, requirements: &Requirements) -> bool {
         let has_data = || {
             let own = VolumeName::path(&format!("{DATA_DIRECTORY}/{}", unit.stem()));

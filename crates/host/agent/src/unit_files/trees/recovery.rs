@@ -25,7 +25,8 @@ use crate::unit_files::{FileError, UnitFiles, create_directory, remove_file, rep
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl UnitFiles {
-    /// Recovers the data of all units. If that fails for one, its tree stays, and it gets no other.
+    /// Moves the data of all Quadlets out of their trees. If that fails for a unit, it keeps its
+    /// present tree and cannot switch to another.
     pub(crate) async fn recover_data(&self, systemd: &dyn Systemd) -> Result<(), AgentError> {
         if !self.trees.places.are_joined() {
             return Ok(());
@@ -54,7 +55,8 @@ impl UnitFiles {
         Ok(())
     }
 
-    /// Lets a unit find its files without the usual link. Returns whether it has that link.
+    /// Makes a unit's service use the link in `.files/`, so that the usual path is free for its
+    /// data. Returns false, and does nothing, if the unit has no link at the usual path.
     fn switch_to_link_apart(&self, version: &Version) -> Result<bool, FileError> {
         let unit = &version.spec.names.record;
         let Some(manifest) = linked_manifest(&self.trees.places.usual_link(unit)) else {
@@ -72,6 +74,7 @@ impl UnitFiles {
 }
 
 impl Trees {
+    /// Replaces a unit's usual link with the data from its present and its previous tree.
     async fn move_data(&self, version: &Version) -> Result<(), FileError> {
         let unit = &version.spec.names.record;
         let data = self.places.usual_link(unit);
@@ -83,7 +86,8 @@ impl Trees {
         for path in data_paths(version) {
             let place = data.join(&path);
             if let Some(tree) = self.tree_of(unit) {
-                // instances on one machine have shared the directory, and continue to
+                // a link in the tree means that another instance has shared this directory and has
+                // moved it out already; keep sharing it
                 if let Some(shared) = fs::read_link(tree.path.join(&path))
                     .ok()
                     .filter(|_| had_link)
@@ -93,10 +97,10 @@ impl Trees {
                     super::replace_link(&place, &shared.display().to_string())?;
                 }
                 let is_free = os::file::entries(&place).next().is_none();
-                tree.give_up(&path, &data, is_free).await?;
+                tree.move_out(&path, &data, is_free).await?;
             }
             if let Some(tree) = previous.as_ref().filter(|tree| tree.has_data_at(&path)) {
-                tree.give_up(&path, &data, !place.exists()).await?;
+                tree.move_out(&path, &data, !place.exists()).await?;
             }
         }
         if let Some(tree) = self.tree_of(unit).filter(|it| had_link && it.has_data()) {
@@ -121,7 +125,7 @@ impl Tree {
 
     /// Moves a directory that is not among the files to the same path below `data`, and leaves a link to
     /// it. If that path has other data, the directory goes beside it.
-    async fn give_up(&self, path: &str, data: &Path, is_free: bool) -> Result<(), FileError> {
+    async fn move_out(&self, path: &str, data: &Path, is_free: bool) -> Result<(), FileError> {
         if !self.has_own_directory_at(path) {
             return Ok(());
         }
@@ -137,7 +141,8 @@ impl Tree {
     }
 }
 
-/// Only a task may move the directory of another user.
+/// Renames a directory durably. If fleetd lacks the permission, as for another user's directory,
+/// `mv` runs outside of its sandbox.
 async fn rename(from: &Path, to: &Path) -> io::Result<()> {
     match fs::rename(from, to) {
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {

@@ -27,7 +27,7 @@ const RESERVED_SPACE: u64 = 256 << 20;
 /// Maximum time to give the files of a tree their SELinux labels.
 const LABEL_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Release 1.2.0 wrote files without this bit.
+/// The bit that is ignored when modes are compared, because release 1.2.0 wrote files without it.
 const OWNER_MAY_WRITE: u32 = 0o200;
 
 /// The directory with the files of a manifest. It need not exist.
@@ -35,7 +35,7 @@ const OWNER_MAY_WRITE: u32 = 0o200;
 pub(crate) struct Tree {
     manifest: Digest,
     pub(in crate::unit_files) path: PathBuf,
-    /// Was written when all files were as the manifest lists them.
+    /// A file whose modification time says when the tree last matched its manifest.
     mark: PathBuf,
 }
 
@@ -157,7 +157,7 @@ impl Tree {
             && !self.read_manifest().is_some_and(is_listed)
     }
 
-    /// Whether that directory has entries.
+    /// Whether `path` is a directory that the manifest does not list, and that is not empty.
     pub(super) fn has_data_at(&self, path: &str) -> bool {
         self.has_own_directory_at(path) && os::file::entries(self.path.join(path)).next().is_some()
     }
@@ -263,17 +263,19 @@ impl Inspection<'_> {
                 executable,
             } => {
                 let times = found.modified().ok().zip(self.verified_at);
+                let is_unmodified = times.is_some_and(|(modified, verified)| modified <= verified);
                 found.is_file()
                     && found.len() == content.size
                     && (found.permissions().mode() & 0o7777) | OWNER_MAY_WRITE == mode(*executable)
-                    && (times.is_some_and(|(modified, verified)| modified <= verified)
+                    && (is_unmodified
                         || digest_of(&path).is_ok_and(|digest| digest == content.digest))
             }
         }
     }
 }
 
-/// The modes of a checkout: a build copies them into its image.
+/// The mode of a shipped file. It is the same as in a Git checkout, because a build copies the mode
+/// into its image.
 fn mode(executable: bool) -> u32 {
     if executable { 0o755 } else { 0o644 }
 }

@@ -36,6 +36,7 @@ pub(super) fn of_service(version: &Version, directories: &Directories) -> Addres
         .flat_map(|file| file.values("Service", "Slice"));
     let slice = slice.last().and_then(|name| name.strip_suffix(".slice"));
     let slice = slice.unwrap_or("system");
+    // a service in a-b.slice also gets the filters of a.slice and of the root, -.slice
     let parents = slice.match_indices('-').map(|(end, _)| &slice[..end]);
     for slice in parents
         .chain([slice, "-"])
@@ -63,7 +64,8 @@ fn add(filter: &mut AddressFilter, section: &str, files: &[&UnitFile]) {
     filter.add(values("IPAddressAllow"), values("IPAddressDeny"));
 }
 
-/// Drop-ins apply in the order of their names, and the first directory with a name counts.
+/// Reads the drop-ins of `units` from the search path, sorted by name as systemd applies them. Of
+/// several files with one name, the first counts. fleetd's drop-in for DNS names is left out.
 fn read_drop_ins<'a>(path: &[&Path], units: impl Iterator<Item = &'a str>) -> Vec<UnitFile> {
     let mut found = BTreeMap::new();
     for unit in units {

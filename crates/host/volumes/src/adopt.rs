@@ -1,4 +1,7 @@
 //! Lets a unit continue with a state that this machine has, or without data.
+//!
+//! A *state* is one version of a volume's data: the directory at its path, a replica, or a
+//! directory that was set aside when other data replaced it.
 
 use anyhow::{Context, Result};
 use model::Cluster;
@@ -15,6 +18,8 @@ use crate::requests::{Subject, WantedData, prepared};
 use crate::task::{Task, Upkeep};
 
 impl Volumes {
+    /// Makes the `wanted` data the valid data of a unit's volumes. Returns a description for
+    /// people.
     pub(crate) async fn adopt(
         &self,
         subject: &Subject,
@@ -46,6 +51,7 @@ impl Volumes {
         ))
     }
 
+    /// Finds the `wanted` data of one volume on this machine; none stands for an empty directory.
     fn select(
         &self,
         cluster: &Cluster,
@@ -62,7 +68,7 @@ impl Volumes {
                 let mut all = Place::find(volume)?.old_directories().into_iter();
                 let old = all
                     .find(|old| paths.contains(&old.path))
-                    .with_context(|| self.lacks(volume))?;
+                    .with_context(|| self.missing_state_message(volume))?;
                 Some(Found {
                     machine: self.machine.clone(),
                     state: old.state,
@@ -89,7 +95,7 @@ impl Volumes {
             let mut all = Place::find(volume)?.old_directories().into_iter();
             Ok(all
                 .rfind(|old| old.state.is_some_and(is_wanted))
-                .with_context(|| self.lacks(volume))?
+                .with_context(|| self.missing_state_message(volume))?
                 .path)
         };
         subject
@@ -100,7 +106,7 @@ impl Volumes {
             .collect()
     }
 
-    fn lacks(&self, volume: &Volume) -> String {
+    fn missing_state_message(&self, volume: &Volume) -> String {
         format!(
             "machine {} does not have that state of {}; \"fleetctl volume list\" shows where \
              data is set aside",

@@ -110,6 +110,8 @@ impl Volumes {
         self.note_new_backup(unit).await;
         let (volumes, unit) = (self.clone(), unit.clone());
         let result = (made.backup.id.clone(), made.text.clone());
+        // delete expired backups in the background, still under the locks; the first backup of a
+        // day also frees their space
         tokio::spawn(async move {
             if let Err(error) = volumes.thin_out(&unit, &made, is_new_day).await {
                 tracing::warn!(%unit, %error, "cannot thin out backups");
@@ -119,6 +121,7 @@ impl Volumes {
         Ok(result)
     }
 
+    /// Takes locks, and tells the client if that lasts longer than [`QUIET_WAIT`].
     async fn take_turn(
         &self,
         locks: Vec<Lock>,
@@ -134,6 +137,8 @@ impl Volumes {
         turn.await
     }
 
+    /// Applies `change` to the record of a unit's backups, and writes it together with `event`.
+    /// Returns the result of `change`.
     async fn update_backup_record<T>(
         &self,
         unit: &UnitName,
@@ -238,6 +243,7 @@ impl Volumes {
                 is_up: user.is_up,
             },
         ));
+        // keep one entry for each unit, preferring one that is up
         all.sort_by_key(|writer| (writer.unit.clone(), !writer.is_up));
         all.dedup_by_key(|writer| writer.unit.clone());
         all

@@ -1,4 +1,8 @@
 //! Lets machines shut down in any order. [`volume_plan::departure`] decides.
+//!
+//! A replica has *departed* once its machine has announced that it shuts down. It then cannot take
+//! the volume over, until the volume's machine *readmits* it. So if m2 and m3 have departed, m1 may
+//! stop its database cleanly even though its lease has ended with the store's majority.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -77,7 +81,9 @@ impl Volumes {
         }
     }
 
-    /// Whether no other machine can take a volume over. `record` may be older than this machine's last write.
+    /// Whether no other machine can take a volume over, because all replicas have departed.
+    /// `record` counts only if it is newer than this machine's last attempt to readmit a replica:
+    /// that write may have succeeded although the watch does not show it yet.
     pub(crate) fn has_no_successor(&self, name: &VolumeName, record: &VolumeRecord) -> bool {
         let readmitted_at = self.readmitted_at.lock().get(name).copied();
         record.have_all_departed() && readmitted_at < Some(record.revision)

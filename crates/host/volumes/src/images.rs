@@ -1,4 +1,7 @@
 //! What fleetd can see of the images of replicated volumes. Only tasks change them.
+//!
+//! An image is a file with a btrfs file system that contains one volume. A [task](crate::task) is a
+//! process with all rights of root, outside of fleetd's sandbox.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

@@ -19,6 +19,8 @@ use crate::{Volumes, unix_time};
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Volumes {
+    /// Keeps one task running for each replicated volume that this machine holds, which watches the
+    /// lag of its replicas.
     pub(crate) async fn vouch_for_replicas(&self) -> Infallible {
         let (mut changes, mut tasks) = (self.changes(), BTreeMap::new());
         loop {
@@ -48,13 +50,13 @@ impl Volumes {
         let (mut meter, mut looked_at) = (LagMeter::default(), Instant::now());
         loop {
             // look more often while a replica is awaited, so that it counts as soon as it can
-            let is_new = self.record(&name).is_some_and(|record| {
+            let awaits_replica = self.record(&name).is_some_and(|record| {
                 let has_none = record
                     .in_sync
                     .is_none_or(|in_sync| in_sync.machines.is_empty());
                 !record.replicas.is_empty() && (has_none || !record.departed.is_empty())
             });
-            sleep(LagMeter::interval(if is_new {
+            sleep(LagMeter::interval(if awaits_replica {
                 Duration::ZERO
             } else {
                 max_loss
@@ -70,6 +72,8 @@ impl Volumes {
         }
     }
 
+    /// Measures the lag once, and updates the volume's record: which replicas are within
+    /// `max_loss`, and which have not returned since their shutdown.
     async fn vouch(
         &self,
         name: &VolumeName,

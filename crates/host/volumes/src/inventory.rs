@@ -272,6 +272,7 @@ fn scan(
             }
         };
         let has_data = || has_entries(&place.directory) || is_valid();
+        // look again after adding the watch, so that data which appears in between is not missed
         let absent = !has_data() && {
             watch(&place.directory);
             !has_data()
@@ -302,6 +303,8 @@ fn scan(
     (volumes.collect(), inotify)
 }
 
+/// Lists podman's named volumes and the directories in the usual places for data, and watches for
+/// new ones.
 fn possible_names(watch: &impl Fn(&Path)) -> impl Iterator<Item = VolumeName> {
     let children = |directory: PathBuf| {
         watch(&directory);

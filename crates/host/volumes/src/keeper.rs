@@ -1,4 +1,7 @@
 //! Follows the plan for one managed volume: observes, plans, and takes one step at a time.
+//!
+//! The *holder* is the machine with the valid data, and a *pull* copies from it. The *custody* is
+//! this machine's own note, in its ledger on disk, of which data it holds or is claiming.
 
 pub(crate) mod events;
 mod peers;
@@ -32,7 +35,7 @@ const RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The number of failed attempts after which a machine gives up a move, or its image.
 const MAX_ATTEMPTS: u32 = 4;
 
-/// For how long the units of a volume then stay away from the machine.
+/// For how long the units of a volume stay away from a machine that has given up its move.
 const FAILURE_PAUSE: Duration = Duration::from_secs(60);
 
 /// For how long after a restore of the records other machines may be about to correct them.
@@ -239,6 +242,7 @@ impl Keeper {
             && options.all(|options| options.is_private != place.is_private())
     }
 
+    /// Adds the latest failure, or the progress of the copy, to the reason why units may not run.
     fn with_details(&self, mut access: Access) -> Access {
         if let Access::Waiting(reason) | Access::Revoked(reason) = &mut access {
             let has_source = matches!(
@@ -406,8 +410,8 @@ impl Keeper {
         });
     }
 
-    /// Handles a result of a pull. A move that keeps failing is given up, so that the units can
-    /// return to the holder.
+    /// Handles news of a pull; `Ok(true)` means that data has arrived. A move that keeps failing is
+    /// given up, so that the units can return to the holder.
     async fn pulled(&mut self, pull: Pull, result: Result<bool>) {
         let error = match result {
             Ok(has_data) => return drop(self.failure.take_if(|_| has_data)),

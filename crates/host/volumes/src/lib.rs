@@ -28,6 +28,10 @@
 //! | `deployments` | makes and restores the backups that deployments ask for |
 //! | `protocol`, `sessions` | the kinds of sessions; both ends of one in fleetd |
 //! | `launch`, `task` | starts a task; what it does |
+//!
+//! The *holder* of a volume is the machine with the valid data. A replicated volume lives in an
+//! *image*, a file with a btrfs file system. Data that is *set aside* is kept under another name
+//! instead of being deleted.
 
 mod adopt;
 mod backup;

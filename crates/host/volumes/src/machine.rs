@@ -255,6 +255,7 @@ impl Shared {
         users.filter(|user| uses(user, name)).cloned().collect()
     }
 
+    /// Sums up what the units of this machine ask of a volume.
     pub(crate) fn demand(&self, name: &VolumeName) -> Demand {
         let users = self.users_of(name);
         let assigned = users.iter().filter(|user| user.is_assigned);
@@ -271,7 +272,8 @@ impl Shared {
         }
     }
 
-    /// Whether any unit of the cluster that is not inactive has a volume follow or replicated.
+    /// Whether any loaded or launched unit of the cluster has `VolumeMode=follow` or `replicate`
+    /// for a volume.
     pub(crate) async fn is_mode_named(&self, name: &VolumeName) -> Result<bool, records::Error> {
         let cluster = self
             .registry

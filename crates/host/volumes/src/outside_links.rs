@@ -65,7 +65,8 @@ fn find_outside(volume: &Path, is_exempt: impl Fn(&Path) -> bool) -> Option<Outs
     None
 }
 
-/// With another owner, the target is not the program's data, and its user must not learn of it.
+/// Whether the target of a link is not empty, and has the same owner as the directory with the
+/// link. Another user's directory is not the program's data, and must not be revealed.
 fn is_own_data(link: &Path, target: &Path) -> bool {
     let owner = |path: &Path| {
         fs::symlink_metadata(path)

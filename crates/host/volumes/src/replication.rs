@@ -67,11 +67,11 @@ impl Volumes {
     }
 
     async fn hand_over_volume(&self, name: VolumeName) {
-        let [asked, taken] = MOVE_TIMEOUTS;
+        let [ask_timeout, take_timeout] = MOVE_TIMEOUTS;
         let may_be_written = self.demand(&name).is_up;
         let wait = async {
             let _ = timeout(
-                asked,
+                ask_timeout,
                 self.while_held(&name, |record| record.transfer.is_none()),
             )
             .await;
@@ -84,7 +84,7 @@ impl Volumes {
             // report running units only now, because the snapshot above still limits the loss
             ensure!(!may_be_written, "its units are not known to have stopped");
             let _ = timeout(
-                taken,
+                take_timeout,
                 self.while_held(&name, |record| record.transfer.is_some()),
             )
             .await;
@@ -151,8 +151,8 @@ impl Volumes {
         self.await_replicas(name, last, 1, Duration::ZERO).await
     }
 
-    /// Lets a successor know that it lacks nothing. If this fails, its failover counts as one that may
-    /// have lost writes.
+    /// Records which snapshot has all writes, so that a successor with that snapshot knows that it
+    /// lacks nothing. If this fails, its failover counts as one that may have lost writes.
     async fn record_last_snapshot(&self, name: &VolumeName, last: State) {
         while let Some(record) = self.held_replicated().remove(name)
             && let Some(membership) = self.membership().ok().filter(|own| !own.is_overdue())

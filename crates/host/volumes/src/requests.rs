@@ -1,4 +1,8 @@
 //! Takes the requests of operators; adopts and removes volumes.
+//!
+//! To replace the data of a volume, a request prepares a directory and notes a *claim* on it in the
+//! machine's ledger. The volume's [keeper](crate::keeper) then updates the record and installs the
+//! data.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -168,7 +172,8 @@ impl Volumes {
         });
         match action {
             VolumeAction::Backup { unit } => {
-                Ok(self.back_up(&self.subject(&unit).await?, progress).await?.1)
+                let (_id, text) = self.back_up(&self.subject(&unit).await?, progress).await?;
+                Ok(text)
             }
             VolumeAction::ListBackups { unit } if unit.is_empty() => {
                 self.list_latest_backups(progress).await
@@ -374,6 +379,8 @@ impl Volumes {
         Ok(())
     }
 
+    /// Marks the record of a volume as removed, if it names `holder`. The volume's backups are
+    /// kept.
     async fn end_record(&self, name: &VolumeName, holder: &MachineId) -> Result<()> {
         if let Some(record) = self
             .record(name)

@@ -86,6 +86,7 @@ impl SnapshotSender {
         let chunks = task.exchange(input).await?;
         let entry = Arc::clone(self.sessions.lock().entry(name).or_default());
         Ok(Body::from_stream(chunks.inspect(move |_| {
+            // the stream owns a reference, so `is_sending` is true until the stream is dropped
             let _counted = &entry;
         })))
     }

@@ -47,7 +47,9 @@ impl Volumes {
         }
     }
 
-    /// Whether the directory has this generation. A claim replaces it only after the record has changed.
+    /// Whether this machine may send a generation of a volume. It must hold that generation. If
+    /// other data is about to replace it (a claim), a live pass may continue until the record
+    /// changes. A final pass needs a released volume without a claim.
     fn may_send(&self, name: &VolumeName, generation: u64, pass: Pass) -> bool {
         let custody = self.ledger.get(name).custody;
         let is_valid = || {

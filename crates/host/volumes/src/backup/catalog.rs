@@ -1,4 +1,7 @@
 //! Finds the backups of a unit in all repositories, lists them, and selects one.
+//!
+//! An *undo* of a deployment may restore earlier data. The backups of the data that it has replaced
+//! count as *rejected*, and are restored only by their IDs.
 
 use anyhow::{Result, bail, ensure};
 use api_types::v2::{BackupTarget, VolumeBackup, VolumeReply};
@@ -86,6 +89,7 @@ impl Catalog {
         }
     }
 
+    /// Selects a backup by `id`, or else the latest one that no undo in `deployments` has rejected.
     fn select_after(
         &self,
         id: &str,

@@ -7,6 +7,9 @@
 //! | find the backup's file | milliseconds | an operator asks |
 //! | search as a restore would | a second | the file is not found, a record has changed, or the result is old |
 //! | `restic check` | grows with the repository | in the background, after a change or an old result |
+//!
+//! The *target* is the place for backups outside of the cluster. Without one, machines store the
+//! backups, and this file calls them *keepers*. An *inspection* is a run of `restic check`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -159,6 +162,10 @@ impl Volumes {
         }
     }
 
+    /// Does one round for a unit: collects the result of a finished inspection, searches for the
+    /// latest backup if that is due, publishes the result, and starts the next inspection.
+    /// `checked` carries the state between rounds, and `is_forced` means that an operator has
+    /// asked.
     async fn check_if_due(
         &self,
         unit: &UnitName,
@@ -271,7 +278,9 @@ impl Volumes {
 
     /// Whether the latest search still answers the request of an operator.
     async fn is_unchanged(&self, unit: &UnitName, record: &BackupRecord, last: &Checked) -> bool {
-        if record.keeper().is_none() && !last.inputs.target.repository.starts_with('/') {
+        let is_on_server =
+            record.keeper().is_none() && !last.inputs.target.repository.starts_with('/');
+        if is_on_server {
             return last.searched.elapsed() < SERVER_PAUSE;
         }
         let first = self.why_latest_is_missing_on(record.keeper().unwrap_or(&self.machine), unit);

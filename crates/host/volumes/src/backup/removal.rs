@@ -78,7 +78,8 @@ impl Volumes {
         let mut selected = Vec::new();
         for id in ids {
             ensure!(!id.is_empty(), "the ID of a backup is empty");
-            let backup = &catalog.select(id)?.0.backup;
+            let (snapshot, _) = catalog.select(id)?;
+            let backup = &snapshot.backup;
             ensure!(
                 may_be_foreign || backup.is_own(&catalog.record),
                 "another cluster has made backup {id:.8}; --foreign deletes it all the same"
@@ -150,6 +151,7 @@ impl Volumes {
     }
 }
 
+/// The locks that restores, exports and verifications hold while they read a unit's backups.
 fn reader_locks(unit: &UnitName) -> Vec<Lock> {
     vec![
         Lock::Backups(unit.clone()),

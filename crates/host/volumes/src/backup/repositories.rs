@@ -1,4 +1,7 @@
 //! The target and the key of backups, and the repository to which a backup goes.
+//!
+//! The *target* is the place for backups outside of the cluster. Without one, machines of the
+//! cluster store them.
 
 use anyhow::{Context, Result, anyhow, bail};
 use api_types::v2::BackupTarget;
@@ -104,6 +107,8 @@ impl Volumes {
         let zone = machines
             .get(&self.machine)
             .map_or("", |machine| &machine.zone);
+        // the lowest rank wins, so each `true` counts against a machine; the hash spreads the units
+        // over machines that are otherwise equal
         let rank = |machine: &&Machine| {
             let earlier = record.machines.iter().position(|id| *id == machine.id);
             let spread = unitfile::Hash::of(&format!("{unit}{}", machine.id));

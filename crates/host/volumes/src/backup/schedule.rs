@@ -49,6 +49,8 @@ impl Job {
 }
 
 impl Volumes {
+    /// Keeps one task running for each job of each unit whose volumes this machine holds. A changed
+    /// schedule replaces the task.
     pub(crate) async fn back_up_on_time(&self) -> Infallible {
         let (mut changes, mut access) = (self.changes(), self.link.access.subscribe());
         let mut running = BTreeMap::new();

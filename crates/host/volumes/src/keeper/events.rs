@@ -18,7 +18,9 @@ fn event(kind: EventKind, volumes: &Volumes, name: &VolumeName, reason: &str) ->
     }
 }
 
-/// The event for a claim that follows `record`, if the units get other data or another machine's.
+/// Returns the event for this machine's claim, with which it takes a volume over or replaces its
+/// data. `record` is the record before the claim. None if the units keep the same data on the same
+/// machine.
 pub(super) fn of_claim(
     volumes: &Volumes,
     name: &VolumeName,

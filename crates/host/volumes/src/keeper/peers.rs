@@ -1,5 +1,7 @@
 //! What a keeper must know about other machines. A machine watches only its own records, so this is read
 //! when it is needed.
+//!
+//! A *keeper* manages one volume on this machine. The *holder* is the machine with the valid data.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -129,8 +131,8 @@ impl Peers {
         } else {
             INTERVAL
         };
-        let (now, earliest_failover) = (Instant::now(), self.down_since);
-        let earliest_failover = earliest_failover.map(|(_, since)| since + HolderAbsence::MIN);
+        let now = Instant::now();
+        let earliest_failover = self.down_since.map(|(_, since)| since + HolderAbsence::MIN);
         let times = earliest_failover.filter(|time| *time > now).into_iter();
         self.next_look = times.chain([now + interval]).min();
         is_down.unwrap_or_else(|error| {
@@ -139,6 +141,8 @@ impl Peers {
         })
     }
 
+    /// Reads the records that answer `question`, and updates the findings. Returns whether the
+    /// holder is down; none if `record` turns out to be outdated.
     async fn read(
         &mut self,
         question: Question,

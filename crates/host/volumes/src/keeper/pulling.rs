@@ -1,4 +1,7 @@
 //! Runs the copy from the holder beside the keeper, and publishes what a replica has.
+//!
+//! The *holder* is the machine with the valid data of a volume. A *pull* copies that data to this
+//! machine: in passes of rsync, or for a replicated volume as a stream of snapshots.
 
 use std::time::Duration;
 
@@ -295,6 +298,8 @@ impl Pulling {
         self.replica
             .iter_mut()
             .for_each(|replica| replica.loss = loss);
+        // leave the time of a current replica out of the comparison, or each confirmation by the
+        // holder would cause a write
         let significant = self.replica.clone().map(|replica| Replica {
             complete_until: if replica.current {
                 Duration::ZERO

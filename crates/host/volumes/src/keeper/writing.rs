@@ -1,4 +1,7 @@
 //! Opens a volume for writing, and closes it.
+//!
+//! The *permit* is a file without which systemd does not start the volume's units. The *guard* (the
+//! crate `fence-guard`) pauses their writes when the machine's lease ends.
 
 use std::time::Duration;
 

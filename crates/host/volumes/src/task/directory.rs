@@ -1,4 +1,8 @@
 //! Replaces, mounts and deletes the directory of a volume.
+//!
+//! A volume is either a *plain* directory or, if it is replicated, the subvolume `live` in a btrfs
+//! image (a [`Pool`]). New data is first prepared beside it, as `incoming`, `restored` or the
+//! subvolume `next`. Data that is *set aside* is kept under another name.
 
 use std::fs;
 use std::path::Path;
@@ -55,6 +59,7 @@ fn create(place: &Place) -> Result<()> {
     create_directory(&place.directory, 0o755)
 }
 
+/// Puts the prepared data that a claim names at the volume's path.
 pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<()> {
     match claim.source {
         // create nothing if the claim is on existing data: an empty directory must not replace data
@@ -132,6 +137,8 @@ pub(super) fn set_aside(place: &Place, kind: OldKind, history: &History) -> Resu
     old::keep_plain(place, kind, history.plain(), &history.lineage)
 }
 
+/// Deletes this machine's copy of a volume. A newest snapshot that has diverged from the valid data
+/// is set aside first.
 pub(super) fn discard(place: &Place, history: &History) -> Result<()> {
     remove(&place.work.join(INCOMING))?;
     if let Some(pool) = Pool::open(&place.name)? {
@@ -210,8 +217,9 @@ pub(super) fn copy_to_restored(place: &Place, source: &Path) -> Result<()> {
     copy_locally(source, &restored)
 }
 
-/// Returns the source of a claim on the directory `restored`. A volume in an image gets it there, if
-/// it fits beside the present data. Otherwise it is packed when that data has been set aside.
+/// Makes the directory `restored` ready to be installed, and returns where its data is then. For a
+/// volume in an image, it is copied into the image if it fits beside the present data. Otherwise it
+/// stays a plain directory until the present data has been set aside.
 pub(super) fn offer_restored(place: &Place) -> Result<Source> {
     let restored = place.work.join(RESTORED);
     let Some(pool) = Pool::open(&place.name)?.filter(|_| place.has_subvolume()) else {

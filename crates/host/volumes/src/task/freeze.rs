@@ -81,7 +81,7 @@ impl Frozen {
         for group in groups.iter().map(Path::new).filter(|group| group.exists()) {
             set_frozen(group, true).context("cannot freeze the unit")?;
             while has_running_process(group) {
-                frozen.pause()?;
+                frozen.sleep_within_limit()?;
             }
         }
         Ok(frozen)
@@ -90,7 +90,7 @@ impl Frozen {
     /// Waits for a program that prints little, and returns its output.
     pub(super) fn wait_for(&self, mut process: BlockingProcess) -> Result<String> {
         while process.child.try_wait()?.is_none() {
-            self.pause()?;
+            self.sleep_within_limit()?;
         }
         finish(process, 0)
     }
@@ -99,7 +99,7 @@ impl Frozen {
         self.since.elapsed()
     }
 
-    fn pause(&self) -> Result<()> {
+    fn sleep_within_limit(&self) -> Result<()> {
         std::thread::sleep(POLL_INTERVAL);
         self.check_limit()
     }

@@ -1,6 +1,9 @@
 //! Sets states of a volume aside, and deletes them.
 //!
 //! The label of a state is written first. It means nothing until the directory has its name.
+//!
+//! A *state* is one version of the data. Setting it aside keeps it as `moved-TIME` or
+//! `replaced-TIME` in the [work directory](crate::place), and its *label* says which version it is.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -70,7 +73,8 @@ pub(super) fn keep_live(place: &Place, pool: &Pool, state: Option<State>) -> Res
     keep_subvolume(place, pool, LIVE, state)
 }
 
-/// Sets the newest snapshot aside, unless the tip of `successor` may take its place.
+/// Sets the newest snapshot aside if it may have writes that the data replacing it lacks.
+/// `successor` is the history of that data.
 pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> Result<()> {
     let Some(newest) = pool.snapshots()?.pop() else {
         return Ok(());

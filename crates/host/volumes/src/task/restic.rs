@@ -160,6 +160,8 @@ impl Repository {
         if let Some(held) = HELD.get() {
             return Ok(path_of(held));
         }
+        // the test repository shows that the target is mounted, and is not just an empty mount
+        // point
         let proof = if self.name == TEST_REPOSITORY {
             ""
         } else {
@@ -237,6 +239,8 @@ impl Repository {
             }
             process::run(&mut command, read, |idle| {
                 ensure!(idle < IDLE_LIMIT, "restic has had no data for an hour");
+                // probe less often the longer restic is idle: at first every 6 s, then after a
+                // quarter of the idle time
                 if idle.min(probed.elapsed()) > PROBE_INTERVAL.max(idle / 4) {
                     self.probe()?;
                     probed = Instant::now();

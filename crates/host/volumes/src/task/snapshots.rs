@@ -3,6 +3,9 @@
 //! After a power cut, btrfs may show a received snapshot whose files are empty. So a snapshot counts only
 //! when its file `NAME.ok` exists, which is created after all of it is on the disk. The time of that
 //! file says how recent the snapshot is known to be, and its content is a [`Note`].
+//!
+//! A *pin* is a file that keeps the snapshots which another machine also has, so that only a
+//! difference needs to be sent to it. The *holder* is the machine with the valid data.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -166,8 +169,9 @@ impl Pool {
         self.wait_for_cleaning()
     }
 
-    /// Waits while btrfs frees the space of deleted subvolumes. It may never finish, as when a process
-    /// still uses one, and the caller has the lock without which the image cannot grow.
+    /// Waits while btrfs frees the space of deleted subvolumes, and gives up when the free space
+    /// stops growing. The cleaning may never finish, as when a process still uses a subvolume, and
+    /// the caller holds the lock that is needed to grow the image.
     fn wait_for_cleaning(&self) -> Result<()> {
         let (root, mut free_before) = (self.path(""), None);
         loop {

@@ -257,7 +257,9 @@ fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Finds the path in a backup for each directory of a unit. It never guesses among several volumes.
+/// Finds the path in a backup for each directory of a unit: the same path, or else the only one
+/// with the same [`plain_name`], or else the only path if the unit has only one directory. It never
+/// guesses among several volumes.
 fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&'a str>> {
     let find = |directory: &&str| {
         let similar = paths
@@ -283,7 +285,8 @@ fn matching_paths<'a>(paths: &'a [String], directories: &[&str]) -> Result<Vec<&
     directories.iter().map(find).collect()
 }
 
-/// The name of a volume's directory, as it is in every namespace.
+/// The name of a volume's directory without its namespace and podman's additions: `db` for both
+/// `/var/lib/staging--db` and `volumes/systemd-db/_data`.
 fn plain_name(path: &str) -> &str {
     let name = path
         .trim_end_matches("/_data")

@@ -121,6 +121,9 @@ impl Upload<'_> {
         stored
     }
 
+    /// Backs up directories with `bytes` of data, from temporary copies or in place. A copy must
+    /// fit, and be worth the freeze that it saves: less than 512 MiB always is, and 2 GiB are if a
+    /// pass of restic takes at least 5 s.
     fn store_directories(&mut self, bytes: u64) -> Result<String> {
         let places = self.places;
         let fits = |place| {

@@ -18,6 +18,11 @@ const NO_LOGIN: &str = "cannot log in with ssh";
 
 const MAX_CHARACTERS: usize = 400;
 
+/// The exit codes of restic since 0.17.
+const EXIT_NO_REPOSITORY: i32 = 10;
+const EXIT_LOCKED: i32 = 11;
+const EXIT_WRONG_KEY: i32 = 12;
+
 /// A part of a message in lower case, and what an operator can do about it.
 const REMEDIES: [(&str, &str); 11] = [
     (
@@ -110,11 +115,11 @@ impl Failure {
         let has = |parts: &[&str]| parts.iter().any(|part| text.contains(part));
         let lacks_config = has(&["config file", "stat(<config/>)"])
             && has(&["does not exist", "no such file", "not found"]);
-        let kind = if code == Some(10) || (lacks_config && !has(&["access key"])) {
+        let kind = if code == Some(EXIT_NO_REPOSITORY) || (lacks_config && !has(&["access key"])) {
             Kind::NoRepository
-        } else if code == Some(11) || has(&["already locked"]) {
+        } else if code == Some(EXIT_LOCKED) || has(&["already locked"]) {
             Kind::Locked
-        } else if code == Some(12) || has(&["wrong password"]) {
+        } else if code == Some(EXIT_WRONG_KEY) || has(&["wrong password"]) {
             Kind::WrongKey
         } else if is_refused_removal(&message) && !has(&["<lock"]) {
             Kind::AppendOnly

@@ -49,7 +49,7 @@ pub(super) fn run<T: Send + 'static>(
     let mut restic = command.start_blocking()?;
     let output = restic.child.stdout.take().context("no pipe")?;
     let output = std::thread::spawn(move || read(output));
-    let (mut messages, mut work, mut worked) = (Messages::default(), [0; 2], Instant::now());
+    let (mut messages, mut work, mut worked_at) = (Messages::default(), [0; 2], Instant::now());
     loop {
         match restic.next_error(POLL_INTERVAL) {
             Ok(line) => messages.add(&line)?,
@@ -58,9 +58,9 @@ pub(super) fn run<T: Send + 'static>(
         }
         let now = work_of(restic.child.id());
         if (0..2).any(|index| now[index] >= work[index] + MIN_WORK[index]) {
-            (work, worked) = (now, Instant::now());
+            (work, worked_at) = (now, Instant::now());
         }
-        watch(worked.elapsed()).map_err(|error| messages.explain(error))?;
+        watch(worked_at.elapsed()).map_err(|error| messages.explain(error))?;
     }
     let status = restic.wait(NO_LIMIT)?.status;
     let mut messages = messages.lines;
@@ -95,7 +95,8 @@ impl Messages {
         let mut is_final = is_permanent(&line);
         if let Some((request, _)) = retried(&line) {
             let entry = self.failing.entry(request.to_owned());
-            is_final |= entry.or_insert((Instant::now(), line.clone())).0.elapsed() > RETRY_LIMIT;
+            let (failing_since, _) = entry.or_insert((Instant::now(), line.clone()));
+            is_final |= failing_since.elapsed() > RETRY_LIMIT;
         } else if let Some((request, _)) = line.split_once(" operation successful") {
             self.failing.remove(request);
         } else if !line.is_empty() && self.lines.len() < MAX_MESSAGES {
@@ -121,6 +122,7 @@ impl Messages {
 
 /// The bytes that a process has read and written, and its processor time in clock ticks.
 fn work_of(pid: u32) -> [u64; 2] {
+    // the positions of the values of `rchar` and `wchar`, and of `utime` and `stime`
     [("io", [1, 3]), ("stat", [13, 14])].map(|(file, fields)| {
         let text = fs::read_to_string(format!("/proc/{pid}/{file}")).unwrap_or_default();
         let number = |field| text.split_whitespace().nth(field)?.parse::<u64>().ok();

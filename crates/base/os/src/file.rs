@@ -26,8 +26,10 @@ pub fn replace_link(path: &Path, target: impl AsRef<Path>) -> io::Result<()> {
     replace_with(path, |new| symlink(&target, new))
 }
 
-/// A path has one writer at a time, so its temporary name is constant, and crashes leave no growing
-/// number of files. systemd ignores that name, and the agent knows its prefix.
+/// Lets `create` make a file under a temporary name, and renames it to `path`.
+///
+/// A path has one writer at a time, so its temporary name can be constant, and crashes leave no
+/// growing number of files. systemd and the agent ignore names that begin with `.fleet-`.
 fn replace_with(path: &Path, create: impl Fn(&Path) -> io::Result<()>) -> io::Result<()> {
     let hash = BuildHasherDefault::<DefaultHasher>::new().hash_one(path.file_name());
     let new = path.with_file_name(format!(".fleet-{hash:016x}.new"));

@@ -29,13 +29,17 @@ impl<T> ParsedFile<T> {
         let metadata = fs::metadata(&self.path).ok();
         let stamp = metadata.map(|it| (it.ino(), it.len(), it.ctime(), it.ctime_nsec()));
         let mut known = self.known.lock();
-        if known.0 != stamp {
+        let (known_stamp, content) = &mut *known;
+        if *known_stamp != stamp {
             match fs::read(&self.path) {
                 // the next call tries again
                 Err(_) if stamp.is_some() => {}
-                read => *known = (stamp, Arc::new((self.parse)(&read.unwrap_or_default()))),
+                read => {
+                    *content = Arc::new((self.parse)(&read.unwrap_or_default()));
+                    *known_stamp = stamp;
+                }
             }
         }
-        Arc::clone(&known.1)
+        Arc::clone(content)
     }
 }

@@ -1,4 +1,6 @@
 //! When a machine tells its neighbours that it has an address.
+//!
+//! A *defence* is an early announcement in reply to another machine that uses the same address.
 
 use std::time::Duration;
 

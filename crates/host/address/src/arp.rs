@@ -14,6 +14,8 @@ use crate::mac::Mac;
 const BROADCAST: Mac = [0xff; 6];
 /// The beginning of a packet about IPv4 on Ethernet, after the Ethernet header.
 const PACKET_TYPE: [u8; 6] = [0, 1, 8, 0, 6, 4];
+/// The last field of the Ethernet header, which says that an ARP packet follows.
+const ETHER_TYPE: [u8; 2] = [8, 6];
 const REQUEST: u8 = 1;
 const REPLY: u8 = 2;
 
@@ -28,7 +30,8 @@ struct Packet {
 impl Packet {
     fn to_frame(self) -> Vec<u8> {
         let address = |(mac, ip): (Mac, Ipv4Addr)| [&mac[..], &ip.octets()].concat();
-        let ethernet = [&BROADCAST[..], &self.sender.0, &[8, 6]].concat();
+        let (sender_mac, _) = self.sender;
+        let ethernet = [&BROADCAST[..], &sender_mac, &ETHER_TYPE].concat();
         let operation = [0, self.operation];
         [
             ethernet,
@@ -40,6 +43,8 @@ impl Packet {
         .concat()
     }
 
+    /// Reads the packet after the 14 bytes of the Ethernet header. It consists of [`PACKET_TYPE`]
+    /// (6 bytes), the operation (2), the sender (10) and the target (10).
     fn parse(frame: &[u8]) -> Option<Packet> {
         let packet = frame.get(14..42)?;
         let address = |at: usize| {
@@ -109,10 +114,10 @@ impl ArpSocket {
             let length = self.readable.read(|| (&self.socket).read(&mut frame));
             let length = length.await?;
             let packet = Packet::parse(&frame[..length]);
-            if let Some(packet) = packet
-                && packet.sender.1 == ip
+            if let Some((sender_mac, sender_ip)) = packet.map(|packet| packet.sender)
+                && sender_ip == ip
             {
-                return Ok(packet.sender.0);
+                return Ok(sender_mac);
             }
         }
     }

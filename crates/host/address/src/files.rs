@@ -1,4 +1,7 @@
 //! The files with which fleetd grants addresses, and with which the services report about them.
+//!
+//! A *grant* lets this machine have an address until its lease ends. The address also gets a
+//! *lifetime*, after which the kernel deletes it even if no process runs.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -62,7 +65,12 @@ impl Grant {
         now < self.removal_time()
     }
 
-    /// Returns a lifetime with which the kernel deletes the address in time; none within the last second.
+    /// Returns a lifetime with which the kernel deletes the address in time; none within the last
+    /// second.
+    ///
+    /// With 24 s left until the removal, the kernel's timer may be 3 s late. So the lifetime is 21
+    /// s, and is set again after about 12 s. With less than 8 s left, nothing is subtracted, and no
+    /// renewal is needed.
     pub(crate) fn lifetime(&self, now: Duration) -> Option<Lifetime> {
         let remaining = self.removal_time().saturating_sub(now).as_secs();
         let slack = remaining / TIMER_SLACK_DIVISOR;

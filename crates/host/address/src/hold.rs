@@ -1,4 +1,7 @@
 //! The service that gives this machine an address for as long as fleetd grants it.
+//!
+//! fleetd writes the grant to a file, and renews it with the machine's lease. The service answers
+//! in another file, its report. See [`AddressFiles`].
 
 use std::io;
 use std::net::IpAddr;
@@ -94,7 +97,7 @@ impl Holder {
     async fn step(&mut self) -> io::Result<Duration> {
         let grant = self.files.read_grant(self.ip);
         if grant.as_ref().is_some_and(|grant| grant.start_first) {
-            self.ready();
+            self.notify_ready();
         }
         let is_unwanted =
             grant.is_none() && !self.is_ready && boot_time() > self.started_at + UNWANTED_TIMEOUT;
@@ -163,14 +166,14 @@ impl Holder {
     ) -> io::Result<()> {
         let ip = self.ip;
         let neighbours = Neighbours::open(ip, interface, interfaces.macs())?;
-        let is_left = interfaces
+        let is_already_present = interfaces
             .of_unit(ip)
             .any(|it| it.interface == interface.index);
-        let is_back = self.interrupted.take().is_some_and(|it| {
+        let was_briefly_absent = self.interrupted.take().is_some_and(|it| {
             it.interface == interface.index && boot_time() < it.removed_at + BRIEF_ABSENCE
         });
-        if !is_left
-            && !is_back
+        if !is_already_present
+            && !was_briefly_absent
             && let Some(mac) = neighbours.find_user().await?
         {
             return self.remove(&in_use(ip, mac));
@@ -189,7 +192,7 @@ impl Holder {
             announcements: Announcements::default(),
         });
         self.announce();
-        self.ready();
+        self.notify_ready();
         Ok(())
     }
 
@@ -291,6 +294,8 @@ impl Holder {
         self.report(false, problem)
     }
 
+    /// Tells fleetd whether the address may have been added, and what the problem is (empty for
+    /// none). A new problem also goes to systemd and the journal.
     fn report(&self, added: bool, problem: &str) -> io::Result<()> {
         let (previous, report) = (self.files.report(self.ip), Report::new(added, problem));
         if previous.problem != problem {
@@ -305,7 +310,7 @@ impl Holder {
         self.files.write_report(self.ip, &report)
     }
 
-    fn ready(&mut self) {
+    fn notify_ready(&mut self) {
         if !self.is_ready {
             self.is_ready = true;
             notify(&NotifyState::Ready);

@@ -62,8 +62,9 @@ impl Interfaces {
     /// # Errors
     /// The kernel does not answer.
     pub fn read(files: &AddressFiles) -> io::Result<Interfaces> {
-        // A report is written before its address is added, and after it was removed. One of the two
-        // readings has each address that the kernel has in between.
+        // Read the reports both before and after asking the kernel. A service sets `added` before
+        // it adds its address and clears it after the removal, so one of the two readings covers an
+        // address that comes or goes just now.
         let mut of_units = files.added();
         let mut addresses = netlink::addresses()?;
         of_units.extend(files.added());
@@ -141,7 +142,8 @@ impl Interfaces {
             .collect()
     }
 
-    /// Whether the machine cannot reach other machines from `source`, or from any address.
+    /// Whether no connected interface has an address of the machine itself, or `source` is on a
+    /// disconnected interface.
     pub fn is_cut_off(&self, source: Option<IpAddr>) -> bool {
         let own_in = |state| {
             let interfaces = self.0.iter().filter(move |it| it.state == state);

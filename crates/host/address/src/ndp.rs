@@ -49,6 +49,7 @@ impl NdpSocket {
     /// Asks who has an address. Waits for an interface that has just come up to verify its own address,
     /// from which the question is sent.
     pub(crate) async fn ask(&self, ip: Ipv6Addr) -> io::Result<()> {
+        // ask the solicited-node multicast group, which ends in the last three bytes of the address
         let [.., a, b, c] = ip.octets();
         let [high, low] = [0xff00 | u16::from(a), u16::from_be_bytes([b, c])];
         let group = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, high, low);
@@ -88,7 +89,8 @@ impl NdpSocket {
     }
 }
 
-/// The kernel adds the checksum.
+/// Builds a message about `ip`: a header of 8 bytes, the address (16), and one option with `mac`
+/// (8). The kernel adds the checksum.
 fn message(kind: u8, flags: u8, ip: Ipv6Addr, option: u8, mac: Mac) -> Vec<u8> {
     let mut message = vec![kind, 0, 0, 0, flags, 0, 0, 0];
     message.extend(ip.octets());

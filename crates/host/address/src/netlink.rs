@@ -77,7 +77,8 @@ pub fn set_own_address(interface: u32, wanted: IpNetwork) -> io::Result<()> {
     socket::change(message, NLM_F_CREATE, &[Errno::EEXIST])
 }
 
-/// Deletes the route of an address that stays. An IPv6 route may serve other addresses, and expires.
+/// Deletes the IPv4 route of a placement, and keeps the address. An IPv6 route is left to expire,
+/// because it may serve other addresses.
 pub(crate) fn delete_route(placement: &Placement) -> io::Result<()> {
     match route_message(placement).filter(|_| placement.ip.is_ipv4()) {
         Some(route) => socket::change(RouteNetlinkMessage::DelRoute(route), 0, &[Errno::ESRCH]),
@@ -93,7 +94,7 @@ fn put_address(placement: &Placement, lifetime: u32) -> io::Result<()> {
     times.ifa_preferred = if placement.ip.is_ipv4() { lifetime } else { 0 };
     message.attributes.extend([
         AddressAttribute::CacheInfo(times),
-        // the service has looked for other users
+        // skip duplicate address detection: the service has looked for other users itself
         AddressAttribute::Flags(AddressFlags::Nodad | AddressFlags::Noprefixroute),
     ]);
     let message = RouteNetlinkMessage::NewAddress(message);

@@ -48,9 +48,9 @@ pub(crate) fn changes(
         let is_target = target.is_some_and(|target| target.interface == interface.index);
         let present = interfaces.of_unit(ip);
         for address in present.filter(|it| it.interface == interface.index) {
-            if has_network(address) {
+            if has_legacy_form(address) {
                 // the new form comes first, so that no packet is lost
-                after.extend(take_network_away(address, interface, is_target));
+                after.extend(undo_legacy_form(address, interface, is_target));
             } else if is_target && !precedes_own(address, interface) {
                 is_in_place = true;
             } else {
@@ -66,16 +66,18 @@ pub(crate) fn changes(
         .collect()
 }
 
-/// Whether the address has the form in which release 1.1.0 added it.
-fn has_network(address: &InterfaceAddress) -> bool {
+/// Whether the address has a network, which is how release 1.1.0 added it: 10.0.0.50/24 instead of
+/// 10.0.0.50/32.
+fn has_legacy_form(address: &InterfaceAddress) -> bool {
     match address.network.ip {
         IpAddr::V4(_) => !address.network.is_host(),
         IpAddr::V6(_) => address.has_prefix_route,
     }
 }
 
-/// Ends that form without harm to the machine's own addresses and routes.
-fn take_network_away(
+/// Returns the changes that get rid of an address in the legacy form, without harm to the machine's
+/// own addresses and routes.
+fn undo_legacy_form(
     address: &InterfaceAddress,
     interface: &Interface,
     is_target: bool,
@@ -97,6 +99,8 @@ fn take_network_away(
         .collect()
 }
 
+/// Whether an IPv4 address comes before the machine's first own address on the interface, and so
+/// could become the source of connections.
 fn precedes_own(address: &InterfaceAddress, interface: &Interface) -> bool {
     let is_primary =
         |it: &InterfaceAddress| it.is_own() && it.network.ip.is_ipv4() && !it.is_secondary;

@@ -38,7 +38,8 @@ impl NameFiles {
         self.directory.join("mount-point")
     }
 
-    /// A server that needs the zone opens this file. It may not write anything.
+    /// The file that a name server opens to ask fleetd for the zone. fleetd watches for that,
+    /// because the server has no right to write anything.
     pub(crate) fn zone_request(&self) -> PathBuf {
         self.directory.join("zone-request")
     }

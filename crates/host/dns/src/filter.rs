@@ -39,7 +39,8 @@ impl AddressFilter {
     }
 }
 
-/// Like systemd, this skips invalid words.
+/// Returns the networks in the values after the last empty one. Like systemd, it skips invalid
+/// words.
 fn parse_list<'a>(values: impl IntoIterator<Item = &'a str>) -> Vec<Network> {
     let values = Vec::from_iter(values);
     let effective = values.rsplit(|value| value.trim().is_empty()).next();

@@ -68,11 +68,12 @@ async fn ask(server: SocketAddr, query: &[u8], transport: Transport) -> io::Resu
     socket.connect(server).await?;
     socket.send(query).await?;
     loop {
-        // thousands of queries may wait for a dead server
+        // allocate the buffer only when a reply is there: thousands of queries may wait for a dead
+        // server
         socket.ready(Interest::READABLE | Interest::ERROR).await?;
         let mut reply = Vec::with_capacity(u16::MAX.into());
         socket.recv_buf(&mut reply).await?;
-        // the client checks the question
+        // compare only the IDs; the client checks the question
         if reply.get(..2) == query.get(..2) {
             return Ok(reply);
         }

@@ -3,6 +3,9 @@
 //! A resolv.conf cannot name a port, and a socket on port 53 of any address keeps other DNS servers
 //! from listening on all addresses. The sockets of the relay are therefore in a network namespace of
 //! their own, at the far end of a veth pair. Its process runs in the machine's.
+//!
+//! The relay is the name server of units: it answers for the cluster's names, and passes other
+//! queries to the machine's name servers.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -21,7 +24,7 @@ const HARDWARE_ADDRESS: &str = "02:00:a9:fe:98:00";
 /// A header without a question is the shortest query that gets a reply.
 const HEADER_SIZE: usize = 12;
 
-/// For a machine that has no IPv4 address from which it could ask.
+/// The address that the interface gets if the machine has no IPv4 address to send queries from.
 const SOURCE: &str = "169.254.0.154/32";
 
 /// As long as the service of the link may take to start.
@@ -70,7 +73,8 @@ pub fn disconnect_relay(files: &NameFiles) -> io::Result<()> {
     files.set_link_up(false)
 }
 
-/// The interface gets no address: programs that list the machine's addresses would find it.
+/// Sets up the machine's end of the veth pair, and sends a test query. The interface gets an
+/// address only if needed, because programs that list the machine's addresses would find it.
 async fn reach_relay() -> io::Result<()> {
     // this fails without IPv6
     let _ = run(&format!("ip link set {RELAY_INTERFACE} addrgenmode none")).await;

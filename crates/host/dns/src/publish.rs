@@ -2,6 +2,9 @@
 //!
 //! The zone comes from the leader's [table](model::names::table). While no leader keeps that, the machine
 //! derives it from all records.
+//!
+//! The table is *sealed* while a leader vouches that it is current. The leader writes it only after
+//! a machine has *demanded* it.
 
 use std::convert::Infallible;
 use std::io;
@@ -65,6 +68,7 @@ pub async fn publish_zone(registry: Registry, files: NameFiles) -> Infallible {
     }
 }
 
+/// Derives the zone from all records, and demands the table once all machines support it.
 async fn follow_records(
     registry: &Registry,
     file: &mut ZoneFile,
@@ -83,7 +87,8 @@ async fn follow_records(
     }
 }
 
-/// None for a store without any machine: it has lost its records, but the units keep running.
+/// Derives the zone. Returns none for a store without any machine: that has lost its records while
+/// the units keep running, so the previous zone must stay.
 pub(crate) fn zone_of(cluster: &model::Cluster) -> Option<Zone> {
     (!cluster.machines.is_empty()).then(|| Zone::of(cluster))
 }

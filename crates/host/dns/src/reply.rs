@@ -59,7 +59,8 @@ pub struct Query<'a> {
 }
 
 impl<'a> Query<'a> {
-    /// Returns none for what has no header, and for replies: two servers would answer each other forever.
+    /// Parses a query. Returns none if the header is incomplete, or if the message is a reply: two
+    /// servers would otherwise answer each other forever.
     pub fn parse(bytes: &'a [u8], transport: Transport, role: Role) -> Option<Self> {
         let message = Message::from_octets(bytes).ok()?;
         (!message.header().qr()).then_some(Query {
@@ -162,7 +163,7 @@ impl<'a> Query<'a> {
 
         let mut authority = answer.authority();
         if authority.counts().ancount() == 0 {
-            // without it, the answer is only not cached
+            // ignore a failure: without the SOA record, the empty answer is merely not cached
             let _ = authority.push((absolute_name("")?, TTL_SECONDS, soa()?));
         }
         let mut additional = authority.additional();
@@ -236,7 +237,8 @@ fn absolute_name(name: &str) -> Option<OwnedName> {
     Name::from_chars(name.chars().chain(dot).chain(DOMAIN.chars())).ok()
 }
 
-/// The zone has no secondary servers, so only the last time counts: the lifetime of empty answers.
+/// Returns the SOA record. Of its four times, only the last matters: how long clients cache an
+/// empty answer. The others are for secondary servers, which the zone does not have.
 fn soa() -> Option<Soa<OwnedName>> {
     let (server, contact) = (absolute_name(MEMBER)?, absolute_name("hostmaster")?);
     let (unused, ttl) = (Ttl::HOUR, Ttl::from_secs(TTL_SECONDS));

@@ -1,4 +1,7 @@
 //! The name server: answers on the sockets that systemd passes.
+//!
+//! The same code runs in each [`Role`]. The relay has many addresses: the one that a client asks
+//! selects a [`View`] and one upstream name server.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -175,8 +178,9 @@ impl Server {
         }
     }
 
-    /// The relay serves only this machine, although one that forwards packets lets its neighbors reach
-    /// it. The queries of containers arrive with an address of the machine.
+    /// Whether a client gets answers. The relay accepts only source addresses of this machine,
+    /// which the queries of containers also have. Otherwise neighbors could use it if the machine
+    /// forwards packets.
     fn serves(&self, Ends { client, server }: Ends) -> bool {
         self.role != Role::Relay
             || (server.and_then(RelayAddress::of).is_some()
@@ -239,7 +243,8 @@ impl Server {
             if self.awaits_first_zone(&query) {
                 self.wait_for_first_zone().await;
             }
-            // over a connection, no client asks again
+            // wait for the routes of the front if they are missing, because a client does not
+            // repeat a query over TCP
             for _ in 0..FIRST_ZONE_TIMEOUT.as_millis() / FIRST_ZONE_POLL.as_millis() {
                 match self.reply(&query, address) {
                     None if query.name().is_some_and(|name| Routes::have_name(&name)) => {
@@ -279,10 +284,10 @@ impl Server {
         let namespace = match address.map(|it| self.views.get().get(it.view).cloned()) {
             None => None,
             Some(Some(view)) => view.namespace.and_then(|it| it.parse().ok()),
-            // the names of no namespace would be a guess
+            // the view is unknown, and so is the namespace whose names the client means
             Some(None) => return query.failure(),
         };
-        // a counter would skip records: clients ask for A and AAAA in turn
+        // rotate at random: clients ask for A and AAAA in turn, so a counter would skip records
         let rotation = RandomState::new().hash_one(()) as usize;
         if self.role == Role::Authority
             && let Some(name) = query.name().filter(|name| Routes::have_name(name))
@@ -294,7 +299,9 @@ impl Server {
                     rotation,
                 );
             }
-            // In an upgrade, the zone of 1.4.0 has the routes. Once that is gone, Caddy must wait for the new ones.
+            // The file of the routes is missing. During an upgrade, the zone that release 1.4.0 has
+            // written still contains them. If the zone lacks the name, do not reply, so that Caddy
+            // waits.
             Option::as_ref(&self.zone.get())?.records(&name)?;
         }
         query.reply(

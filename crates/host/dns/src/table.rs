@@ -1,4 +1,6 @@
 //! Keeps the [table of the names](model::names::table) while this machine leads.
+//!
+//! Each write renews the table's *seal*, which tells the machines that the table is current.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -15,7 +17,7 @@ use crate::publish::{pause_since, zone_of};
 /// The longest time between two renewals of the seal.
 const RENEWAL: Duration = Duration::from_secs(1);
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writes the table whenever this machine leads, once any machine has asked for it.
 #[boxed::future]
@@ -49,7 +51,7 @@ async fn write_tables(registry: &Registry, machine: &MachineId) -> Infallible {
         let pause = pause_since(started).min(RENEWAL / 2);
         // without a write the seal expires, and the machines read the records themselves
         if let Some(table) = table.as_ref().filter(|_| mirror.is_connected()) {
-            let outcome = timeout(PATIENCE, writer.write(table)).await;
+            let outcome = timeout(WRITE_TIMEOUT, writer.write(table)).await;
             if !matches!(outcome, Ok(Ok(()))) {
                 tracing::debug!(?outcome, "cannot write the table of the names");
             }

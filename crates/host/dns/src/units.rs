@@ -71,7 +71,7 @@ impl NameUnits {
         })
     }
 
-    /// Returns whether the server's socket listens.
+    /// Writes and starts the units. Returns whether the server's socket listens.
     async fn try_install(&self, systemd: &dyn Systemd) -> io::Result<bool> {
         self.write_files()?;
         let replaced = own_services::install(&self.all_definitions()).await?;
@@ -84,7 +84,8 @@ impl NameUnits {
         }
         let job = systemd.start(&unit(SERVER_SOCKET)?).await;
         let result = job.map_err(io::Error::other)?.result().await;
-        // units have used the first two since the boot, and the removal of the package may have stopped them
+        // restart the resolver and the relay if units have used them since the boot, because a
+        // removal of the package may have stopped them
         for (name, is_needed) in [
             (RESOLVER_SOCKET, self.files.resolv_conf().exists()),
             (RELAY_LINK_SERVICE, !self.files.views().is_empty()),
@@ -147,7 +148,8 @@ impl NameUnits {
         Ok(())
     }
 
-    /// Returns whether systemd must reload its files: it cannot give a further name to a loaded unit.
+    /// Gives the renamed services their former names as aliases, where these are free. Returns
+    /// whether systemd must reload its files, because it cannot add a name to a loaded unit.
     async fn add_aliases(&self, systemd: &dyn Systemd) -> io::Result<bool> {
         let mut must_reload = false;
         for name in RENAMED {
@@ -174,14 +176,15 @@ impl NameUnits {
         os::file::replace_link(&link, self.directory.join(RESOLVED_LINK_SERVICE))
     }
 
-    /// For a systemd-resolved that is installed later.
+    /// The symbolic link that makes systemd-resolved start [`RESOLVED_LINK_SERVICE`], even if it is
+    /// installed later.
     fn link_wanted_by_resolved(&self) -> PathBuf {
         self.directory
             .join(format!("{RESOLVED}.wants/{RESOLVED_LINK_SERVICE}"))
     }
 
-    /// The unit files that need nothing but a reload and a restart. The server's socket is not among
-    /// them, and neither are the units of a release that lacked some of today's.
+    /// The unit files that can be updated with just a reload and a restart: all but the server's
+    /// socket. Empty if any unit is not installed yet.
     pub fn definitions(&self) -> Vec<Definition> {
         let mut units = Vec::from(self.all_definitions());
         let is_complete = units
@@ -222,7 +225,8 @@ impl NameUnits {
         })
     }
 
-    /// It runs even if the socket has failed, to lead the units elsewhere.
+    /// The service that connects the machine to the relay. It runs even if the relay's socket has
+    /// failed, and then directs units to the resolver.
     fn relay_link(&self) -> String {
         let (program, directory) = (self.program(), self.files.directory.display());
         format!(
@@ -234,7 +238,9 @@ impl NameUnits {
         )
     }
 
-    /// A server in resolved.conf would get the queries for other domains, too.
+    /// The service that makes systemd-resolved ask the name server for the cluster's domain. It
+    /// creates an interface for that, because a server in resolved.conf would get other queries
+    /// too.
     fn resolved_link(&self) -> String {
         format!(
             "[Unit]\nDescription=Route of systemd-resolved to the names in {DOMAIN}\n\
@@ -273,7 +279,8 @@ impl NameUnits {
         self.program.display().to_string().replace('%', "%%")
     }
 
-    /// Services ask the machine's name servers whenever the socket is down, for whatever reason.
+    /// The commands of the resolver's socket that switch the resolv.conf of services: to the
+    /// resolver while the socket listens, and to the machine's name servers when it goes down.
     fn resolv_conf_commands(&self) -> String {
         let (own, machines) = (self.files.resolver_conf(), resolv_conf::PATH);
         let target = self.files.resolv_conf();
@@ -285,8 +292,9 @@ impl NameUnits {
         )
     }
 
-    /// The version makes an upgrade restart the service. Without default dependencies, a shutdown does
-    /// not stop it while the front and the units still need names.
+    /// The unit file of a name server that runs `fleetd COMMAND`. It contains the version, so that
+    /// an upgrade restarts the service. It has no default dependencies, so that a shutdown does not
+    /// stop it while the front and the units still need names.
     fn service(&self, description: &str, command: &str) -> String {
         let program = self.program();
         let (directory, version) = (self.files.directory.display(), env!("CARGO_PKG_VERSION"));
@@ -303,7 +311,8 @@ impl NameUnits {
     }
 }
 
-/// The name that a service had in 1.3.0, where it took that name from users.
+/// The name that a service had in release 1.3.0: with `-` instead of `:`. Such a name can collide
+/// with a user's unit.
 pub(crate) fn former_name(name: &str) -> String {
     name.replace(':', "-")
 }
@@ -316,7 +325,8 @@ pub fn is_alias(path: &Path) -> bool {
     renamed.is_some_and(|name| fs::read_link(path).is_ok_and(|target| target == Path::new(name)))
 }
 
-/// `FreeBind=` allows an address that the machine gets later, such as that of a unit.
+/// The unit file of a socket for UDP and TCP. `FreeBind=` allows an address that the machine gets
+/// later, such as that of a unit.
 fn socket(description: &str, addresses: &[SocketAddr]) -> String {
     let header =
         format!("[Unit]\nDescription={description}\n[Socket]\nFreeBind=yes\nReceiveBuffer=1M\n");
@@ -325,7 +335,7 @@ fn socket(description: &str, addresses: &[SocketAddr]) -> String {
     addresses.iter().fold(header, listen)
 }
 
-/// systemd-resolved lists its servers in that file.
+/// The path unit that starts [`ROUTE_SERVICE`] when the servers of systemd-resolved change.
 fn route_path() -> String {
     format!(
         "[Unit]\nDescription=Changes of the name servers of systemd-resolved\n\

@@ -14,7 +14,8 @@ use crate::resolv_conf::MAX_SERVERS;
 pub(crate) const NETWORK: Ipv4Addr = Ipv4Addr::new(169, 254, 152, 0);
 pub(crate) const PREFIX: u32 = 21;
 
-/// A view leaves out its first address, which would be that of a network.
+/// Each view has a block of four addresses, and leaves the first unused. View 0 has 169.254.152.1
+/// to .3 for the three name servers, and view 1 has .5 to .7.
 const ADDRESSES_PER_VIEW: usize = MAX_SERVERS + 1;
 pub(crate) const MAX_VIEWS: usize = (1 << (u32::BITS - PREFIX)) / ADDRESSES_PER_VIEW;
 

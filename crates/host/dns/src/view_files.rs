@@ -7,6 +7,9 @@
 //! units/HASH              link to the view of the unit whose name has this hash
 //! link-up                 exists while the relay can be reached
 //! ```
+//!
+//! The relay is the name server of units. A [`View`] says how it answers a group of them, and the
+//! *link* is the virtual interface through which they reach it.
 
 use std::fs::{self, File};
 use std::io;
@@ -104,8 +107,9 @@ impl NameFiles {
         ParsedFile::new(self.views_path(), parse_views)
     }
 
-    /// Without the link, a unit in a namespace resolves nothing: any other server would answer with the
-    /// addresses of units outside the namespace.
+    /// Writes the resolv.conf and the podman options of a view. They name the relay while the link
+    /// is up. For a namespace they always do, even if nothing resolves then: any other server would
+    /// answer with the addresses of units outside the namespace.
     fn write_view(&self, number: usize, view: &View) -> io::Result<()> {
         let machines = fs::read(resolv_conf::PATH).unwrap_or_default();
         let (content, servers) = if self.link_mark().exists() || view.namespace.is_some() {
@@ -124,7 +128,8 @@ impl NameFiles {
         overwrite(&directory.join(PODMAN_ENVIRONMENT), environment.as_bytes())
     }
 
-    /// A number is used again only when there is no other, because a process may outlive its unit's link.
+    /// Returns the number for a new view. A number is reused only when all have been given out,
+    /// because a process may still use a view after its unit's link is gone.
     fn free_number(&self, count: usize) -> io::Result<usize> {
         if count < MAX_VIEWS {
             return Ok(count);
@@ -145,7 +150,8 @@ impl NameFiles {
         directory.lock().map(|()| directory)
     }
 
-    /// Options of systemd would need quotes for the name itself.
+    /// The path of the link to a unit's view. It has the hash of the name, because the name itself
+    /// could need quoting in systemd's options.
     fn unit_link(&self, unit: &UnitName) -> PathBuf {
         let name = Hash::of(unit.as_str()).to_string();
         self.directory.join("units").join(name)

@@ -148,6 +148,7 @@ impl GuardFiles {
         os::file::remove(self.grant(resource))
     }
 
+    /// The path of the file that grants a resource: a unit's token, or the link to a volume.
     pub(crate) fn grant(&self, resource: &Resource) -> PathBuf {
         match resource {
             Resource::Volume(_) => self.directory().join(resource.to_string()),
@@ -175,8 +176,8 @@ impl GuardFiles {
         Ok(())
     }
 
-    /// A pause is safe only with a replicated volume, whose record shows whether another machine has
-    /// taken over in the meantime.
+    /// Whether a resource is a replicated volume, or a unit with one. Only then is a pause safe,
+    /// because the volume's record shows whether another machine has taken over in the meantime.
     fn can_pause(&self, resource: &Resource) -> bool {
         matches!(resource, Resource::Volume(_)) || !self.volumes_of(resource).is_empty()
     }

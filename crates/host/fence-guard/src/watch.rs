@@ -1,4 +1,8 @@
 //! The loop of the guard.
+//!
+//! The guard takes each *resource*, a fenced unit or a replicated volume, out of use when the
+//! machine's lease ends. A *paused* resource is frozen and may continue. A *revoked* one is
+//! stopped, and then *closed*: no new process can use it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -56,6 +60,7 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
     let (mut tasks, mut in_progress) = (JoinSet::new(), BTreeSet::new());
     let (mut systemd_start, mut earlier_end) = (None, None);
     loop {
+        // a fleetd before 1.5.0 announces the end of its lease with a timer instead of a file
         if let Some(timer) = files.earlier_timer() {
             if systemd_start.is_none() {
                 systemd_start = host.systemd_start().await;
@@ -109,7 +114,7 @@ async fn withhold(
         // kill first, because the processes must not run again
         host.kill(&resource).await;
         if matches!(resource, Resource::Unit(_)) {
-            // its stop commands must not stand still
+            // thaw the unit's control groups, so that its stop commands can run
             host.resume(&resource).await;
         }
         let _ = files.end_pause(&resource);
@@ -131,7 +136,8 @@ async fn hold(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause
         });
         match pause {
             Pause::Hold => {}
-            // a part of the processes may run, and the confirmation may end before the next attempt
+            // pause again after a failure: some processes may already run, and the confirmation may
+            // end before the next attempt
             Pause::Resume if !host.resume(resource).await => host.pause(resource).await,
             Pause::Resume | Pause::Kill => return pause,
         }
@@ -160,7 +166,7 @@ async fn end(resource: &Resource, since: Duration, stop_time: Duration, host: &d
         if step == Step::Finish {
             return;
         }
-        let kill_and_pause = async {
+        let kill_and_sleep = async {
             if step == Step::Close {
                 host.kill(resource).await;
             }
@@ -170,7 +176,7 @@ async fn end(resource: &Resource, since: Duration, stop_time: Duration, host: &d
             biased;
             () = &mut lock_out, if step == Step::Close && !is_closed => is_closed = true,
             () = &mut stop, if is_stopping => is_stopping = false,
-            () = kill_and_pause => {}
+            () = kill_and_sleep => {}
         }
     }
 }

@@ -21,8 +21,10 @@ const DIRECTORIES: [&str; 2] = [LASTING_DIRECTORY, RUNTIME_DIRECTORY];
 /// A unit that was just installed is inactive for a moment. A new failure counts if it lasts this long.
 const CONFIRMATION: Duration = Duration::from_secs(1);
 
-/// How long a web server may take to answer. A known failure is confirmed sooner, as commands wait.
+/// How long a web server may take to answer.
 const ANSWER_LIMIT: Duration = Duration::from_secs(5);
+/// The same for a server that has failed before. It is short, because an operator's command may be
+/// waiting.
 const KNOWN_FAILURE_LIMIT: Duration = Duration::from_millis(500);
 
 /// A unit of Flotilla that is checked on the machines on which it is installed.
@@ -125,7 +127,8 @@ impl Inspector {
     }
 }
 
-/// Go's HTTP server answers `OPTIONS *` itself, so the request reaches no site and no access log.
+/// Tests whether a web server answers on a local port. Go's HTTP server answers `OPTIONS *` itself,
+/// so the request reaches no site and no access log.
 async fn ask_web_server(port: u16) -> std::io::Result<()> {
     let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).await?;
     stream.write_all(b"OPTIONS * HTTP/1.0\r\n\r\n").await?;

@@ -76,7 +76,8 @@ impl Inspector {
     /// machines, which shows that all of them can read conditions.
     #[boxed::future]
     pub async fn run(self: Arc<Self>, membership: Membership) -> Infallible {
-        // publishing withdraws the listeners that are not known, and a drain relies on them
+        // find the listeners first: publishing would otherwise delete their records, on which a
+        // drain relies
         self.check_listeners().await;
         let mut shared_list = self.registry.watch_checks(&Checker::All);
         let mut own_list = self
@@ -139,7 +140,8 @@ impl Inspector {
             .await;
     }
 
-    /// A stopped engine starts with the unit that requires it.
+    /// Whether a unit is a container engine that has failed or is restarting. A stopped engine is
+    /// fine, because it starts with the unit that requires it.
     async fn is_failed_engine(&self, name: &UnitName) -> bool {
         if !ENGINES.contains(&name.as_str()) {
             return false;

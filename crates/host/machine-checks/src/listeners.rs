@@ -61,6 +61,8 @@ impl Inspector {
     }
 }
 
+/// Groups the ports of each unit into ranges, private ones separately. Leaves out loopback
+/// addresses, and UDP sockets on ephemeral ports, which are taken for clients.
 fn subjects(listeners: BTreeSet<Listener>) -> BTreeSet<Subject> {
     let mut ports: BTreeMap<(String, bool), Vec<u16>> = BTreeMap::new();
     for Listener {

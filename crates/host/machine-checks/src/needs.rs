@@ -144,7 +144,8 @@ fn look_for_file(path: &Path) -> io::Result<Sight> {
     }
 }
 
-/// A question to systemd would make it remember a missing unit, which fleetd may be about to install.
+/// Looks for the file of a unit. It does not ask systemd, which would remember the unit as missing
+/// although fleetd may be about to install it.
 fn look_for_unit(name: &str) -> Sight {
     let mut paths = UNIT_PATH
         .iter()
@@ -157,16 +158,17 @@ fn look_for_unit(name: &str) -> Sight {
     }
 }
 
-/// A unit can give its user further groups, so each group counts but that of root. A missing user or
-/// program is a subject of its own.
+/// Checks that a user may execute a program, and enter all directories above it. A unit can give
+/// its user further groups, so the permission of any group but root's counts. A missing user or
+/// program is reported by another check.
 fn look_for_permission(user: &str, path: &Path) -> io::Result<Sight> {
     let uid = User::from_name(user)?
         .map(|user| user.uid.as_raw())
         .or(user.parse().ok());
     let admits = |file: fs::Metadata| {
-        file.mode() & 0o001 != 0
-            || (file.mode() & 0o010 != 0 && file.gid() != 0)
-            || Some(file.uid()) == uid
+        let admits_others = file.mode() & 0o001 != 0;
+        let admits_group = file.mode() & 0o010 != 0 && file.gid() != 0;
+        admits_others || admits_group || Some(file.uid()) == uid
     };
     let is_admitted = is_hidden(path) || path.ancestors().flat_map(fs::metadata).all(admits);
     Ok(if is_admitted {

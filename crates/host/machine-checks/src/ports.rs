@@ -37,11 +37,14 @@ pub(crate) async fn check_path(address: SocketAddr) -> Condition {
     .await
 }
 
-/// The reset must not wait for other tasks: the kernel completes the handshake after 200 ms.
+/// Runs a check on a blocking thread. The reset must not wait for other tasks, because the kernel
+/// completes the handshake after 200 ms.
 async fn on_thread(check: impl FnOnce() -> Condition + Send + 'static) -> Condition {
     spawn_blocking(check).await.unwrap_or_default()
 }
 
+/// Probes a port. Without quick ACKs, the kernel delays the last packet of the handshake. With a
+/// linger time of zero, closing the socket sends a reset instead.
 fn knock(address: SocketAddr) -> io::Result<()> {
     let socket = Socket::new(Domain::for_address(address), Type::STREAM, None)?;
     socket.set_tcp_quickack(false)?;

@@ -47,7 +47,8 @@ pub(crate) async fn check(site: &SiteCheck) -> Condition {
     }
 }
 
-/// The status is left to the health check. A program may allow that request only from its own machine.
+/// Whether the program answers in the expected protocol. Any HTTP status counts, because a program
+/// may allow the request of its health check only from its own machine.
 async fn responds(address: SocketAddr, request: &SiteRequest) -> io::Result<bool> {
     match request {
         SiteRequest::Get {
@@ -86,6 +87,7 @@ async fn exchange(address: SocketAddr, request: &[u8], limit: Duration) -> io::R
     Ok(beginning)
 }
 
+/// Whether a connection to a local port has been waiting for seconds without being accepted.
 async fn ignores_visitors(port: u16) -> io::Result<bool> {
     let filter = format!("sport = :{port}");
     let listeners = command!("ss", "-Htnl", &filter).run(COMMAND_LIMIT).await?;

@@ -1,4 +1,6 @@
 //! When each subject is checked next.
+//!
+//! A subject is one thing to check, such as a program, an account or a port.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -45,7 +45,8 @@ pub(crate) fn read(root: &Path) -> Vec<Disk> {
 /// Returns the shortest mount point of each writable local file system (proc_pid_mountinfo(5)), with
 /// the volume whose image it is.
 fn mount_points(mountinfo: &str) -> Vec<(String, Option<String>)> {
-    // a later mount hides an earlier one at the same path
+    // The key sorts short paths first, and the mount points that name a volume last; the first path
+    // of each device is reported. A later mount replaces an earlier one at the same path.
     let mounts = BTreeMap::from_iter(mountinfo.lines().filter_map(|line| {
         let (mount, file_system) = line.split_once(" - ")?;
         let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));

@@ -47,8 +47,9 @@ impl LimitedMemory {
         })
     }
 
-    /// The cache of any unit that reads files grows up to the limit. That is harmless until the unit
-    /// waits for what the kernel has dropped.
+    /// Decides whether the unit has reached its limit. The page cache counts only under memory
+    /// pressure: the cache of any unit that reads files grows up to the limit, which is harmless
+    /// until the unit waits for pages that the kernel has dropped.
     pub(crate) fn judge(self, pressure: Option<Pressure>) -> MemoryLimit {
         let is_thrashing = pressure.is_some_and(|it| it.memory >= THRASHING_PERCENT);
         let spare = if is_thrashing { 0 } else { self.cache };

@@ -73,8 +73,9 @@ pub fn is_inside(ip: IpAddr) -> bool {
             })
 }
 
-/// An interface. The library's type leaves out one with an attribute that it misreads, and an uplink
-/// without its network card would pass for a bridge of containers.
+/// A network interface, parsed by hand. With the library's type, an interface is dropped if one of
+/// its attributes is misread. A bridge whose network card is missing from the list would then pass
+/// for a bridge of containers.
 struct Link {
     index: u32,
     name: String,

@@ -94,13 +94,14 @@ pub(crate) async fn set_up(mesh: &Mesh) -> io::Result<u32> {
             ..mesh.network.range
         },
     )?;
-    // it comes with the address, but another program may have deleted it
+    // the kernel adds this route with the address, but another program may have deleted it
     add_route(
         mesh.network.range,
         RouteType::Unicast,
         RouteAttribute::Oif(index),
     )?;
-    // each such request is announced as a change, which would start the next round
+    // enable forwarding only if it is off: the kernel announces each request as a change, which
+    // would start the service's next round
     let forwarding = format!("/proc/sys/net/ipv4/conf/{INTERFACE}/forwarding");
     if mesh.may_relay() && std::fs::read(forwarding)?.starts_with(b"0") {
         enable_ipv4_option(index, IPV4_DEVCONF_FORWARDING)?;

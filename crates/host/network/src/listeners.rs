@@ -94,14 +94,15 @@ impl Listeners {
         self.forget_closed().map(drop)
     }
 
-    /// Returns the present sockets.
+    /// Forgets the owners of closed sockets, and returns all sockets that are open now.
     fn forget_closed(&mut self) -> io::Result<BTreeSet<(Protocol, Socket)>> {
         let present = BTreeSet::from_iter(sockets::list()?);
         self.owners.retain(|socket, _| present.contains(socket));
         Ok(present)
     }
 
-    /// None if the cgroup is gone, or is that of systemd, which creates the sockets of `.socket` units.
+    /// Returns the path of a socket's cgroup. None if the cgroup is gone, or is systemd's own:
+    /// systemd creates the sockets of `.socket` units.
     fn cgroup(&self, socket: &Socket) -> Option<&str> {
         let path = self.cgroups.get(&socket.cgroup?)?;
         (path != "init.scope").then_some(path)

@@ -38,7 +38,8 @@ pub(crate) struct Tables {
 impl Tables {
     /// Loads the tables, unless the kernel has them. One of them is in force at each moment.
     pub(crate) async fn ensure(&mut self, chains: String) -> io::Result<()> {
-        // a failure may leave either version
+        // forget the chains until the end: a failure may leave either version in the kernel, so the
+        // next call must load them again
         let is_new = std::mem::take(&mut self.chains) != chains;
         if is_new || self.owned.as_mut().is_some_and(OwnedTable::has_ended) {
             let loaded = OwnedTable::load(&chains).await;
@@ -71,7 +72,8 @@ impl OwnedTable {
         let mut process = command!("nft", "--interactive")
             .stdin(Stdio::piped())
             .start()?;
-        // the output of `describe` marks the end
+        // `list tables` prints the new table if it was loaded; the output of `describe`, which
+        // contains "datatype", marks the end of that list
         let script = format!(
             "include \"{}\"\nlist tables\ndescribe meta mark\n",
             file.display()
@@ -113,7 +115,8 @@ pub(crate) async fn remove() -> io::Result<()> {
     }
 }
 
-/// A file is one transaction, so no packet passes between the two versions.
+/// Replaces the ordinary table with `source`. nft applies a file in one transaction, so no packet
+/// passes between the two versions.
 async fn replace(source: &str) -> io::Result<()> {
     os::program::find("nft").map_err(|it| io::Error::other(format!("{it}; install nftables")))?;
     let file = write_script(&format!(

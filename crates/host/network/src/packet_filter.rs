@@ -15,11 +15,12 @@ use crate::bridges::bridges;
 use crate::nftables::Tables;
 use crate::{Listeners, NetworkFiles};
 
-/// The kernel announces no new sockets. One of the machine's own opens before a client repeats its first
-/// packet, which TCP does after a second.
+/// How often to look for new sockets, which the kernel does not announce. The filter then opens a
+/// new port of the machine before a client repeats its first packet, which TCP does after a second.
 const SCAN_INTERVAL: Duration = Duration::from_millis(500);
 
-/// An input that cannot be read keeps its last value.
+/// The inputs of the filter, and its tables in the kernel. An input that cannot be read keeps its
+/// last value.
 #[derive(Default)]
 pub(crate) struct PacketFilter {
     pub(crate) tables: Tables,

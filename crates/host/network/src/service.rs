@@ -1,4 +1,7 @@
 //! The loop of `fleet:network.service`: compares the machine with the files, and probes the paths.
+//!
+//! The *mesh* is the network's settings and members, as fleetd has written them to a file. A *path*
+//! is the connection to one other member, and is probed with pings.
 
 use std::io;
 use std::time::Duration;
@@ -40,6 +43,7 @@ async fn keep_network(files: NetworkFiles) -> io::Result<()> {
         libc::RTMGRP_LINK | libc::RTMGRP_IPV4_ROUTE,
     )?;
     let tables = nftables::monitor()?;
+    // while the network is disabled, remove what is left of it and wait
     let mut mesh = loop {
         if let Some(mesh) = files.mesh().read()? {
             break mesh;
@@ -52,7 +56,7 @@ async fn keep_network(files: NetworkFiles) -> io::Result<()> {
     let (mut service, mut filter) = (Service::default(), PacketFilter::default());
     let (mut last_probe, mut next_probe) = (Instant::now(), Instant::now());
     loop {
-        // a file that is lost opens nothing
+        // keep the previous mesh if the file is lost, so that no port opens
         mesh = files.mesh().read().ok().flatten().unwrap_or(mesh);
         service.reconcile(files, &mesh, &mut filter).await?;
         _ = sd_notify::notify(&[NotifyState::Ready]);
@@ -89,6 +93,8 @@ struct Service {
     reported: NetworkState,
 }
 
+/// What WireGuard's peers depend on: the index of the interface, the mesh, the holders of
+/// addresses, and the state of each path.
 type TunnelInputs = (u32, Mesh, Holders, Vec<PathState>);
 
 impl Service {
@@ -144,8 +150,10 @@ impl Service {
         let holders = files.holders().read()?.unwrap_or_default();
         let states = Vec::from_iter(mesh.others.keys().map(|it| self.paths.to(it)));
         let inputs = (index, mesh.clone(), holders.clone(), states);
-        if matches!(&self.compared, Some((known, at)) if *known == inputs && at.elapsed() < TUNNEL_CHECK_INTERVAL)
-        {
+        let is_up_to_date = self.compared.as_ref().is_some_and(|(known, compared_at)| {
+            *known == inputs && compared_at.elapsed() < TUNNEL_CHECK_INTERVAL
+        });
+        if is_up_to_date {
             return Ok(());
         }
         let present = wireguard::open(mesh, files.key()).await?;

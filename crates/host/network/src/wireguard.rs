@@ -23,7 +23,9 @@ pub(crate) async fn open(mesh: &Mesh, key: &Path) -> io::Result<Tunnels> {
         .await?;
     let mut lines = dump.lines().map(|line| Vec::from_iter(line.split('\t')));
     let (device, port) = (lines.next().unwrap_or_default(), mesh.port.to_string());
-    if device.get(2) != Some(&port.as_str()) {
+    // the first line describes the interface: private key, public key, port
+    let (public_key, listen_port) = (device.get(1), device.get(2));
+    if listen_port != Some(&port.as_str()) {
         // wireguard-go may accept a port that is in use, and then stay down
         UdpSocket::bind((Ipv4Addr::UNSPECIFIED, mesh.port))
             .map_err(|error| io::Error::other(format!("cannot open UDP port {port}: {error}")))?;
@@ -31,7 +33,7 @@ pub(crate) async fn open(mesh: &Mesh, key: &Path) -> io::Result<Tunnels> {
             .run(COMMAND_TIMEOUT)
             .await?;
     }
-    if device.get(1) != Some(&mesh.own.key.as_str()) {
+    if public_key != Some(&mesh.own.key.as_str()) {
         // Ubuntu's AppArmor profile lets wg open only the files in /etc/wireguard
         let (input, mut writer) = io::pipe()?;
         writer.write_all(&std::fs::read(key)?)?;

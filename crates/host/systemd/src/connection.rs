@@ -52,7 +52,7 @@ const UNIT_TYPES: [&str; 9] = [
 /// Timeout of a call. systemd answers nothing during a daemon-reload, which takes tens of seconds
 /// with many thousand units.
 const CALL_TIMEOUT: Duration = Duration::from_secs(90);
-/// Short, as fenced units stop unless their timer is renewed.
+/// The pause before each attempt to reconnect.
 const RECONNECT_DELAY: Duration = Duration::from_millis(100);
 /// For how long calls wait after systemd has left the bus, as it does in a daemon-reexec.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -204,6 +204,8 @@ impl BusConnection {
         calls().await
     }
 
+    /// Waits for a new connection after a failed call. Returns false if the old connection is not
+    /// reported as lost, or if systemd does not return in time.
     async fn is_replaced_soon(&self, mut connection: watch::Receiver<Option<Connection>>) -> bool {
         let is_connected = connection.borrow().is_some();
         if is_connected

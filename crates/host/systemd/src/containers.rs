@@ -162,7 +162,8 @@ impl ContainerUnits {
         words.nth(1).map(str::to_owned)
     }
 
-    /// podman has a further list for the containers of `--rm`, in either of its directories.
+    /// Looks up an ID in podman's lists of containers. Those started with `--rm` are in
+    /// `volatile-containers.json`, below either `graphroot` or `runroot`.
     fn podman_container(&self, id: &str) -> Option<Container> {
         let settings = fs::read_to_string(self.root.join("etc/containers/storage.conf"));
         let settings = settings.unwrap_or_default();

@@ -111,7 +111,8 @@ impl DbusSystemd {
         {
             sleep(CHECK_PAUSE).await;
         }
-        // a busy systemd holds back its signals, so they count only while the kernel agrees
+        // a busy systemd holds back its signals, so trust the latest one only if the process is
+        // still alive
         if process::is_alive(first.main_pid) {
             failure(&self.known_run(name).await?)
         } else {
@@ -134,7 +135,8 @@ impl DbusSystemd {
         }
     }
 
-    /// Reads the restarts last: a restart in between replaces the process and resets the result.
+    /// Asks systemd how the run of a service is going. The restarts are read last, so that they
+    /// reveal a restart between the calls, which replaces the process and resets the result.
     async fn ask_for_run(&self, name: &UnitName) -> Option<ServiceRun> {
         let path = object_path::path_of_unit(name.as_str());
         Some(ServiceRun {

@@ -27,7 +27,7 @@ pub struct Process {
     // boxed, because many futures contain a process
     child: Box<Child>,
     errors: watch::Receiver<ErrorOutput>,
-    /// The status that the runner of a task reports. That of the child says nothing then.
+    /// For a task, the exit status that its runner reports. The child is then only systemd-run.
     reported: Option<AbortOnDropHandle<io::Result<ExitStatus>>>,
     _reader: AbortOnDropHandle<()>,
     _guard: Guard,
@@ -129,6 +129,8 @@ impl Guard {
         Guard::start(&format!("-TERM {}", pid(child)?), 0)
     }
 
+    /// Starts a shell that runs `kill` with these arguments when its input ends. It joins the
+    /// process group `group`, or gets its own for 0. `-KILL 0` kills the shell's whole group.
     fn start(kill_arguments: &str, group: i32) -> io::Result<Guard> {
         let mut shell = Command::new("/bin/sh");
         shell
@@ -142,12 +144,12 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        // before its input is closed
+        // kill the shell before its input is closed, which would make it end the program
         _ = self.0.start_kill();
     }
 }
 
-/// Fails once the child was waited for.
+/// Returns the ID of a child. Fails once the child was waited for.
 fn pid(child: &Child) -> io::Result<i32> {
     Ok(child.id().ok_or(io::ErrorKind::NotFound)?.cast_signed())
 }

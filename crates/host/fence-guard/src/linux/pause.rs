@@ -139,8 +139,8 @@ impl Linux {
         let _ = early_search.await;
     }
 
-    /// Makes a volume read-only, and stops the writers that have opened a file before. A full volume
-    /// refuses the first.
+    /// Makes a volume read-only, and sends SIGSTOP to the writers that already have a file open.
+    /// The signals are sent even if the first step fails, as it does on a full volume.
     async fn close_volume(&self, volume: &Resource) -> io::Result<()> {
         self.pauses.closed.lock().remove(volume);
         let closed = match self.directory(volume) {

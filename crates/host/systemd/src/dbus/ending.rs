@@ -135,6 +135,7 @@ impl DbusSystemd {
             "service" => Some(self.call(&path, PROPERTIES, "GetAll", &SERVICE).await?),
             _ => None,
         };
+        // systemd remembers the run if it has tried a start or seen an end after `since`
         let latest = unit.condition_timestamp.max(unit.inactive_enter_timestamp);
         let is_seen = u128::from(latest) > os::time::since_epoch(since).as_micros();
         let by_itself = service.and_then(|service| service.ending(&unit));

@@ -59,7 +59,8 @@ pub(crate) async fn logged_start(
     Ok(start_result(&entries))
 }
 
-/// Only a timeout is worth another attempt. A machine without a journal has no entries.
+/// Turns a timeout into [`JournalBusy`], which is worth another attempt. Any other error, as on a
+/// machine without a journal, counts as an empty result.
 fn unless_busy<T: Default>(result: io::Result<T>) -> Result<T, JournalBusy> {
     match result {
         Err(error) if error.kind() == io::ErrorKind::TimedOut => Err(JournalBusy),
@@ -67,8 +68,8 @@ fn unless_busy<T: Default>(result: io::Result<T>) -> Result<T, JournalBusy> {
     }
 }
 
-/// `entries` are sorted from new to old. The job of a skipped unit has the result `done`, and only its
-/// message differs.
+/// Returns the result of the latest start job. `entries` are sorted from new to old. The job of a
+/// skipped unit has the result `done`, so only its messages tell it from a success.
 fn start_result(entries: &[Entry]) -> Option<JobResult> {
     let (latest, earlier) = entries.split_first()?;
     let text = latest.text();
@@ -76,16 +77,18 @@ fn start_result(entries: &[Entry]) -> Option<JobResult> {
     let is_success = ["Started ", "Finished "]
         .iter()
         .any(|verb| text.starts_with(verb));
-    let is_skipped =
-        (!is_success && latest.job_result.as_str() == Some("done") && text.contains(" skipped"))
-            || (latest.id == STARTED && earlier.first().is_some_and(|entry| entry.id == SKIPPED));
-    if is_skipped || latest.id == SKIPPED {
+    let says_skipped =
+        !is_success && latest.job_result.as_str() == Some("done") && text.contains(" skipped");
+    let follows_skip =
+        latest.id == STARTED && earlier.first().is_some_and(|entry| entry.id == SKIPPED);
+    if says_skipped || follows_skip || latest.id == SKIPPED {
         return Some(JobResult::Skipped);
     }
     latest.job_result.as_str().map(JobResult::parse)
 }
 
-/// `entries` are sorted from new to old.
+/// Returns the first run that ends within `period`, in Unix milliseconds. `entries` are sorted from
+/// new to old.
 fn find_run(entries: &[Entry], period: Range<u64>) -> Option<Run> {
     let mut exit = None;
     for entry in entries.iter().rev() {

@@ -79,7 +79,8 @@ impl Tools {
         let prefix = format!("{}/", directory.path().display());
         let paths = Vec::from_iter(units.iter().map(|unit| format!("{prefix}{unit}")));
         let runs = Vec::from_iter(paths.chunks(UNITS_PER_RUN));
-        // the command waits for this, and the program uses one processor
+        // split the runs between two services: a client is waiting, and systemd-analyze uses only
+        // one processor
         let halves = runs.chunks(runs.len().div_ceil(2).max(1));
         let outputs = try_join_all(halves.map(|half| self.verify_in_service(half))).await?;
         Ok(outputs.concat().replace(&prefix, ""))

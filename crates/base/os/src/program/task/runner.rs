@@ -37,6 +37,8 @@ pub fn run_task(socket: &Path, wrapper: Vec<String>) -> io::Result<()> {
         });
     }
     let mut errors = File::from(streams[2].try_clone()?);
+    // wait for fleetd's answer before becoming the program, so that fleetd knows whether the
+    // program may have run
     if matches!(request.work, Work::Become(_)) {
         connection.write_all(b"?")?;
         connection.read_exact(&mut [0])?;

@@ -20,6 +20,7 @@ const FILES: &[(&str, &str)] = example![
     "bin/promote",
     "bin/recovery.py",
     "bin/replacement.py",
+    "bin/require-standby",
     "bin/restore",
     "bin/settings.py",
     "bin/start",

@@ -184,9 +184,37 @@ fn without_keys_a_lost_member_can_be_given_up() -> Result<()> {
     })
 }
 
+/// Patroni then demotes the primary twice, and may take the second start for a failure of the first.
+fn a_primary_that_stops_slowly_in_an_outage_gets_its_standbys_back() -> Result<()> {
+    run_story("patroni-slow", 3, Backing::EmbeddedStore, |cluster| {
+        let database = &Database::deploy_with_patroni(cluster)?;
+        let primary = wait_until_complete(database)?;
+        let machines = || cluster.lab.machines().iter();
+        let signal = |name| primary.read(["pkill", name, "--full", "^postgres: pg: checkpointer"]);
+        let outcome = database.write_during(|| {
+            signal("-STOP")?;
+            machines().try_for_each(Machine::disconnect)?;
+            wait_for_text(&["demoting from the main thread"], || {
+                primary.journal("pg.service")
+            })?;
+            signal("-CONT")?;
+            wait_for_text(&["demoted self"], || primary.journal("pg.service"))?;
+            machines().try_for_each(Machine::reconnect)?;
+            database.wait_for_standbys()
+        })?;
+        ensure!(
+            outcome.lost_commits == 0,
+            "{} commits are lost",
+            outcome.lost_commits
+        );
+        Ok(())
+    })
+}
+
 mod long {
     crate::support::tests! {
         members_that_were_away_catch_up,
+        a_primary_that_stops_slowly_in_an_outage_gets_its_standbys_back,
         a_former_primary_recovers_from_an_interrupted_rewind,
         a_standby_takes_over_by_hand_and_erases_no_commit,
         without_keys_only_the_newest_member_leads,

@@ -92,6 +92,7 @@ def complete(path, fleet):
         "data_dir": backrest.DATA,
         "pgpass": f"{backrest.RUNTIME}/pgpass",
     }
+    settings["postgresql"].setdefault("pre_promote", f"{Path(path).parent}/bin/require-standby {backrest.DATA}")
     settings["postgresql"]["parameters"] |= {
         "unix_socket_directories": str(backrest.RUNTIME),
         "archive_command": f"{Path(path).parent}/bin/pgbackrest-push %p",

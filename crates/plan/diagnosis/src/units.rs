@@ -65,17 +65,26 @@ pub(crate) fn down_units(cluster: &Cluster) -> impl Iterator<Item = Problem> {
             .values()
             .filter(|state| is_down(state))
             .filter_map(|state| state.health.as_ref());
-        let message = match checks
+        let (severity, message) = match checks
             .map(|health| &health.output)
             .find(|output| !output.is_empty())
         {
             Some(output) => {
-                format!("{unit} fails its health check: {output}; see \"fleetctl why {unit}\".")
+                // no fault: the unit has an alarm of its own, and --strict must keep its exit code
+                (
+                    Severity::Risk,
+                    format!(
+                        "{unit} fails its health check: {output}; see \"fleetctl why {unit}\"."
+                    ),
+                )
             }
-            None => format!("{unit} is down, and is not checked; see \"fleetctl why {unit}\"."),
+            None => (
+                Severity::Unknown,
+                format!("{unit} is down, and is not checked; see \"fleetctl why {unit}\"."),
+            ),
         };
         ProblemKind::Cluster
-            .with(Severity::Unknown, message)
+            .with(severity, message)
             .affecting([unit])
     })
 }

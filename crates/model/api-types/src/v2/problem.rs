@@ -35,7 +35,7 @@ pub struct Problem {
 pub enum Severity {
     /// A check has failed. Only faults raise alarms.
     Fault,
-    /// Nothing is broken, but a port may be open by accident.
+    /// The cluster works, but a unit fails its health check, or a port may be open by accident.
     Risk,
     /// Nothing is broken, but the options of a unit or the size of the cluster prevent a failover.
     Limit,

@@ -116,7 +116,7 @@ impl VolumeWatch {
         let mut next = tokio::select! {
             update = self.volumes.next() => Some(update),
             update = self.inventory.next() => {
-                self.cluster.volumes.inventories = Default::default();
+                if update.is_complete { self.cluster.volumes.inventories = Default::default(); }
                 return self.apply(&update);
             }
         };

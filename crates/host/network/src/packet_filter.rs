@@ -104,7 +104,7 @@ fn ssh_ports() -> BTreeSet<u16> {
             .filter(|it| !it.is_empty());
         match words.next()?.to_ascii_lowercase().as_str() {
             "port" => words.next()?.parse().ok(),
-            "listenaddress" => words.next()?.rsplit_once(':')?.1.parse().ok(),
+            "listenaddress" => port_of_address(words.next()?),
             _ => None,
         }
     };
@@ -113,4 +113,20 @@ fn ssh_ports() -> BTreeSet<u16> {
         .flat_map(|it| it.lines())
         .filter_map(port)
         .collect()
+}
+
+/// Returns the port in `host:22` or `[::1]:22`. The last part of `2001:db8::80` is not a port.
+fn port_of_address(address: &str) -> Option<u16> {
+    let (_, port) = address.split_once("]:").or(address.split_once(':'))?;
+    port.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn an_ipv6_address_has_a_port_only_after_brackets() {
+        let ports =
+            ["host:22", "[::1]:2222", "2001:db8::80", "::1", "[::1]"].map(super::port_of_address);
+        assert_eq!(ports, [Some(22), Some(2222), None, None, None]);
+    }
 }

@@ -5,8 +5,9 @@ use std::pin::Pin;
 use futures_util::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::Api;
 use super::kv::mismatch;
+use super::{Access, Api};
+use crate::HIDDEN_PREFIX;
 use crate::proto::etcdserverpb::lease_server::Lease;
 use crate::proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
@@ -102,6 +103,8 @@ impl Api {
         let id = request.id;
         let seconds = self.node.lease_seconds(vec![id], false).await?;
         let header = self.node.header_now();
+        let is_visible =
+            |key: &[u8]| self.access == Access::All || !key.starts_with(HIDDEN_PREFIX.as_bytes());
         let state = self.node.state();
         let Some(lease) = state.lease(id) else {
             return Ok(LeaseTimeToLiveResponse {
@@ -116,7 +119,11 @@ impl Api {
             id,
             ttl: seconds.first().copied().unwrap_or(0),
             granted_ttl: lease.ttl(),
-            keys: lease.keys().filter(|_| request.keys).cloned().collect(),
+            keys: lease
+                .keys()
+                .filter(|key| request.keys && is_visible(key))
+                .cloned()
+                .collect(),
         })
     }
 }

@@ -30,7 +30,7 @@ pub(crate) fn tolerance(status: Option<&ClusterStatus>, machines: &MachineIndex)
         p.muted { (verdict(status, |id| machines.name(id).to_owned())) }
         @for note in status.diagnosis.iter().filter(|problem| !problem.is_fault()).take(MAX_NOTES) {
             p.muted {
-                @if note.severity == Severity::Risk { (Health::Warning.badge("open port")) " " }
+                @if note.severity == Severity::Risk { (Health::Warning.badge("risk")) " " }
                 (machines.reason(&note.message))
             }
         }

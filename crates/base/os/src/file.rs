@@ -90,6 +90,7 @@ pub fn is_same(first: impl AsRef<Path>, second: impl AsRef<Path>) -> bool {
 }
 
 /// Lets a pipe hold `bytes`, so that its ends wake each other less often. Other files stay as they are.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
 pub fn widen_pipe(pipe: impl std::os::fd::AsFd, bytes: usize) {
     #[cfg(target_os = "linux")]
     {

@@ -193,13 +193,13 @@ fn a_primary_that_stops_slowly_in_an_outage_gets_its_standbys_back() -> Result<(
         let signal = |name| primary.read(["pkill", name, "--full", "^postgres: pg: checkpointer"]);
         let outcome = database.write_during(|| {
             signal("-STOP")?;
-            machines().try_for_each(Machine::disconnect)?;
+            machines().try_for_each(Machine::cut)?;
             wait_for_text(&["demoting from the main thread"], || {
                 primary.journal("pg.service")
             })?;
             signal("-CONT")?;
             wait_for_text(&["demoted self"], || primary.journal("pg.service"))?;
-            machines().try_for_each(Machine::reconnect)?;
+            machines().try_for_each(Machine::heal)?;
             database.wait_for_standbys()
         })?;
         ensure!(

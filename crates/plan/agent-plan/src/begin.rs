@@ -37,7 +37,8 @@ pub(crate) fn begin(state: &mut State, plan: &Plan, starts: &BTreeSet<UnitName>,
     }
 }
 
-/// Notes since when units have been out of names and endpoints.
+/// Notes since when each of the `withdrawn` units has been out of DNS names and endpoints, and
+/// clears that time for all other units.
 pub(crate) fn note_withdrawn(state: &mut State, withdrawn: &BTreeSet<UnitName>, now: Time) {
     for (name, unit) in &mut state.units {
         if unit.withdrawn_since.is_some() != withdrawn.contains(name) {
@@ -47,6 +48,8 @@ pub(crate) fn note_withdrawn(state: &mut State, withdrawn: &BTreeSet<UnitName>, 
     }
 }
 
+/// Records one action as in progress. With `then_start`, the unit starts after its files have been
+/// changed.
 fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
     let operation = match action {
         Action::Prepare(hash) => Operation::Prepare(*hash),

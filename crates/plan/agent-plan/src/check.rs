@@ -33,9 +33,14 @@ pub struct Check<'a> {
 }
 
 impl Check<'_> {
-    /// Whether `other` competes with the unit for the port that is checked: both have it as `Port=`.
-    /// If one of them starts the other, they serve the port together, as a proxy and its backend do.
-    /// So does a unit that holds an `Address=` for a server without one, or follows it by `MachineOf=`.
+    /// Whether `other` competes with the unit for the port that is checked, so that it may answer
+    /// in the unit's place.
+    ///
+    /// Two units with that `Port=` compete, unless they serve the port together:
+    ///
+    /// - One of them starts the other, as a proxy starts its backend.
+    /// - The checked unit has an `Address=`, and `other` has none.
+    /// - The checked unit follows `other` by `MachineOf=`.
     pub(crate) fn has_rival(&self, other: &UnitSpec) -> bool {
         let (Probe::Http { address, .. } | Probe::Tcp(address)) = &self.options.probe else {
             return false;

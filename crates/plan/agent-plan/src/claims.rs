@@ -1,4 +1,6 @@
 //! What a machine knows about its claims, and what a missing address means for its unit.
+//!
+//! A claim is the exclusive right of a machine to run a fenced unit or to have an `Address=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -87,7 +89,7 @@ impl Claims {
         attempt.retry_at = Some(now + Pauses::WAITING.after(attempt.failures));
         attempt.failures = attempt.failures.saturating_add(1);
         attempt.failure = Some(failure);
-        // the next plan judges a wait that has just begun
+        // do not report a wait that has just begun: the next plan decides whether it lasts too long
         attempt.is_expected =
             attempt.awaits_address() && (attempt.is_expected || attempt.waiting_since.is_none());
         self.attempts.insert(name.clone(), attempt);
@@ -101,7 +103,8 @@ impl Claims {
         }
     }
 
-    /// Finds the units that lack an address. Adds those whose reason is another one to `changed`.
+    /// Finds the units that lack an address. Adds a unit to `changed` if its problem has appeared,
+    /// changed or ended.
     pub(crate) fn update_problems(&mut self, changed: &mut BTreeSet<UnitName>) {
         let unexpected = self
             .attempts

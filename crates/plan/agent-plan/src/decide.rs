@@ -1,4 +1,8 @@
 //! Decides which of the steps that the units need are taken now, and why the others wait.
+//!
+//! Changes to unit files are made in a *batch*, which needs at most one reload of systemd. A
+//! machine has one batch at a time. The *basis* says how far the machine may trust its schedule;
+//! see [`Basis`].
 
 mod draft;
 mod fetch;
@@ -148,7 +152,8 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
 /// Plans what is read and asked, and the next batch.
 ///
 /// Units that became due together are in one batch, so that systemd finds the files of all and can
-/// order their starts. A unit therefore waits while one that is due for as long is being looked up.
+/// order their starts. If `web` and `db` are assigned together, `web` waits while the file of `db`
+/// is being read. It does not wait for a unit that became due later.
 ///
 /// Returns whether further units are about to become ready for their start.
 fn change_files(
@@ -157,8 +162,8 @@ fn change_files(
     due: &[&Step<'_>],
     stopping: &Stopping<'_>,
 ) -> bool {
-    let mut looked_up: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
-    looked_up.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
+    let mut in_lookup: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
+    in_lookup.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
     let (mut changes, mut removals) = (Vec::new(), Vec::new());
     for Step {
         name, unit, need, ..
@@ -167,7 +172,7 @@ fn change_files(
         match need {
             Need::Prepare(hash) => {
                 draft.act(name, Action::Prepare(*hash));
-                looked_up.push(unit);
+                in_lookup.push(unit);
             }
             Need::RemoveFile if stop::keeps_file(draft, name) => {
                 draft.wait(name, Wait::OthersStopping)
@@ -176,7 +181,7 @@ fn change_files(
             Need::Change(change) if !change.start => changes.push((*name, *unit, change, false)),
             Need::Change(change) => match start::gate(draft, stopping, name) {
                 Gate::Open => changes.push((*name, *unit, change, true)),
-                Gate::Undecided => looked_up.push(unit),
+                Gate::Undecided => in_lookup.push(unit),
                 Gate::Closed(wait) => {
                     draft.wait(name, wait);
                     changes.push((*name, *unit, change, false));
@@ -188,13 +193,13 @@ fn change_files(
     }
     // a unit that waits or has failed before holds up no other
     let is_unhindered = |unit: &&Unit| unit.wait.is_none() && unit.attempt.failure.is_none();
-    looked_up.retain(is_unhindered);
+    in_lookup.retain(is_unhindered);
     let in_batch = draft.state.units.values().filter(|unit| is_in_batch(unit));
     let to_start = changes.iter().filter(|(.., may_start)| *may_start);
     let coming = in_batch.chain(to_start.map(|(_, unit, ..)| *unit));
     let mut coming = coming
         .filter(is_unhindered)
-        .chain(looked_up.iter().copied());
+        .chain(in_lookup.iter().copied());
     let has_next_batch = coming.any(|unit| unit.order.intent.is_run());
     if draft.state.units.values().any(is_in_batch) {
         return has_next_batch;
@@ -203,9 +208,9 @@ fn change_files(
         let is_referenced = name.is_template() && is_referenced(draft.state, name, &removals);
         draft.act(name, Action::RemoveFile { is_referenced });
     }
-    let horizon = looked_up.iter().map(|unit| unit.order.due_since).min();
+    let oldest_lookup = in_lookup.iter().map(|unit| unit.order.due_since).min();
     for (name, unit, change, may_start) in changes {
-        if horizon.is_none_or(|horizon| unit.order.due_since < horizon) {
+        if oldest_lookup.is_none_or(|oldest| unit.order.due_since < oldest) {
             change_unit(draft, name, unit, change, may_start);
         }
     }
@@ -224,6 +229,7 @@ fn is_referenced(state: &State, template: &UnitName, removals: &[&UnitName]) -> 
     specs.any(|spec| spec.refers_to_template(template))
 }
 
+/// Adds the actions of one unit to the batch. With `may_start`, they also prepare its start.
 fn change_unit(
     draft: &mut Draft<'_>,
     name: &UnitName,
@@ -273,8 +279,9 @@ fn start_units(draft: &mut Draft<'_>, due: &[&Step<'_>], has_next_batch: bool) {
     let postponed = LazyCell::new(|| start::services_of_starting_sockets(units));
     let is_ready =
         |step: &&&Step<'_>| matches!(step.need, Need::Start) && !postponed.contains(step.name);
-    // A large change of the schedule arrives in parts. systemd would run a job again for each later part
-    // with a unit that requires it.
+    // Postpone the starts until the last batch if a job is among them. A large change of the
+    // schedule arrives in parts, and systemd would run the job again for each later part with a
+    // unit that requires it.
     let has_job = due.iter().filter(is_ready).any(|step| {
         let spec = step.unit.spec();
         spec.is_some_and(|spec| spec.kind == Kind::Job { remains: false })
@@ -307,6 +314,8 @@ fn keep_start_waits(draft: &mut Draft<'_>, steps: &[Step<'_>]) {
     }
 }
 
+/// Asks for the reasons of new crashes and for the readiness of awaited services, and has the next
+/// plan made when a retry is due. `has_come` is called only to set that time.
 fn watch_failures(draft: &mut Draft<'_>) {
     for (name, unit) in &draft.state.units {
         if let (Crash::Noticed, Some(started)) = (&unit.launch.crash, unit.launch.at) {
@@ -325,6 +334,8 @@ fn watch_failures(draft: &mut Draft<'_>) {
     }
 }
 
+/// Whether the machine has come as far as it can: nothing is in progress or awaited, or the
+/// deadline of its departure has passed and no files are being changed.
 fn is_final(draft: &mut Draft<'_>) -> bool {
     let (units, plan) = (&draft.state.units, &draft.plan);
     let is_idle = units.values().all(|unit| unit.attempt.operation.is_none());

@@ -87,7 +87,8 @@ fn is_back(
             && unit.attempt.next_at().is_some_and(|time| time <= now)
             && state.basis == Basis::Confirmed;
         match step {
-            // as in `systemctl restart`: in their order, and also if the dependency fails soon after
+            // Start together with the dependency, as `systemctl restart` does. systemd orders the
+            // starts, and the dependent gets its start even if the dependency fails soon after.
             Need::Change(change) if change.start && is_due => return true,
             // do not start yet: the stop, or its next attempt, would stop the dependent again
             Need::Stop(_) | Need::Prepare(_) if unit.phase.is_stopping() || unit.wait.is_none() => {
@@ -107,7 +108,7 @@ fn is_back(
         Some(ActiveState::Inactive) => unit.is_some_and(Unit::has_finished),
         // a unit that is only part of another one (`PartOf=`) does not need it
         Some(ActiveState::Failed) => {
-            // a start that has failed shows the need of `Requisite=`
+            // `starts` does not cover `Requisite=`, so take a failed start as a sign of that option
             let needs_it = dependent.launch.problem.is_some()
                 || dependent
                     .spec()

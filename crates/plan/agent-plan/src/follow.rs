@@ -1,4 +1,8 @@
 //! Applies what follows from the intents and from the time, and needs no action.
+//!
+//! An *intent* says what must become of a unit here: run, load, remove or keep. An *order* is a
+//! request to restart, reload or stop it once. A *note* is written to the disk, so that the agent
+//! still knows it after a restart of fleetd.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -153,7 +157,7 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     }
     unit.order.start_request = Some(start_request);
     let is_down = (!unit.may_be_up() || unit.is_restarting()) && unit.phase.is_launched();
-    // without a note, the request is older than what this agent knows
+    // start only if an earlier request is known: otherwise this one may be old
     if is_down && handled.is_some() {
         unit.restart_backoff = RestartBackoff::default();
         unit.start_again(now);
@@ -223,7 +227,8 @@ fn follow_order(
     serial.map(|serial| note(Note::Order(serial))).is_some()
 }
 
-/// Notes when a unit no longer runs with earlier files. Returns whether it has gone down with them.
+/// Notes when a unit no longer needs a reload to read its new files. Returns whether it has gone
+/// down while it still needed one.
 fn follow_reload(unit: &mut Unit, note: &mut impl FnMut(Note)) -> bool {
     let is_down = !unit.may_be_up();
     let has_ended = unit.reload.read_version.take_if(|_| is_down).is_some();
@@ -266,9 +271,9 @@ fn follow_health(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) ->
     unit.health.follow(may_restart, now)
 }
 
-/// Counts for `RescheduleAfter=` that a unit is unhealthy, unless it fails together with its peers: the
-/// next machine would not be any better. The peers of a unit without other instances are the units
-/// beside it.
+/// Counts the failures of unhealthy units for `RescheduleAfter=`. A unit that fails together with
+/// the other instances of its service is not counted, because another machine would not help. A
+/// unit without other instances is compared with the other units of this machine.
 fn count_unhealthy(state: &mut State, now: Duration) {
     let neighbors = |name: &UnitName| {
         let mut peers = Peers::default();
@@ -304,6 +309,8 @@ fn count_unhealthy(state: &mut State, now: Duration) {
     }
 }
 
+/// Returns the deadlines of a machine that begins to leave now. Running jobs may extend the last
+/// one.
 fn departure(units: &Units, limits: LeaveLimits, now: Duration) -> Departure {
     let waits = running_jobs(units).into_values().map(|job| job.limit);
     let longest_wait = waits.max().unwrap_or_default().min(limits.jobs);

@@ -83,8 +83,8 @@ fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
     is_entitled && unit.may_be_up() && !unit.attempt.is_changing() && !unit.origin.has_lost_claim
 }
 
-/// The claim on a fenced unit lasts while the unit may start here. After a rollback of the records,
-/// the next epoch decides that.
+/// Whether a claim that no unit needs at present may be released. The claim on a fenced unit is
+/// kept while the unit may run or start here, and while the leader has not confirmed the schedule.
 fn may_release(state: &State, name: &UnitName) -> bool {
     let is_in_use =
         |unit: &Unit| unit.order.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
@@ -93,6 +93,8 @@ fn may_release(state: &State, name: &UnitName) -> bool {
     is_free && !state.claims.is_changing(name)
 }
 
+/// Plans an attempt to acquire a claim that the machine lacks. After a failure, the next attempt
+/// waits for a pause, unless the claim or the assignment has changed.
 fn acquire(claims: &mut Claims, need: Need, plan: &mut Plan, now: Duration) {
     let name = need.claim.name.clone();
     if claims.releasing.contains(&name) {

@@ -39,7 +39,9 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
             .filter_map(ready_since)
             .max();
         let started = unit.launch.at.map(|at| at.unix.as_secs());
-        // the second condition ends the starts even if the other machine's clock is ahead
+        // Start again if a service has become ready since the failed start, but only once for each
+        // such time. Otherwise a clock that is ahead on the other machine would cause a series of
+        // starts.
         if latest >= started && latest > unit.dependency_ready_at {
             unit.dependency_ready_at = latest;
             unit.start_again(now);

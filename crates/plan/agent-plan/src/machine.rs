@@ -39,8 +39,8 @@ impl Machine {
         observe(&mut self.state, observation, now);
     }
 
-    /// Returns what to do next. The caller carries out all actions and reports their results: no later
-    /// plan repeats them before.
+    /// Returns what to do next. The caller must carry out all actions and report their results. No
+    /// later plan repeats an action whose result is outstanding.
     pub fn plan(&mut self, intents: &Intents, now: Time) -> Plan {
         follow(&mut self.state, intents, now.monotonic);
         self.state

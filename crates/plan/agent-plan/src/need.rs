@@ -88,6 +88,7 @@ pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
     }
 }
 
+/// Returns the next step of a unit that keeps its present version.
 fn with_its_version(unit: &Unit) -> Option<Need> {
     let is_launched = unit.phase.is_launched();
     // a loaded unit that a socket or timer has started is left alone
@@ -110,6 +111,8 @@ fn with_its_version(unit: &Unit) -> Option<Need> {
     }))
 }
 
+/// Returns the next step towards the version `hash`: read its file, fetch what it needs, stop the
+/// old version if that is necessary, and write the new one.
 fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     let Some(version) = &unit.next_version else {
         return Need::Prepare(hash);
@@ -154,7 +157,8 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     })
 }
 
-/// A container of `docker run` outlives a service that has failed or exited. Only a stop ends it.
+/// Whether anything of the unit may still be running. A container of `docker run` outlives a
+/// service that has failed or exited, and only a stop ends it.
 fn may_have_processes(unit: &Unit) -> bool {
     let has_container = |version: &Arc<Version>| {
         !quadlet::containers_of(&version.spec.names.record, &version.file).is_empty()

@@ -61,6 +61,7 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
     }
 }
 
+/// Takes over a unit that fleetd finds on the disk when it starts.
 fn adopt(found: Found, now: Time) -> Unit {
     let mut unit = Unit {
         file: found.file,
@@ -94,8 +95,9 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     match event {
         UnitEvent::Read(reading) => read(unit, reading, now),
         UnitEvent::Restarts(count) => unit.launch.restarts = count,
-        // A start by fleetd replaces the port. systemd tries once in between: a process that the unit
-        // leaves behind at each crash must not cause starts without a pause.
+        // Start the unit again, which gives it another port. Wait until systemd has restarted it
+        // once: if each crash leaves a process behind on the port, fleetd would otherwise start the
+        // unit without a pause.
         UnitEvent::PortTaken => {
             if unit.should_run() && unit.is_restarting() && unit.launch.restarts > 0 {
                 unit.start_again(now.monotonic);
@@ -180,7 +182,8 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         unit.wait = None;
         unit.is_fetched &= failure.kind != FailureKind::NotFetched;
         unit.attempt.fail(failure, now.monotonic);
-        // a client would take the failure of an earlier request for the outcome of its own
+        // drop the failure of an earlier intent, or a client would take it for the outcome of its
+        // own request
         let is_obsolete = unit.attempt.intent != unit.order.intent;
         unit.attempt.failure.take_if(|_| is_obsolete);
     }
@@ -235,7 +238,12 @@ fn renew_triggers(state: &mut State, service: &UnitName, now: Time) -> bool {
     let units = state.units.values_mut();
     let triggers = units.filter(|unit| unit.triggered_unit() == Some(service));
     let until = Some(now.monotonic + TRIGGER_RETRY_TIME);
-    triggers.map(|trigger| trigger.retry_until = until).count() > 0
+    let mut has_trigger = false;
+    for trigger in triggers {
+        trigger.retry_until = until;
+        has_trigger = true;
+    }
+    has_trigger
 }
 
 /// Gives the failed init containers of a pod another start with it. On one machine, a pod wants them.
@@ -255,6 +263,7 @@ fn renew_init_containers(state: &mut State, pod: &UnitName, now: Time) {
     }
 }
 
+/// Applies a status that systemd has reported.
 fn read(unit: &mut Unit, reading: Reading, now: Time) {
     let Reading {
         status,
@@ -281,6 +290,7 @@ fn read(unit: &mut Unit, reading: Reading, now: Time) {
     unit.follow_activation(now);
 }
 
+/// Applies the result of a stop, and ends the stop or restart order that it has carried out.
 fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Result<(), Failure> {
     let order = unit
         .orders
@@ -317,6 +327,7 @@ fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
     unit.attempt.succeed();
 }
 
+/// Applies the result of a batch of file changes to one of its units.
 fn changed(
     unit: &mut Unit,
     change: FileChange,

@@ -1,7 +1,9 @@
-//! Keeps two units from one fixed port if the visitors of one would reach the other.
+//! Delays the start of a unit if it would get the visitors of another unit through a fixed port.
 //!
-//! A unit counts as ready before it fails to bind a port that is taken, and fronts send requests to a port
-//! for a while after its site has left.
+//! A *site* is a unit with a domain. Suppose that the sites `shop` and `blog` both have port 8080.
+//! If `blog` started beside `shop`, it would count as ready before it fails to bind the port, and
+//! its visitors would reach `shop`. The port also stays reserved for a while after `shop` has left,
+//! because the fronts still send its requests there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -35,6 +37,8 @@ pub(crate) struct Holder<'a> {
 }
 
 impl SitePorts {
+    /// Renews the reservations of the started sites. Any other reservation gets an end, and is
+    /// dropped when that has come.
     pub(crate) fn follow(&mut self, units: &Units, now: Duration) {
         self.0.retain(|_, reservation| {
             now < *reservation.until.get_or_insert(now + PORT_RESERVATION)
@@ -62,7 +66,9 @@ impl SitePorts {
         units: &'a Units,
         starting: &UnitSpec,
     ) -> Option<Holder<'a>> {
-        starting.requirements.ports.first()?;
+        if starting.requirements.ports.is_empty() {
+            return None;
+        }
         self.reserved_against(starting).or_else(|| {
             let mut others = units.values().filter_map(|other| {
                 let next = &other.starting_version()?.spec;
@@ -110,8 +116,8 @@ fn contest<'a>(
     })
 }
 
-/// Whether two units give their domains to the same server. A sidekick may do that for a unit that
-/// it follows or requires, and so may two sidekicks of one unit.
+/// Whether two units give their domains to the same server. A helper unit may declare a domain for
+/// a server that it follows or requires, and so may two helpers of one server.
 fn share_server(one: &UnitSpec, other: &UnitSpec) -> bool {
     fn servers(unit: &UnitSpec) -> BTreeSet<&str> {
         let required = unit

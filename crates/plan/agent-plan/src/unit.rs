@@ -40,7 +40,9 @@ pub(crate) type Units = BTreeMap<UnitName, Unit>;
 /// A unit that is on this machine, or must be.
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
+    /// What the schedule wants of the unit.
     pub(crate) order: Order,
+    /// The one-time requests to restart, reload or stop it.
     pub(crate) orders: Orders,
     pub(crate) file: FileState,
     /// The version that was prepared for the intent, and is not in place yet.
@@ -243,13 +245,14 @@ impl Unit {
             Some(Ending::Stopped) => has_address,
             _ => false,
         };
-        // after `systemctl stop` of the unit, that service stops at the same time too
+        // Require a failed start, because the ending alone is ambiguous: after `systemctl stop` of
+        // the unit, the service of its address stops at the same time too.
         self.should_run() && is_cause && matches!(self.launch.crash, Crash::StartFailed(_))
     }
 
     pub(crate) fn advance(&mut self, transition: Transition) {
         self.phase = self.phase.after(transition);
-        // as in the launch mark, from which the next agent reads it
+        // forget the results of the start, as the mark on the disk does for a restarted fleetd
         if !self.phase.is_launched() {
             (self.launch.ending, self.launch.restarts) = (None, 0);
             self.launch.earlier_restarts = 0;

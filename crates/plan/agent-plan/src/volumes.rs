@@ -50,6 +50,8 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
     users
 }
 
+/// Takes the present access to the volumes. A unit whose volume is revoked must stop if it is up.
+/// If it is down, it is marked as getting other data.
 pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
     let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
     for unit in state.units.values_mut() {
@@ -67,7 +69,8 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
 pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
     let spec_of = |name| Some(&state.units.get(name)?.starting_version()?.spec);
     let spec = spec.kind.activated_unit().and_then(spec_of).unwrap_or(spec);
-    // any unit of the machine may name the mode, even one whose file is still being read
+    // Any unit of the machine may make the volume managed with its `VolumeMode=`. Assume so for a
+    // unit whose file is still being read.
     let is_managed = |name: &VolumeName| {
         let may_manage = |unit: &Unit| match unit.starting_version() {
             Some(version) => version.spec.requirements.manages(name),

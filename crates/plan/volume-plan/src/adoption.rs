@@ -1,4 +1,7 @@
-//! With which state of a volume an operator continues.
+//! Finds the data with which an operator can continue a volume (`fleetctl volume adopt`).
+//!
+//! A *state* is the volume's data at one point of its history: the present directory, a replica, or
+//! a directory that was set aside. The *holder* is the machine that the record names.
 
 use std::cmp::Reverse;
 
@@ -104,7 +107,10 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
             );
         }
     }
-    all.sort_by(|one, other| (&other.0, other.1.written).cmp(&(&one.0, one.1.written)));
+    all.sort_by(|(one_rank, one), (other_rank, other)| {
+        (other_rank, other.written).cmp(&(one_rank, one.written))
+    });
+    // move the unlabeled directories of 1.3.0 ahead of the states that are older by time
     let mut ordered: Vec<Found> = Vec::new();
     for (_, found) in all {
         let index = ordered
@@ -137,9 +143,10 @@ fn has_moved_after(found: &Found, other: &Found) -> bool {
 pub fn choose_machine(cluster: &Cluster, names: &[VolumeName]) -> Option<MachineId> {
     let states = Vec::from_iter(names.iter().map(|name| find_states(cluster, name)));
     let key = |machine: &&MachineId| {
-        let place = |all: &Vec<Found>| all.iter().position(|found| found.machine == **machine);
-        let places = Vec::from_iter(states.iter().filter_map(place));
-        (Reverse(places.len()), places)
+        let position_in =
+            |all: &Vec<Found>| all.iter().position(|found| found.machine == **machine);
+        let positions = Vec::from_iter(states.iter().filter_map(position_in));
+        (Reverse(positions.len()), positions)
     };
     states
         .iter()

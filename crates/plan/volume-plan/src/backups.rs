@@ -44,7 +44,8 @@ pub struct Position {
 }
 
 impl Backup {
-    /// Is greater for a later backup. Only backups without a number depend on their time.
+    /// Returns a sort key that is greater for a later backup. The time decides only between backups
+    /// with equal numbers, such as those of 1.3.0, which have none.
     pub fn order(&self) -> (u64, u64) {
         (self.position.number, self.time)
     }

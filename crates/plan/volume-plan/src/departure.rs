@@ -1,4 +1,5 @@
-//! Makes the order of a shutdown irrelevant; see [`VolumeRecord::departed`].
+//! Lets the machines of a replicated volume shut down in any order; see [`VolumeRecord::departed`].
+//! The *holder* is the machine with the valid data.
 //!
 //! The last machines to shut down have no majority, so the holder can tell nothing to the records. The
 //! other machines therefore say in advance that they leave first. They do not take over after their

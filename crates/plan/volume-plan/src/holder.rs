@@ -1,4 +1,8 @@
-//! The plan of a machine whose directory has a generation.
+//! The plan of a machine that has, or has had, the valid directory of a volume.
+//!
+//! The *generation* rises whenever another directory becomes the valid one. The machine compares
+//! the generation in its *custody*, a note on its own disk, with that in the cluster's record. For
+//! a move, it *releases* the volume: first in the record, and then in its custody.
 
 use model::volume::{Access, OldKind, VolumeRecord};
 
@@ -10,6 +14,7 @@ pub(crate) const WAYS_OUT: &str = "\"fleetctl volume restore\" continues with a 
 
 pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
     let custody = situation.custody;
+    // a record that is missing or behind the disk was lost or restored
     let Some(record) = situation.record.filter(|record| !held.is_after(record)) else {
         if custody.released {
             return wait_for_next_holder();
@@ -34,7 +39,9 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
     }
     match (record.released, custody.released) {
         (false, false) => keep(situation, record),
+        // the record was restored to a time before the release
         (false, true) => wait_for_next_holder(),
+        // units are assigned here again, so take the volume back
         (true, _) if situation.demand.mode.is_some() => {
             let access = Access::Waiting("ending its move".to_owned());
             Plan::new(access, situation.claim_in_place())

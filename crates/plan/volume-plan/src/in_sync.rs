@@ -1,6 +1,8 @@
 //! Decides which replicas the holder records as in sync; see [`InSync`].
 //!
 //! Only a change is written, so a volume whose replicas keep up costs the store no write.
+//!
+//! The *holder* is the machine with the valid data. A *look* is one of its periodic measurements.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,7 +13,7 @@ use model::volume::{InSync, VolumeName, VolumeRecord, VolumeRecords};
 /// Measures on the holder how far the replicas of one volume are behind.
 #[derive(Debug, Clone, Default)]
 pub struct LagMeter {
-    /// The latest snapshot of each replica, and the most writes that it lacked at the latest look.
+    /// For each replica, its latest snapshot, and an upper bound of its lag at the latest look.
     lags: BTreeMap<MachineId, (u64, Duration)>,
 }
 
@@ -34,7 +36,9 @@ impl LagMeter {
         for (machine, replica) in records.replicas_of(name) {
             let lag = match self.lags.get(machine) {
                 _ if replica.current => Duration::ZERO,
+                // without a new snapshot, the lag has grown by `elapsed`
                 Some(&(snapshot, lag)) if snapshot == replica.snapshot => lag,
+                // the number of a snapshot is its time in milliseconds
                 _ => now.abs_diff(Duration::from_millis(replica.snapshot)),
             };
             self.lags.insert(machine.clone(), (replica.snapshot, lag));

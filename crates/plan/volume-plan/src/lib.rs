@@ -67,6 +67,8 @@ pub fn plan(situation: &Situation<'_>) -> Plan {
     }
 }
 
+/// Takes a noted claim to its end: writes the record, and then installs the directory. Gives the
+/// claim up if it can no longer succeed, as when another machine was faster.
 fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
     let Situation {
         machine, record, ..

@@ -1,4 +1,5 @@
-//! For how long a holder has written without a replica getting the writes.
+//! Estimates how much a failover would lose: for how long the holder, the machine with the valid
+//! data, has written without a replica getting the writes.
 //!
 //! The age of a replica overstates that: it includes the time until the holder's lease has ended, and
 //! all the time for which the holder has been down since. The replica's machine measures it on its
@@ -60,8 +61,12 @@ impl LossMeter {
         }
     }
 
-    /// See [`Replica::loss`](model::volume::Replica::loss). `vouched` is the loss that the holder has
-    /// vouched for.
+    /// Returns the [loss](model::volume::Replica::loss) of the replica; none unless the holder is
+    /// down. `vouched` is the limit from the holder's in-sync list, which is used if it is lower
+    /// and plausible.
+    ///
+    /// For example, a snapshot was 2 s old when it arrived 60 s ago. The holder has been seen down
+    /// for 40 s, and detection takes 13 s. The loss is at most 2 + 60 - 40 - 13 = 9 s.
     pub fn loss(&self, lease: Duration, vouched: Option<Duration>) -> Option<Duration> {
         let News { age, heard_at } = self.news?;
         let now = self.latest.filter(|look| look.is_down)?.at;

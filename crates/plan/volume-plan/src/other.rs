@@ -1,4 +1,8 @@
-//! The plan of a machine that has no generation of the volume.
+//! The plan of a machine that does not have the valid directory of a volume.
+//!
+//! If its units need the volume, the machine copies it from the *holder*, which has that directory.
+//! A *live pass* copies while the units still run there. The *final pass* copies the rest after the
+//! holder has released the volume. Any other machine keeps a replica, or discards its copy.
 
 use model::MachineId;
 use model::volume::{Access, Transfer, VolumeRecord};
@@ -38,8 +42,10 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
     }
 }
 
-/// Copies from the holder. Of the machines that must delete their snapshots for that, one at a time
-/// names itself in the record, until it has a complete replica again.
+/// Returns the next step of a copy from the holder.
+///
+/// A machine may have to delete its snapshots to make room. Only one machine at a time may do so:
+/// it names itself as `rebuilding` in the record, until it has a complete replica again.
 fn pull(situation: &Situation<'_>, record: &VolumeRecord, pass: Pass) -> Step {
     let has_turn = record.rebuilding.as_ref() == Some(situation.machine);
     let write = |rebuilding| {
@@ -62,6 +68,7 @@ fn pull(situation: &Situation<'_>, record: &VolumeRecord, pass: Pass) -> Step {
     }
 }
 
+/// Describes a copy from the holder or, if `replica` is given, from that machine's replica.
 fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) -> Pull {
     Pull {
         from: record.machine.clone(),
@@ -88,16 +95,17 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let source = record
         .size
         .map_or(Source::Incoming, |size| Source::Replica { size });
-    let size = situation
+    let larger_size = situation
         .demand
         .mode
         .and_then(|mode| mode.size())
         .filter(|wanted| record.size.is_some_and(|present| present < *wanted));
+    // writes the transfer into the record; `copied` tells the holder that the live pass is complete
     let announce = |copied| {
         let transfer = Some(Transfer {
             to: to.clone(),
             copied,
-            size,
+            size: larger_size,
         });
         Step::Write(VolumeRecord {
             transfer,
@@ -143,7 +151,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
             None
         }
         (None, _) => Some(announce(false)),
-        (Some(transfer), _) if transfer.size < size => Some(announce(transfer.copied)),
+        (Some(transfer), _) if transfer.size < larger_size => Some(announce(transfer.copied)),
         _ if record.released => Some(pull(situation, record, Pass::Final)),
         (_, None) => Some(pull(situation, record, Pass::Live)),
         (Some(transfer), Some(Pass::Live)) if !transfer.copied => Some(announce(true)),

@@ -148,6 +148,7 @@ fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<Machi
     let mut chosen: Vec<Candidate> = Vec::new();
     while chosen.len() < REPLICAS {
         let needs_complete = chosen.len() + 1 == REPLICAS && !chosen.iter().any(is_complete);
+        // the smallest tuple is best, and `Reverse` puts it last for `pop`
         candidates.sort_by_key(|candidate| {
             let zones = chosen.iter().map(|other| &*other.zone).chain([zone]);
             Reverse((

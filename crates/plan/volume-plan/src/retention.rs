@@ -1,7 +1,8 @@
 //! Which states of a volume may be deleted.
 //!
-//! A state goes only if a complete state exists that descends from it, or an operator deletes it or
-//! has given it a lifetime.
+//! A *state* is the volume's data at one point of its history, and the *tip* of a lineage is its
+//! latest state. A state is deleted only if a complete state descends from it, or an operator
+//! deletes it or has given it a lifetime.
 
 use std::time::Duration;
 
@@ -18,7 +19,8 @@ pub fn must_set_aside(snapshot: State, successor: &Lineage, old: &[OldDirectory]
     !successor.includes(snapshot) && !kept.any(|state| state.includes(snapshot))
 }
 
-/// What earlier moves have left behind on a machine that has just set the tip of `successor` aside.
+/// Returns the directories from earlier moves that a machine no longer needs, because it has just
+/// set aside the tip of `successor`, which descends from them.
 pub fn superseded<'a>(old: &'a [OldDirectory], successor: &Lineage) -> Vec<&'a OldDirectory> {
     let is_ancestor = |state: State| state != successor.tip() && successor.includes(state);
     let moved = old

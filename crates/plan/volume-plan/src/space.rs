@@ -14,7 +14,8 @@ pub struct Space {
     pub total: u64,
 }
 
-/// How full an image is. Each level gives up more of what only saves time.
+/// How full an image is. With each level, the machine frees more of the space that it uses only to
+/// save time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Pressure {
     /// Nothing has to be freed.
@@ -28,12 +29,14 @@ pub enum Pressure {
 }
 
 impl Space {
-    /// The bytes that volumes may take of a disk. The rest stays free for the machine.
+    /// The bytes that volumes may take of a disk. 2% of the disk, at most 1 GiB, stay free for the
+    /// machine.
     pub fn room(self) -> u64 {
         self.free.saturating_sub((self.total / 50).min(1 << 30))
     }
 
-    /// The room to publish. A disk changes all the time, so a figure stays while it is nearly right.
+    /// The room to publish. A disk changes all the time, so the published figure stays while it is
+    /// within 5% of the true one.
     pub fn room_to_publish(self, published: Option<u64>) -> u64 {
         let room = self.room();
         published
@@ -43,7 +46,8 @@ impl Space {
 
     /// How full an image with this space is.
     pub fn pressure(self) -> Pressure {
-        match self.free / (self.total / 100).max(1) {
+        let free_percent = self.free / (self.total / 100).max(1);
+        match free_percent {
             0..=10 => Pressure::Full,
             11..20 => Pressure::Short,
             20..30 => Pressure::Crowded,

@@ -14,10 +14,11 @@ use crate::wait::Wait;
 pub(crate) struct Draft<'a> {
     pub(super) state: &'a State,
     pub(super) now: Duration,
-    /// The jobs that run on each of their machines, because a timer there counts its interval from that
-    /// run. Each has the timer.
+    /// Maps a job to its timer, if the timer counts its interval from a run of the job. Such a job
+    /// must run once on each machine that it comes to.
     pub(super) interval_timers: BTreeMap<&'a UnitName, &'a UnitName>,
     pub(crate) plan: Plan,
+    /// The questions whose answers the plan depends on.
     pub(crate) topics: BTreeSet<Topic>,
     /// The units that are prepared for a start.
     pub(crate) starts: BTreeSet<UnitName>,

@@ -52,6 +52,7 @@ pub(super) fn postpone_removals<'a>(draft: &mut Draft<'a>, due: &mut Vec<&Step<'
         return;
     }
     let mut leaving: Vec<Leaving<'a>> = due.iter().filter_map(|step| Leaving::of(step)).collect();
+    // begin with the units that wait for their own fetch, and spread each wait to the tied units
     let awaited = leaving.extract_if(.., |unit| unit.awaits_fetch(draft));
     let mut open: Vec<(Leaving<'a>, &UnitName)> = awaited.map(|unit| (unit, unit.name)).collect();
     while let Some((held, awaited)) = open.pop() {

@@ -35,6 +35,8 @@ pub(super) struct Stopping<'a> {
     pub(super) staying: BTreeSet<&'a UnitName>,
 }
 
+/// Decides whether a unit may start, considering the units that systemd would start with it. The
+/// first reason to wait wins, even while the answer about another unit is outstanding.
 pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
     let units = &draft.state.units;
     if let Some(wait) = starting_spec(units, name).and_then(|spec| dependency_wait(units, spec)) {
@@ -101,6 +103,8 @@ fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'
     })
 }
 
+/// Decides whether one unit may start, judged by its volumes, the units that are stopping here, its
+/// ports, and its copies on other machines.
 fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> Gate {
     let spec = starting_spec(&draft.state.units, name);
     let volume_wait = spec.and_then(|spec| crate::volumes::start_wait(draft.state, spec));
@@ -129,7 +133,8 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
     }
 }
 
-/// Why a fenced unit that systemd would start together with `name` has no claim yet. Both starts would fail.
+/// Returns why `name` must wait for the claim of the unit `fenced`, which systemd would start
+/// together with it. Without the claim, both starts would fail.
 fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<Wait> {
     let units = &draft.state.units;
     let unit = units.get(fenced)?;
@@ -147,6 +152,8 @@ fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<W
     }
 }
 
+/// Returns why a start waits for a stop on this machine: a conflicting unit has not left yet, or a
+/// dependency is still stopping.
 fn local_wait(stopping: &Stopping<'_>, name: &UnitName, spec: &UnitSpec) -> Option<Wait> {
     let conflict = stopping.removed.iter().find(|(other, other_spec)| {
         conflicts_with(&spec.requirements, other) || conflicts_with(&other_spec.requirements, name)

@@ -32,7 +32,7 @@ pub(super) fn stop_wait(
     if reason == StopReason::LostClaim || unit.phase.is_stopping() {
         return None;
     }
-    // clients leave last, when nothing else holds the stop up
+    // The wait for clients comes last. Once it has begun, jobs and handovers are not checked again.
     let is_last_wait = matches!(unit.wait, Some(Wait::Clients(_)));
     if reason != StopReason::Stopped
         && !is_last_wait
@@ -44,8 +44,9 @@ pub(super) fn stop_wait(
     wait.filter(|_| !is_urgent(draft, name, unit))
 }
 
-/// Whether the clients of a unit gain nothing by a delay: its double has had their requests for a while,
-/// or it needs a new credential to reach its server.
+/// Whether an update skips the wait for clients, because they gain nothing by it. Either the extra
+/// instance of a blue-green update has had their requests for a while, or the unit needs a new
+/// credential to reach its server.
 fn is_urgent(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     let versions = unit.spec().zip(unit.next_version.as_ref());
     versions.is_some_and(|(old, new)| {
@@ -116,6 +117,8 @@ fn job_wait(
     (!draft.has_come(until)).then_some(Wait::JobRunning { job, until })
 }
 
+/// Whether an operator has stopped, unloaded or destroyed the unit. In the schedule, such a removal
+/// looks like a move, so this asks the records for the desired state.
 pub(super) fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     if unit.order.intent != Intent::Remove {
         return unit.order.is_operator_stop;

@@ -14,10 +14,12 @@ use crate::running_jobs::with_stop_dependencies;
 use crate::unit::{Unit, Units};
 use crate::wait::Wait;
 
-/// How long a site waits for a slow store. Without one, the fronts ask this machine by then.
+/// How long a unit with a domain waits for the store to record its withdrawal. If the store is
+/// down, the fronts ask this machine directly by then.
 const STORE_PATIENCE: Duration = Duration::from_secs(10);
 
-/// The units that take requests and have a delay, by each unit whose stop would disturb them.
+/// Maps each unit to the servers that its stop would disturb. A server is a unit that takes
+/// requests and has a stop delay. If `web` is one and requires `db`, it is listed under both names.
 pub(super) struct Servers<'a>(BTreeMap<&'a UnitName, Vec<Server<'a>>>);
 
 #[derive(Clone, Copy)]
@@ -28,8 +30,9 @@ struct Server<'a> {
 }
 
 impl Server<'_> {
-    /// When the delay of a unit begins that was `withdrawn` at this time. The fronts promise to lose no
-    /// request, so that of a site begins only when they can read the withdrawal.
+    /// Returns when the stop delay begins for a unit that was `withdrawn` at this time. For a unit
+    /// with a domain, it begins only when the fronts can read the withdrawal in the records,
+    /// because they must lose no request.
     fn known_since(&self, draft: &mut Draft<'_>, withdrawn: Duration) -> Duration {
         if self
             .unit

@@ -39,6 +39,7 @@ impl Unit {
                 false
             }
             (ActiveState::Failed | ActiveState::Restarting, Activation::ActiveAt(_)) => true,
+            // a state that began after the service was seen active shows a restart in between
             (ActiveState::Active | ActiveState::Activating, Activation::ActiveAt(time)) => {
                 self.seen.since > Some(time)
             }

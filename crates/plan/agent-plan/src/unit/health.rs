@@ -42,7 +42,8 @@ pub(crate) struct HealthState {
     runs: u64,
     /// What an earlier agent has noted, until the status of the unit is known.
     inherited: Option<Health>,
-    /// Whether the next agent would miss something.
+    /// Whether the health has changed since it was noted on the disk. The note lets the agent
+    /// continue after a restart of fleetd.
     is_unnoted: bool,
     restart: Restart,
     /// Whether nothing else is to happen to the unit, such as a stop or an update.
@@ -227,7 +228,8 @@ impl HealthState {
         }
     }
 
-    /// Applies the time, and whether the unit has no other step to take.
+    /// Ends a restart whose time is up, and notes whether the unit is free to be restarted. Returns
+    /// whether the published health may have changed.
     pub(crate) fn follow(&mut self, may_restart: bool, now: Duration) -> bool {
         let is_over = matches!(self.restart, Restart::InProgress { until, .. } if until <= now);
         if is_over {
@@ -358,7 +360,8 @@ impl HealthState {
     }
 }
 
-/// The first pause lets the checks of all other units notice a cause that they have in common.
+/// Returns the pauses before the restarts of an unhealthy unit. The first pause is long enough for
+/// the checks of all other units to notice a cause that they have in common.
 fn pauses(check: &HealthCheck) -> Pauses {
     let first = check.interval + check.timeout + PUBLICATION_TIME;
     Pauses {

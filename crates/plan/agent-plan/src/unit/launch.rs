@@ -11,7 +11,8 @@ use unitfile::UnitName;
 
 use crate::time::Time;
 
-/// The time between two starts of a unit that one dependency has stopped, while another one fails.
+/// How long after a failed start the return of a dependency may cause the next start. Another
+/// dependency may still be failing.
 const DEPENDENT_PAUSE: Duration = Duration::from_secs(5);
 
 /// The latest start of a unit.

@@ -24,6 +24,7 @@ impl Seen {
             known.is_none_or(|known| *time > known + Duration::from_secs(1))
         };
         let known = since.filter(is_news).or(self.since);
+        // A changed state begins now. So does a first status that is up and has no known time.
         self.since = match self.state() {
             Some(previous) if previous == status.active_state() => known,
             None if known.is_some() || !status.is_up() => known,

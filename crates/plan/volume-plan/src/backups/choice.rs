@@ -40,8 +40,9 @@ pub fn to_restore<'a>(
         .ok_or(NoChoice::Rejected)
 }
 
-/// An undo rejects the data that it saves before it begins. One with data also rejects all that was saved
-/// since the backup to which it returns.
+/// Whether the deployment `undo` is an undo that has rejected the data in a backup. An undo rejects
+/// the backup that it makes before it begins. If it restores backup 3 when backups 4 and 5 exist,
+/// it also rejects these two.
 fn rejects(undo: &Deployment, backup: &Backup, all: &[Backup]) -> bool {
     let mut done = undo
         .steps
@@ -77,6 +78,7 @@ pub fn latest<'a>(
     let precedes_series = |old: &Backup| {
         old.position.series.is_empty() && numbered.clone().all(|backup| backup.time > old.time)
     };
+    // the record knows of no backup, as in a new cluster
     if record.backup.time == 0 {
         let is_one_series = all.iter().all(|backup| {
             backup.position.series == newest.position.series || precedes_series(backup)

@@ -1,16 +1,21 @@
 //! What the record notes about a backup, a restore and a removal.
 //!
 //! `target` is the hash of the backup target; it is empty while backups go to other machines.
+//!
+//! A *series* is the numbered backups that one cluster has made of a unit. Backups of release 1.3.0
+//! have neither a series nor a number.
 
 use model::volume::BackupRecord;
 
 use super::{Backup, Position};
 
-/// Whether a machine with 1.3.0 has made the latest backup.
+/// Whether a machine with 1.3.0 has made the latest backup. That release updates `backup.time`, but
+/// not the history.
 pub(super) fn ends_unnumbered(record: &BackupRecord) -> bool {
     record.backup.time != record.history.latest_time
 }
 
+/// The time up to which backups without a number count as this cluster's own.
 pub(super) fn unnumbered_until(record: &BackupRecord) -> u64 {
     let noted = record.history.unnumbered_until;
     if ends_unnumbered(record) {

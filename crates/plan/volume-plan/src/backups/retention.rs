@@ -16,9 +16,11 @@ const KEEP_LAST: usize = 10;
 /// count, so a clock that jumps costs one period.
 const KEEP_PERIODS: [(u64, usize); 4] = [(HOUR, 24), (DAY, 14), (7 * DAY, 8), (31 * DAY, 12)];
 
-/// Returns the backups that may be removed from a repository, the latest first. The latest backup is
-/// in that repository, descends from all of them, and is not known to be damaged. An undo may
-/// return to the backups with the IDs in `needed`.
+/// Returns the backups that may be removed from a repository, the latest first.
+///
+/// Nothing expires unless the latest backup is in that repository, and is not known to be damaged.
+/// Only backups from which it descends expire. The IDs in `needed` are kept, because an undo may
+/// return to them.
 pub fn expired<'a>(
     record: &BackupRecord,
     present: &'a [Backup],

@@ -1,4 +1,7 @@
 //! Decides what a request does with each unit.
+//!
+//! A *set* is the named group of units that `apply` manages. A request replaces the set's
+//! deployment in progress, and *inherits* the units that it leaves unfinished.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -135,7 +138,8 @@ impl Comparison<'_> {
         let template = template.and_then(|name| Some(&request.units.get(&name)?.file));
         if !is_member {
             let hash = self.instance_version(&unit.name, template?);
-            return Some(self.change(unit, hash, unit.desired, true));
+            let outside = true;
+            return Some(self.change(unit, hash, unit.desired, outside));
         }
         let inherited = self.inherited.get(&unit.name).copied();
         let is_removed = request.removals.contains(&unit.name);
@@ -150,6 +154,7 @@ impl Comparison<'_> {
         if is_removed || (request.prune && request.undoes.is_none()) {
             return Some(self.removal(unit, Action::Remove));
         }
+        // keep the unit, but take back what the replaced deployment has begun to do with it
         Some(
             match inherited.and_then(|earlier| earlier.before.as_ref()) {
                 Some(before) => self.change(unit, before.hash, before.state, false),
@@ -180,7 +185,8 @@ impl Comparison<'_> {
         }
     }
 
-    /// What an existing unit needs to get to this version and state.
+    /// What an existing unit needs to get to this version and state. `outside` marks an instance
+    /// that was started by hand: it gets the file of its template, and does not join the set.
     fn change(&self, unit: &Unit, hash: Hash, state: DesiredState, outside: bool) -> DeployedUnit {
         let file = self.file(hash);
         let is_same = |(old, new): (&UnitFile, &UnitFile)| old.means_the_same(new);
@@ -224,6 +230,8 @@ impl Comparison<'_> {
         planned
     }
 
+    /// Chooses the action for an existing unit. `has_file` says that the unit has the planned
+    /// version already, and that no rollout is about to change it.
     fn action(&self, unit: &Unit, planned: &DeployedUnit, has_file: bool, kind: &Kind) -> Action {
         let desired = planned.desired();
         let is_launched = desired == DesiredState::Launched;
@@ -295,6 +303,7 @@ impl Comparison<'_> {
             })
     }
 
+    /// Returns what a rollback would restore for a unit.
     fn before(&self, unit: &Unit) -> Option<Before> {
         if let Some(inherited) = self.inherited.get(&unit.name) {
             return inherited.before.clone();

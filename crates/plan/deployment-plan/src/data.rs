@@ -70,8 +70,10 @@ pub(crate) fn check_replacement(latest: &Deployment, request: &Request) -> Optio
 }
 
 impl Request {
-    /// Makes an undo also return the data, to the backups before the first deployment that it takes
-    /// back and that was not rolled back. A later backup may have another schema.
+    /// Makes an undo also restore the data.
+    ///
+    /// An undo from deployment 7 to 4 restores the backups that 5 made before it began, because a
+    /// later backup may have another schema. If 5 was rolled back completely, it takes those of 6.
     ///
     /// # Errors
     /// If that deployment lacks a backup, or the cluster cannot restore one.
@@ -110,6 +112,7 @@ impl Request {
         if self.restores.is_empty() {
             return Err(UndoError::NoBackup(first.number));
         }
+        // refuse if only a later deployment has a backup of one of the units
         for UnitBackup { unit, .. } in undone.iter().flat_map(|deployment| backups_of(deployment)) {
             if self.units.contains_key(unit)
                 && self.restores.iter().all(|backup| backup.unit != *unit)
@@ -117,6 +120,7 @@ impl Request {
                 return Err(UndoError::NoBackupOf(first.number, unit.clone()));
             }
         }
+        // note the generations that the restore replaces, so that another undo can return to them
         for UnitBackup {
             unit,
             volume,

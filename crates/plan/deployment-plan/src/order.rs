@@ -1,4 +1,5 @@
-//! Which services change in which order, and which are withdrawn together.
+//! Which services change in which order, and which are rolled back ("withdrawn") together. A
+//! service is a template with its instances, or a single unit.
 //!
 //! `After=` and `Before=` between two units order their services. These change at the same time, as
 //! one group:
@@ -80,7 +81,8 @@ fn add_order(
     named("Before").for_each(|later| graph.add(later, node));
 }
 
-/// Forms the groups of a content, and gives each changed unit its group.
+/// Forms the groups of a deployment, and gives each changed unit its group. Groups with the same
+/// `tie` are rolled back together; with `atomic`, all keep the tie 0.
 pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     let services = Services::new(content);
     let order = services.order(content, files);
@@ -150,6 +152,8 @@ impl Services {
         units.filter_map(|unit| Some((unit, self.find(&unit.name)?)))
     }
 
+    /// Builds the graph in which each service points to those that change before it. Services that
+    /// change together point to each other, and so become one component.
     fn order(&self, content: &Content, files: &Files) -> Graph {
         let mut graph = Graph::new(self.0.len());
         let is_job = |name: &UnitName| {
@@ -180,8 +184,9 @@ impl Services {
     }
 }
 
-/// Returns the changed units to which a changed job with `RemainAfterExit=` is bound. It runs again with
-/// each of their starts, and in a later group it would run in both of its versions.
+/// Returns the restarting units in the `BindsTo=` of a changed job with `RemainAfterExit=`. They
+/// join the job's group: the job runs again with each of their starts, so in a later group it would
+/// run first in its old version and then in its new one.
 fn prepared_units(content: &Content, job: &DeployedUnit, file: &UnitFile) -> Vec<UnitName> {
     if !job.action.is_change() || Kind::of(&job.name, file) != (Kind::Job { remains: true }) {
         return Vec::new();

@@ -128,9 +128,11 @@ fn add_files<'a>(request: &'a Request, files: &mut Files) -> BTreeMap<&'a UnitNa
     hashes
 }
 
-/// Returns the names of variables that the set remembers after a request. It forgets earlier names
-/// only if there are too many and the request prunes, because a set may consist of several
-/// directories, and pruned units stay after a failure or return with an undo.
+/// Returns the names of variables that the set remembers after a request.
+///
+/// Earlier names are kept, because a set may consist of several directories, and pruned units stay
+/// after a failure or return with an undo. They are dropped only if the names exceed their limit
+/// and the request prunes.
 fn remembered_variables(
     request: &Request,
     set: Option<&SetRecord>,
@@ -178,7 +180,8 @@ fn new_content(
         mark_predecessors(&mut content, &files, cluster);
     } else {
         start_after_restore(&mut content, &files, cluster, latest);
-        form_groups(&mut content, &files, false);
+        let atomic = false;
+        form_groups(&mut content, &files, atomic);
     }
     Ok(content)
 }

@@ -41,8 +41,9 @@ pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &
             .and_then(|requirements| successors.of(&unit.name, &files[&unit.hash], requirements));
         if let Some((group, unloads)) = found {
             let service = Rollout::service(&unit.name);
-            let known = by_service.entry(service).or_insert((group, unloads));
-            *known = (known.0.min(group), known.1 || unloads);
+            let (first_group, any_unloads) = by_service.entry(service).or_insert((group, unloads));
+            *first_group = group.min(*first_group);
+            *any_unloads |= unloads;
         }
     }
     for unit in content.units.iter_mut() {

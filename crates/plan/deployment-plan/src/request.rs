@@ -144,8 +144,8 @@ pub enum UndoError {
 
 impl Request {
     /// The request that returns a set to the deployment `to` or, by default, to the last one that
-    /// succeeded before the present one. All its credentials are to be set, but those in
-    /// `kept` have the version that they have there.
+    /// succeeded before the present one. The request sets all credentials of that deployment again.
+    /// A credential that is listed in `kept` gets the version from that list instead.
     ///
     /// # Errors
     /// If there is no such deployment.

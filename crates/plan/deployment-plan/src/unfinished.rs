@@ -2,6 +2,9 @@
 //!
 //! Two requests in a row have the same effect whether or not the first one has ended. The second one
 //! therefore continues the changes of the first that it does not mention, unless it prunes.
+//!
+//! For example, one request updates `db` and `web`, and a second one names only `web`. The second
+//! deployment then also completes the update of `db`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -81,7 +84,9 @@ fn doomed_groups(deployment: &Deployment, content: &Content) -> Vec<bool> {
     is_doomed
 }
 
-/// The units that a deployment in progress may have changed, and may still withdraw.
+/// The units that a deployment in progress may have changed, and may still roll back. Groups with
+/// the same `tie` are rolled back together, so a group counts until all groups of its tie have
+/// ended.
 pub(crate) fn unfinished_units<'a>(
     (deployment, content): (&Deployment, &'a Content),
 ) -> BTreeMap<&'a UnitName, &'a DeployedUnit> {

@@ -56,19 +56,23 @@ impl Cause<'_> {
         units: &[&UnitName],
     ) -> bool {
         let mut reboots = cluster.reboot.iter();
-        let is_reboot_forced = reboots.any(|it| it.force && it.machine() == Some(machine));
+        let is_reboot_forced =
+            reboots.any(|reboot| reboot.force && reboot.machine() == Some(machine));
         match self {
             Cause::Rollout(rollout) => changes_all_at_once(rollout),
             Cause::Update | Cause::Restart | Cause::Eviction | Cause::Rename | Cause::Restore => {
                 false
             }
             Cause::Move => {
-                let mut requests = units.iter().filter_map(|it| cluster.move_requests.get(*it));
+                let mut requests = units
+                    .iter()
+                    .filter_map(|unit| cluster.move_requests.get(*unit));
                 requests.any(|request| request.force)
             }
             Cause::Drain => {
                 let cordon = cluster.cordons.get(machine);
-                is_reboot_forced || cordon.is_some_and(|it| it.drain == Some(u32::MAX))
+                // `drain` is the number of units that move at a time; the maximum means all at once
+                is_reboot_forced || cordon.is_some_and(|cordon| cordon.drain == Some(u32::MAX))
             }
             Cause::Reboot { .. } => is_reboot_forced,
         }
@@ -80,7 +84,7 @@ impl Cause<'_> {
 fn changes_all_at_once(rollout: &Rollout) -> bool {
     let parallelism = usize::try_from(rollout.parallelism).unwrap_or(usize::MAX);
     let targets = rollout.targets.iter();
-    let mut targets =
-        targets.filter(|(id, it)| !id.unit.is_template() && it.state != Progress::Superseded);
+    let mut targets = targets
+        .filter(|(id, target)| !id.unit.is_template() && target.state != Progress::Superseded);
     parallelism > 1 && !rollout.is_paused() && targets.nth(parallelism).is_none()
 }

@@ -19,10 +19,10 @@ pub(crate) fn with_dependents<'a>(
         let dependents = cluster.dependents.get(unit).into_iter().flatten();
         let stopped = requirements(cluster, unit)
             .into_iter()
-            .flat_map(|it| &it.stops);
+            .flat_map(|options| &options.stops);
         dependents
             .chain(stopped)
-            .filter(move |it| is_up(unit) && is_up(it))
+            .filter(move |other| is_up(unit) && is_up(other))
     })
 }
 
@@ -35,11 +35,11 @@ pub(crate) fn dependencies<'a>(
     let all = reachable([unit], |unit| {
         let needed = requirements(cluster, unit)
             .into_iter()
-            .flat_map(|it| &it.stops_with);
+            .flat_map(|options| &options.stops_with);
         needed.chain(cluster.stoppers.get(unit).into_iter().flatten())
     });
-    let others = all.into_iter().filter(move |it| *it != unit);
-    others.filter_map(|it| Some((it, state(cluster, it, machine)?)))
+    let others = all.into_iter().filter(move |other| *other != unit);
+    others.filter_map(|other| Some((other, state(cluster, other, machine)?)))
 }
 
 fn requirements<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements> {

@@ -2,6 +2,8 @@
 //!
 //! The instances are the launched units of a template, or the copies of a global unit. While a template
 //! is being renamed, those of both names belong to one service.
+//!
+//! A version is *on trial* while a rollout waits for it to become healthy.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::once;
@@ -63,8 +65,9 @@ impl<'a> Instances<'a> {
             && requirements.is_some_and(|it| it.start_first)
     }
 
-    /// How long a stop waits for an instance that starts. The restart of one unit is often a repair, so
-    /// it waits long only to take turns with a restart, an update, a drain or a reboot.
+    /// How long a stop waits for `other` to start. The restart of one unit is often a repair, so it
+    /// gets the short limit, unless it takes turns with another restart, an update, a drain or a
+    /// reboot.
     pub(crate) fn time_to_start(self, other: &Instance<'_>) -> Duration {
         let cluster = self.cluster;
         let is_restarted = |name: &UnitName| {
@@ -92,14 +95,15 @@ impl<'a> Instances<'a> {
     pub(crate) fn beside(self, unit: &UnitName) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let service = Rollout::service(unit);
         let own = self.of_service(&service);
-        // only read if no instance with the same name is ready
+        // look for a rename lazily: callers stop as soon as they have found enough ready instances
         own.chain(once(service).flat_map(move |service| self.of_rename(&service)))
     }
 
-    /// Operations go through a service in order of name, so the last instance is most likely ready.
+    /// Returns the instances of a service in reverse order of name. Operations go through a service
+    /// in order of name, so the last instance is most likely ready.
     fn of_service(self, service: &UnitName) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let (first, end) = if service.is_template() {
-            // `A` follows `@`
+            // `A` follows `@` in ASCII, so the range from `web@` to `webA` has all instances
             (
                 format!("{}@", service.prefix()),
                 format!("{}A", service.prefix()),
@@ -116,6 +120,7 @@ impl<'a> Instances<'a> {
             .flat_map(move |unit| self.copies(unit))
     }
 
+    /// Returns one instance for a plain unit, and one for each machine of a global unit.
     fn copies(self, unit: &'a Unit) -> impl Iterator<Item = Instance<'a>> + use<'a> {
         let target = self.cluster.targets.get(&unit.name);
         let is_global = unit.is_global(target.is_some());
@@ -145,7 +150,8 @@ impl<'a> Instances<'a> {
             return Readiness::Starting;
         }
         let Some(machine) = cluster.machines.get(id) else {
-            // these are planned before the scheduler has found another machine for the unit
+            // The machine has just been lost. Reboots and evictions are planned before the
+            // scheduler has found another machine for the unit, so they count it as starting.
             let is_news = !cluster.lost_machines.contains_key(id);
             return match self.cause {
                 Cause::Reboot { .. } | Cause::Eviction if is_news => Readiness::Starting,
@@ -155,12 +161,13 @@ impl<'a> Instances<'a> {
         let Some(state) = state(cluster, &unit.name, id).filter(|_| !machine.leaving) else {
             return Readiness::Starting;
         };
-        let is_stopped_with = |(dependency, its): (&UnitName, &UnitState)| {
-            let is_expected = its.occupies_machine() || its.activity().is_transitional();
+        let is_stopped_with = |(dependency, its_state): (&UnitName, &UnitState)| {
+            let is_expected =
+                its_state.occupies_machine() || its_state.activity().is_transitional();
             let returns = state.activity() == Activity::DependencyStopped
-                && its.readiness() != Readiness::Down;
-            self.is_between_runs(dependency, id, its)
-                || (is_expected && (returns || self.is_changing(dependency, id, its)))
+                && its_state.readiness() != Readiness::Down;
+            self.is_between_runs(dependency, id, its_state)
+                || (is_expected && (returns || self.is_changing(dependency, id, its_state)))
         };
         if self.is_changing(&unit.name, id, state)
             || (state.readiness() == Readiness::Down && self.is_due(&unit.name, id))
@@ -204,7 +211,7 @@ impl<'a> Instances<'a> {
         let is_urgent = matches!(self.cause, Cause::Rollout(rollout) if rollout.urgent && rollout.failure.is_none());
         let is_on_trial = self
             .target(unit, machine)
-            .is_some_and(|(_, it)| it.state.is_on_trial());
+            .is_some_and(|(_, target)| target.state.is_on_trial());
         let mut restarts = assignment
             .order
             .iter()
@@ -221,7 +228,8 @@ impl<'a> Instances<'a> {
         self.target(unit, machine)
             .is_some_and(|(rollout, target)| match rollout.phase {
                 Phase::Restoring => target.current != target.from,
-                // it follows another restart, which may be the one that asks
+                // this rollout waits for an earlier restart, which may be the one that asks the
+                // budget
                 Phase::Requested if rollout.turn > 0 => false,
                 _ => target.state == Progress::Waiting && !rollout.is_paused(),
             })
@@ -245,12 +253,14 @@ impl<'a> Instances<'a> {
         rollout.is_active().then_some(rollout)
     }
 
-    /// The instances that a service has under its other name, and those that are between the two.
+    /// During a rename, returns the instances that a service has under its other name. If `old@1`
+    /// is no longer launched and `new@1` not yet, `new@1` is included as starting.
     fn of_rename(self, service: &UnitName) -> Vec<Instance<'a>> {
         let mut instances = Vec::new();
         for deployment in self.cluster.sets.values().filter_map(|set| set.active()) {
-            let is_renaming =
-                |it: &GroupState| matches!(it, GroupState::TakingOver | GroupState::Withdrawing);
+            let is_renaming = |state: &GroupState| {
+                matches!(state, GroupState::TakingOver | GroupState::Withdrawing)
+            };
             if !service.is_template() || !deployment.groups.iter().any(is_renaming) {
                 continue;
             }
@@ -259,7 +269,8 @@ impl<'a> Instances<'a> {
                 .deployment_content(deployment)
                 .unwrap_or_default();
             let group = content.unit(service.as_str()).and_then(|it| it.group);
-            if let Some(group) = group.filter(|it| is_renaming(&deployment.group_state(*it))) {
+            if let Some(group) = group.filter(|group| is_renaming(&deployment.group_state(*group)))
+            {
                 instances.extend(self.of_group(&content, group, service));
             }
         }
@@ -267,19 +278,22 @@ impl<'a> Instances<'a> {
     }
 
     fn of_group(self, content: &Content, group: usize, service: &UnitName) -> Vec<Instance<'a>> {
-        let members = content.units.iter().filter(|it| it.group == Some(group));
-        let (new, old): (Vec<&DeployedUnit>, Vec<_>) = members.partition(|it| it.is_present());
+        let members = content
+            .units
+            .iter()
+            .filter(|unit| unit.group == Some(group));
+        let (new, old): (Vec<&DeployedUnit>, Vec<_>) = members.partition(|unit| unit.is_present());
         let services = |units: &[&DeployedUnit]| {
-            BTreeSet::from_iter(units.iter().map(|it| Rollout::service(&it.name)))
+            BTreeSet::from_iter(units.iter().map(|unit| Rollout::service(&unit.name)))
         };
         let (new_services, old_services) = (services(&new), services(&old));
         if (new_services.len(), old_services.len()) != (1, 1) {
             return Vec::new();
         }
         let is_launched =
-            |it: &&&DeployedUnit| self.cluster.units.get(&it.name).is_some_and(is_instance);
+            |unit: &&&DeployedUnit| self.cluster.units.get(&unit.name).is_some_and(is_instance);
         let launched = new.iter().chain(&old).filter(is_launched);
-        let launched = BTreeSet::from_iter(launched.map(|it| it.name.instance()));
+        let launched = BTreeSet::from_iter(launched.map(|unit| unit.name.instance()));
         let between = new.iter().filter(|unit| {
             unit.state == DesiredState::Launched && !launched.contains(&unit.name.instance())
         });
@@ -295,9 +309,9 @@ impl<'a> Instances<'a> {
         let others = new_services
             .iter()
             .chain(&old_services)
-            .filter(|it| *it != service);
+            .filter(|other| *other != service);
         others
-            .flat_map(|it| self.of_service(it))
+            .flat_map(|other| self.of_service(other))
             .chain(between)
             .collect()
     }

@@ -90,8 +90,9 @@ impl<'a> DisruptionBudget<'a> {
                     && services.insert(Rollout::service(unit))
                 {
                     let others = instances.beside(unit);
-                    let others = others
-                        .filter(|it| it.machine != Some(machine) || !stopping.contains(&it.unit));
+                    let others = others.filter(|other| {
+                        other.machine != Some(machine) || !stopping.contains(&other.unit)
+                    });
                     match self.min_ready(unit) {
                         Some(min) => keep_min_ready(unit, others, min)?,
                         None => keep_one_ready(unit, others, instances)?,
@@ -140,6 +141,7 @@ fn keep_one_ready<'a>(
     others: impl Iterator<Item = Instance<'a>>,
     instances: Instances<'_>,
 ) -> Result<(), Wait> {
+    // the instance that is most worth waiting for: a starting one ranks above one that is down
     let mut best = None;
     for other in others {
         if other.readiness == Readiness::Ready {

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// A timer runs for as long as each plan asks for it. A new leader starts counting again.
+/// Measures how long each wait has lasted. A timer keeps running as long as every plan asks for it,
+/// and starts from zero after a plan that did not. A new leader starts counting again.
 #[derive(Debug)]
 pub struct Timers<K> {
     earlier: BTreeMap<K, Duration>,

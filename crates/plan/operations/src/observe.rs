@@ -28,8 +28,8 @@ const HOLDER_LIMIT: Duration = Duration::from_secs(30);
 #[derive(Debug, Default)]
 pub(crate) struct Memory {
     waits: Timers<(UnitName, Wait)>,
-    /// For each attempt, the time in its present condition; without a condition, the time for which a
-    /// machine has been working on it.
+    /// Two timers for each attempt. The key with a condition measures the time in that condition.
+    /// The key with `None` measures how long a machine has been working on the attempt.
     attempts: Timers<(Attempt, Option<Condition>)>,
     turns: Turns,
     /// The version that served a domain when a deployment stopped its unit.
@@ -86,7 +86,8 @@ impl<'c> Observer<'c> {
         }
     }
 
-    /// Returns when an answer changes although no record does.
+    /// Ends the plan. Returns when the next time limit is reached, which needs another plan even if
+    /// no record changes.
     pub(crate) fn finish(self) -> Option<Duration> {
         let Memory {
             waits,
@@ -240,7 +241,8 @@ impl<'c> Observer<'c> {
             .any(|(_, state)| state.occupies_machine() || is_launched(state))
     }
 
-    /// Whether the machines have removed a destroyed unit, or have stopped it and cannot do more.
+    /// Whether the machines have removed a destroyed unit, so that it has no states. A machine that
+    /// has stopped it and reports a problem counts as done.
     pub(crate) fn is_removed(&self, unit: &UnitName) -> bool {
         self.states(unit)
             .all(|(_, state)| !state.occupies_machine() && !state.problem.is_empty())

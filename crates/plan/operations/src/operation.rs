@@ -107,8 +107,10 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     );
     ended.sort_by_key(|operation| Reverse((operation.revision, operation.number)));
     let (mut count, mut steps, mut named) = (0, 0, BTreeSet::new());
+    // go from the newest to the oldest, and leave the operations to delete in the list
     ended.retain(|operation| {
-        let is_named = operation.kind.is_named_by_subject() && named.insert(&operation.subject);
+        let is_latest_of_subject =
+            operation.kind.is_named_by_subject() && named.insert(&operation.subject);
         let has_room = count < MAX_KEPT && steps < MAX_TOTAL_STEPS;
         (count, steps) = (count + 1, steps + operation.steps.len());
         let is_recent = now.saturating_sub(operation.since) < RETENTION;
@@ -119,7 +121,7 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
             .and_then(|id| cluster.finished_drain(&id));
         Some(operation.number) != latest
             && finished_drain != Some(operation)
-            && !(is_recent && (has_room || is_named))
+            && !(is_recent && (has_room || is_latest_of_subject))
     });
     ended
 }

@@ -119,6 +119,8 @@ fn plan_together(
         .iter()
         .map(|service| Step::new(cluster, now, service, &cluster.rollouts[*service]))
         .collect();
+    // no service advances while one of them waits for the extra instances that serve during its
+    // update
     let mut has_cover = true;
     for update in &mut updates {
         update.observe(observer, crashes);

@@ -9,8 +9,11 @@ use model::requirements::UpdatePolicy;
 use model::{Cluster, Unit};
 use unitfile::{Hash, UnitName};
 
-/// Whether a unit needs the version `to` for a value that one of its servers has got already: the same
-/// one, or another one of the same deployment.
+/// Whether a unit cannot log in to a server until it gets from the version `from` to `to`.
+///
+/// That is assumed if `to` brings a new value of a credential, and the server has changed already:
+/// its latest version has brought the same value, or the deployment in progress has given it a new
+/// value of any credential.
 pub(crate) fn is_locked_out(cluster: &Cluster, unit: &UnitName, from: Hash, to: Hash) -> bool {
     let needed = new_values(cluster, from, to);
     let file = cluster.files.get(&to).filter(|_| !needed.is_empty());
@@ -20,14 +23,14 @@ pub(crate) fn is_locked_out(cluster: &Cluster, unit: &UnitName, from: Hash, to: 
     servers
         .filter_map(|name| cluster.units.get(name.as_str()))
         .any(|server| {
-            let since = |hash| new_values(cluster, hash, server.hash);
+            let new_values_since = |hash| new_values(cluster, hash, server.hash);
             let previous = server
                 .versions
                 .as_ref()
                 .and_then(|versions| versions.earlier.first());
-            previous.is_some_and(|version| !since(version.hash).is_disjoint(&needed))
+            previous.is_some_and(|version| !new_values_since(version.hash).is_disjoint(&needed))
                 || version_before_deployment(cluster, server)
-                    .is_some_and(|hash| !since(hash).is_empty())
+                    .is_some_and(|hash| !new_values_since(hash).is_empty())
         })
 }
 

@@ -77,7 +77,8 @@ fn failed_attempt(unit: &str, attempt: &FailedAttempt) -> MoveOutcome {
     }
 }
 
-/// A failed start counts even if systemd has restarted the unit since.
+/// Returns the outcome on a machine that the unit has just come to. A failed start counts even if
+/// systemd has restarted the unit since.
 fn outcome_on_new_machine(status: &UnitStatus) -> Option<MoveOutcome> {
     let failed_start = current_state(status).filter(|it| it.start_failed && !it.crash.is_empty());
     match (outcome_on_its_machine(status), failed_start) {

@@ -19,7 +19,7 @@ pub(crate) fn phase(order: Order, phase: Phase, status: &UnitStatus) -> Phase {
         }
         (Some(_), _) if order.verb == Verb::Reload => Phase::Reached,
         (Some(_), _) => phase,
-        // only a stop is tried again
+        // a machine keeps retrying a failed stop and leaves the order open, so report its problem
         (None, Some(state)) if order.verb == Verb::Stop && !state.problem.is_empty() => {
             Phase::Failed(Reason::problem(status, &state.problem))
         }

@@ -123,7 +123,7 @@ fn start_phase(status: &UnitStatus) -> Phase {
     let is_loaded = state.load == "loaded";
     match state.activity() {
         Activity::Running if is_loaded => Phase::Reached,
-        // with API v1 also a queued start job
+        // only probably, because API v1 shows a unit with a queued start job in the same way
         Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
         Activity::Skipped => Phase::Skipped(Reason::Reported(state.ending.clone())),
         Activity::DependencyStopped => Phase::Interrupted(Reason::state(status)),
@@ -142,11 +142,11 @@ fn stop_phase(status: &UnitStatus) -> Phase {
     if let Some(reason) = on_previous_machine(status) {
         return Phase::InProgress(reason);
     }
-    let is_unloaded = status.current_state == DesiredState::Loaded;
+    let is_only_loaded = status.current_state == DesiredState::Loaded;
     match state.active_state() {
-        ActiveState::Inactive | ActiveState::Failed if is_unloaded => Phase::Reached,
+        ActiveState::Inactive | ActiveState::Failed if is_only_loaded => Phase::Reached,
         // a socket, timer or path unit has started it again
-        ActiveState::Active if is_unloaded => Phase::ProbablyReached,
+        ActiveState::Active if is_only_loaded => Phase::ProbablyReached,
         _ if !state.problem.is_empty() => failed(status, state),
         _ => Phase::InProgress(Reason::state(status)),
     }

@@ -67,6 +67,7 @@ impl FollowedRollout {
         if rollout.state == Phase::Failed {
             self.remaining.append(&mut self.updated);
             let mut units = Vec::from_iter(self.remaining.iter().cloned());
+            // a rollout without a verb is an update; a restart or reload has nothing to roll back
             if rollout.verb.known().is_none() {
                 events.push(RolloutEvent::RolledBack(units));
             } else {
@@ -95,9 +96,10 @@ impl FollowedRollout {
 /// The machines of a unit, once it has had its turn on all that are not lost.
 fn machines_after_turn(targets: &[&RolloutUnit]) -> Option<Vec<String>> {
     use Progress::{Done, Pending, Superseded};
-    let is_over = |it: &&RolloutUnit| matches!(it.state.known(), Some(Done | Pending | Superseded));
-    let updated = targets.iter().filter(|it| it.state == Done);
-    let machines = Vec::from_iter(updated.map(|it| it.machine_id.clone()));
+    let is_over =
+        |target: &&RolloutUnit| matches!(target.state.known(), Some(Done | Pending | Superseded));
+    let updated = targets.iter().filter(|target| target.state == Done);
+    let machines = Vec::from_iter(updated.map(|target| target.machine_id.clone()));
     (!machines.is_empty() && targets.iter().all(is_over)).then_some(machines)
 }
 

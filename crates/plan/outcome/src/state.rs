@@ -7,7 +7,8 @@ pub(crate) fn current_state(status: &UnitStatus) -> Option<&MachineUnitState> {
     state_on_its_machine(status).filter(|state| state.hash.is_empty() || state.hash == status.hash)
 }
 
-/// For a unit without a machine of its own, such as a global unit, returns the first state.
+/// The state on the unit's machine, whatever its version. For a unit without a machine of its own,
+/// such as a global unit, returns the first state.
 pub(crate) fn state_on_its_machine(status: &UnitStatus) -> Option<&MachineUnitState> {
     status
         .states

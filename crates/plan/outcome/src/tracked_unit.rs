@@ -1,4 +1,8 @@
 //! One unit that a command waits for, from its status before the request to the outcome.
+//!
+//! The first statuses after a request may still describe the time before it: a unit that failed
+//! yesterday looks failed until its machine starts it again. So most outcomes count only once the
+//! machine was seen to act, or after they have lasted for a while.
 
 use std::time::Duration;
 
@@ -9,7 +13,8 @@ use crate::phase::{Phase, phase};
 use crate::state::current_state;
 use crate::{Goal, Reason, global, order};
 
-/// Time after which a phase that may be older than the request counts.
+/// How long a phase that may be older than the request must last before it counts. This is
+/// unrelated to the unit's own `settle_time`.
 const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// As [`SETTLE_TIME`], where the status is polled and arrives late.
 const POLLED_SETTLE_TIME: Duration = Duration::from_millis(1500);
@@ -44,7 +49,7 @@ pub struct TrackedUnit {
     phase: Phase,
     /// When the unit entered its phase.
     phase_since: Duration,
-    /// The latest time that it was given.
+    /// The time of the latest call that has passed one.
     now: Duration,
 }
 
@@ -138,7 +143,9 @@ impl TrackedUnit {
         self.status = status;
     }
 
-    /// A machine adds the reason of a crash when it has found it in the journal. That is no new attempt.
+    /// Updates the states from before the request that have only gained the reason of a crash. A
+    /// machine adds the reason when it has found it in the journal, which must not look like a new
+    /// attempt.
     fn note_late_explanations(&mut self, status: &UnitStatus) {
         for state in status.states.iter().filter(|it| !it.crash.is_empty()) {
             let unexplained = MachineUnitState {
@@ -161,13 +168,13 @@ impl TrackedUnit {
             // the outcome is that on the next machine
             return None;
         }
-        let settle_time = if is_polled {
+        let report_delay = if is_polled {
             POLLED_SETTLE_TIME
         } else {
             SETTLE_TIME
         };
         let job_ended = !is_polled && self.goal == Goal::Started && self.start_job_ended();
-        let is_certain = self.acted || job_ended || self.age() >= settle_time;
+        let is_certain = self.acted || job_ended || self.age() >= report_delay;
         if let Some(crash) = self.crash() {
             let problem = match &self.phase {
                 // also names the machine
@@ -181,7 +188,7 @@ impl TrackedUnit {
             Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
             Phase::ProbablyReached if is_certain => Some(self.check_exit()),
             // a server of an earlier release does not say whether the leader tries another machine
-            Phase::Skipped(_) if self.age() >= settle_time => Some(Ok(())),
+            Phase::Skipped(_) if self.age() >= report_delay => Some(Ok(())),
             Phase::Interrupted(problem) if self.age() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
@@ -227,7 +234,8 @@ impl TrackedUnit {
         self.starts_again && !self.status.states.is_empty() && self.is_outdated()
     }
 
-    /// A service that must settle must not exit, unless it is a job.
+    /// Fails a service that has exited although it must keep running for its settle time. A job may
+    /// end.
     fn check_exit(&self) -> Result<(), FailureCause> {
         let must_settle = !self.settle_time.is_zero();
         let state = current_state(&self.status).filter(|_| must_settle);

@@ -80,16 +80,16 @@ impl<'a> Run<'a, '_> {
         };
         for unit in self.cluster.units.values().filter(is_added) {
             let mut targets = paused.targets.iter();
-            let like =
+            let similar =
                 targets.find(|(id, target)| target.from == unit.hash && id.machine.is_none());
-            if let Some((_, like)) = like.filter(|_| paused.is_active()) {
+            if let Some((_, similar)) = similar.filter(|_| paused.is_active()) {
                 let id = TargetId {
                     unit: unit.name.clone(),
                     machine: None,
                 };
                 rollout
                     .targets
-                    .insert(id, TargetUpdate::new(like.from, like.to));
+                    .insert(id, TargetUpdate::new(similar.from, similar.to));
             }
         }
         self.write(|| Write::Rollout {

@@ -17,6 +17,8 @@ impl Run<'_, '_> {
         Some(format!("cancelled, because {reason}"))
     }
 
+    /// Carries out a request to cancel: records it as a failure, and rolls the unfinished groups
+    /// back.
     pub(super) fn cancel_if_asked(&mut self) {
         let Some(reason) = self
             .cancellation()
@@ -30,6 +32,8 @@ impl Run<'_, '_> {
         if open.is_empty() && self.deployment.phase != Phase::Preparing {
             return;
         }
+        // a failure needs a unit: prefer one that is no template, and then one of an unfinished
+        // group
         let units = open
             .iter()
             .flat_map(|group| self.layout.units(*group))

@@ -156,6 +156,7 @@ impl<'a> Run<'a, '_> {
         });
     }
 
+    /// The machine of the pruned unit that a new unit replaces: for `new@2`, that of `old@2`.
     fn machine_of_predecessor(&self, unit: &DeployedUnit) -> Option<&'a MachineId> {
         let predecessors = self.predecessors(unit.group?);
         let is_like =

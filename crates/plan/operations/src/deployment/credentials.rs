@@ -33,6 +33,7 @@ pub fn withdrawn_credentials(
     if values.is_empty() {
         return None;
     }
+    // caches for each pair of versions whether they differ only in withdrawn values
     let mut is_withdrawn: BTreeMap<(Hash, Hash), bool> = BTreeMap::new();
     let restore = |unit: &Unit| {
         let previous = unit.versions.as_ref()?.earlier.first()?.hash;

@@ -1,4 +1,7 @@
-//! The steps about data, which come before any service changes.
+//! The backups and restores of a deployment, which come before any service changes.
+//!
+//! The leader stops and loads the units. A volume's holder, the machine with its valid data,
+//! carries out the other steps.
 
 use model::DesiredState::{Inactive, Launched, Loaded};
 use model::deployment::{DataTask, GroupState, StepOutcome, UnitBackup};
@@ -9,7 +12,7 @@ use super::run::Run;
 use crate::observe::failure;
 
 impl Run<'_, '_> {
-    /// Advances the first step that has not passed. Returns whether there was none.
+    /// Advances the first step that has not passed. Returns whether all steps had passed already.
     pub(super) fn pass_data_steps(&mut self) -> bool {
         let Some((index, step)) = self.deployment.open_step() else {
             return true;

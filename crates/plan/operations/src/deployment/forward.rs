@@ -1,4 +1,8 @@
 //! When a group begins, and when it has succeeded.
+//!
+//! A *group* is the services of a deployment that change at the same time. Its *predecessors* are
+//! the pruned units that must stop before it starts, as in a rename. If a new service fails, it may
+//! get a *second attempt*, for which the pruned services on its machines are stopped too.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -37,9 +41,10 @@ struct Findings {
 }
 
 impl Findings {
-    fn add(&mut self, failure: Failure, is_of_version: bool) {
+    /// Adds a failure that is due to the new version.
+    fn blame_version(&mut self, failure: Failure) {
         self.failures.push(failure);
-        self.is_version_broken |= is_of_version;
+        self.is_version_broken = true;
     }
 }
 
@@ -197,10 +202,11 @@ impl<'a> Run<'a, '_> {
     /// Whether an undo would end a job in the middle of its run, such as a migration. The job has as
     /// much time as in the deployment that has started it.
     fn would_interrupt_job(&mut self, Goal { unit, hash, .. }: &Goal<'_>) -> bool {
+        let by_timer = false;
         self.deployment.undoes.is_some()
             && unit.desired == DesiredState::Launched
             && unit.hash != *hash
-            && self.observer.awaits_job(unit, false)
+            && self.observer.awaits_job(unit, by_timer)
             && self.observer.judge(unit, Duration::ZERO) == Verdict::Unsettled
     }
 
@@ -259,7 +265,7 @@ impl<'a> Run<'a, '_> {
         let rollout = self.cluster.rollouts.get(service);
         let own = rollout.filter(|rollout| rollout.id == self.deployment.id);
         if let Some(failure) = own.and_then(|rollout| rollout.failure.clone()) {
-            return findings.add(failure, true);
+            return findings.blame_version(failure);
         }
         if let Some(rollout) = self.rollout_with_pause(service) {
             findings.is_paused = true;
@@ -269,7 +275,9 @@ impl<'a> Run<'a, '_> {
         for planned in units {
             let name = &planned.name;
             let Some(unit) = self.cluster.units.get(name) else {
-                findings.add(failure(name, "another client has destroyed it"), false);
+                findings
+                    .failures
+                    .push(failure(name, "another client has destroyed it"));
                 continue;
             };
             if rollout.is_some_and(|rollout| rollout.next_version(name).is_some()) {
@@ -278,23 +286,25 @@ impl<'a> Run<'a, '_> {
                 // look for a failure in the present rollout, which may have taken over from this
                 // deployment's
                 match rollout.and_then(|rollout| failure_with(rollout, planned)) {
-                    Some(failure) => findings.add(failure, true),
-                    None => findings.add(failure(name, "another client has replaced it"), false),
+                    Some(failure) => findings.blame_version(failure),
+                    None => findings
+                        .failures
+                        .push(failure(name, "another client has replaced it")),
                 }
             } else if unit.desired != planned.desired() {
                 let reason = format!(
                     "another client has set its desired state to {}",
                     unit.desired
                 );
-                findings.add(failure(name, reason), false);
+                findings.failures.push(failure(name, reason));
             } else if planned.action != Action::Adopt {
                 // Skip units that the rollout has judged. A target that no machine could run is
                 // judged here, but its being pending does not count against the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
-                let is_left = |target: &TargetUpdate| {
+                let is_unjudged = |target: &TargetUpdate| {
                     target.state == Progress::Pending && !unit.is_global(false)
                 };
-                if target.is_some_and(|target| !is_left(target)) {
+                if target.is_some_and(|target| !is_unjudged(target)) {
                     continue;
                 }
                 // as with `fleetctl start`, only a service must prove that it keeps running
@@ -306,12 +316,11 @@ impl<'a> Run<'a, '_> {
                 match self.observer.judge(unit, settle_time) {
                     Verdict::Healthy => {}
                     Verdict::Unsettled => findings.is_unsettled = true,
-                    Verdict::Failed(failure) => findings.add(failure, true),
+                    Verdict::Failed(failure) => findings.blame_version(failure),
                     Verdict::Pending(failure) => {
-                        findings.add(
-                            failure,
-                            target.is_none() && has_working_previous_version(planned),
-                        );
+                        findings.failures.push(failure);
+                        findings.is_version_broken |=
+                            target.is_none() && has_working_previous_version(planned);
                     }
                 }
             }

@@ -1,7 +1,8 @@
-//! While clients are [locked out](crate::urgency), a group begins as soon as those before it are ready.
+//! Lets a group of services begin early while clients are [locked out](crate::urgency).
 //!
-//! The earlier groups settle meanwhile. The credential ties all these groups, so a failure rolls
-//! them back together.
+//! Normally `web` waits until `db` has run for its settle time. If `db` has got a new password, the
+//! old `web` cannot log in meanwhile, so it begins ("overtakes") as soon as `db` is ready. The
+//! credential ties both groups, so a failure rolls them back together.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -16,7 +17,8 @@ use crate::urgency::is_locked_out;
 const START_TIME: Duration = Duration::from_secs(1);
 
 impl Run<'_, '_> {
-    /// The groups that are ready and have not settled, and whose ties have waiting clients.
+    /// The groups that are ready but have not settled, and that are tied to a waiting group with a
+    /// locked-out client.
     pub(super) fn groups_to_overtake(&mut self) -> BTreeSet<usize> {
         let (layout, content) = (self.layout, &self.layout.content);
         let has_new_value = content
@@ -38,6 +40,7 @@ impl Run<'_, '_> {
         let ties = BTreeSet::from_iter(clients.map(|group| content.groups[group].tie));
         let mut groups = BTreeSet::from_iter(groups_in(GroupState::Checking));
         groups.retain(|group| {
+            // count instead of using `all`, so that the timers of all units run from the start
             ties.contains(&content.groups[*group].tie)
                 && layout
                     .units(*group)
@@ -54,6 +57,8 @@ impl Run<'_, '_> {
         groups[group].tie == groups[earlier].tie || self.layout.units(group).next().is_none()
     }
 
+    /// Whether a unit is ready with its new version. Without a health check, it must have run for
+    /// [`START_TIME`].
     fn has_started(&mut self, planned: &DeployedUnit) -> bool {
         let unit = self.cluster.units.get(&planned.name);
         unit.filter(|unit| unit.hash == planned.hash)

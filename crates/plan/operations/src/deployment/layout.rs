@@ -131,6 +131,8 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
         .collect();
     let pruned = content.units.iter().filter(|unit| !unit.is_present());
     let taking_over: BTreeSet<usize> = pruned.filter_map(|unit| unit.group).collect();
+    // A follower is tied to its anchor: in the example, the migration follows `web.service`. The
+    // anchor may come too late if it waits for an earlier stage or for the stop of a predecessor.
     let may_be_later = |anchor: &DeployedUnit, follower: &DeployedUnit| {
         let stage = content.stage_of(anchor);
         let waits = stage > 1

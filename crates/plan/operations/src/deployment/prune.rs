@@ -55,8 +55,11 @@ impl Run<'_, '_> {
         is_complete
     }
 
-    /// The credentials to set or to delete. A value that no unit has kept is not the latest one
-    /// afterwards, or the next unit to be submitted would get it.
+    /// Returns the credentials to set or to delete at the end of the deployment.
+    ///
+    /// A new value that was rolled back is not set, or the next unit to be submitted would get it.
+    /// A credential that the deployment has created was set at its beginning, so after a rollback
+    /// it is deleted if no unit uses it.
     pub(super) fn final_credentials(&self) -> Vec<DeployedCredential> {
         let content = &self.layout.content;
         let has_failed = !self.deployment.failures.is_empty();

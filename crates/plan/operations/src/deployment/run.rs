@@ -14,6 +14,7 @@ use model::{Cluster, DesiredState, Phase};
 use super::layout::Layout;
 use crate::observe::Observer;
 
+/// The working state while the leader plans one step of one deployment.
 pub(super) struct Run<'a, 'c> {
     pub(super) cluster: &'a Cluster,
     pub(super) set: &'a Arc<str>,

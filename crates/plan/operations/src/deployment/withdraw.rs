@@ -1,4 +1,8 @@
 //! Decides which groups a failure rolls back ("withdraws"), and rolls them back.
+//!
+//! A *group* is the services that change at the same time. Groups with the same *tie* number are
+//! rolled back together. A unit is *inherited* if a deployment that this one has replaced may have
+//! changed it. `before` is the state to which a unit returns; a new unit has none.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -34,6 +38,7 @@ impl<'a> Run<'a, '_> {
         }
     }
 
+    /// Begins to roll back all groups of a tie. Those that have not begun are skipped.
     pub(super) fn withdraw(&mut self, tie: usize) {
         let groups = self.layout.content.groups.iter();
         let states = groups.zip(&mut self.deployment.groups);
@@ -63,6 +68,7 @@ impl<'a> Run<'a, '_> {
             .into_iter()
             .for_each(|failure| self.record_failure(failure));
         if withdraws {
+            // all groups of an atomic deployment have the tie 0
             self.withdraw(0);
         }
         !withdraws
@@ -208,6 +214,8 @@ impl<'a> Run<'a, '_> {
         self.set_desired(record, before.state) && self.has_settled(record)
     }
 
+    /// Destroys the new units of a service, and gives the others their previous versions. Returns
+    /// whether that is complete.
     fn restore_service(&mut self, service: &UnitName, units: &[&'a DeployedUnit]) -> bool {
         let mut is_complete = true;
         let mut goals = Vec::new();

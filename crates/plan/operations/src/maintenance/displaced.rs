@@ -33,6 +33,9 @@ pub(super) struct Returns {
 }
 
 impl Returns {
+    /// Returns the next write. The units of machines that have gone down are recorded first.
+    /// Otherwise one such record is deleted, marked for the return, or gets its next units moved
+    /// back.
     pub(super) fn plan(
         &mut self,
         cluster: &Cluster,
@@ -90,8 +93,9 @@ impl Returns {
         self.has_seen_start && self.leading_since.is_some_and(|since| now < since + MEMORY)
     }
 
-    /// Whether half of the machines have restarted while there was no leader. The others may have, too: the
-    /// last ones to shut down cannot leave, and continue with their registrations.
+    /// Whether at least half of the machines have restarted while there was no leader, which counts
+    /// as a start of the cluster. Half is enough, because the last machines to shut down have no
+    /// majority to record that, and continue with their old registrations.
     fn have_half_restarted(&self, cluster: &Cluster, is_first_plan: bool) -> bool {
         let had_no_leader = is_first_plan || self.has_leader_restarted(cluster);
         had_no_leader && self.restarted.len() * 2 >= cluster.machines.len().max(1)
@@ -160,7 +164,8 @@ fn has_restarted(cluster: &Cluster, machine: &MachineId) -> bool {
     is_present(cluster, machine) && is_new && was_down
 }
 
-/// Notes the units of a machine. A unit that has come from another machine belongs to that one.
+/// Notes the units of a machine for their return. A unit that has moved from m1 to m2 during a
+/// shutdown stays noted for m1, even when m2 shuts down too.
 pub(super) fn remember(step: &mut Edit, cluster: &Cluster, machine: &MachineId, now: Duration) {
     let is_known = |unit: &UnitName| {
         let mut records = cluster.displaced.values();
@@ -214,13 +219,13 @@ fn next_return(
         let mut states = cluster.unit_states.get(*unit).into_iter().flatten();
         states.any(|(_, state)| state.occupies_machine())
     };
-    let (up, down): (Vec<_>, Vec<_>) = record.units.iter().filter(is_away).partition(is_up);
-    let mut units = BTreeSet::from_iter(up.iter().chain(&down).copied().cloned());
-    let next = match (down.is_empty(), up.first()) {
-        (false, _) => &down[..down.len().min(MAX_WRITES)],
+    let (running, stopped): (Vec<_>, Vec<_>) = record.units.iter().filter(is_away).partition(is_up);
+    let mut units = BTreeSet::from_iter(running.iter().chain(&stopped).copied().cloned());
+    let next = match (stopped.is_empty(), running.first()) {
+        (false, _) => &stopped[..stopped.len().min(MAX_WRITES)],
         (true, None) => return Some(rewrite(machine, None)),
         (true, Some(_)) if arriving_unit(cluster, machine).is_some() => return None,
-        (true, Some(_)) => &up[..1],
+        (true, Some(_)) => &running[..1],
     };
     units.retain(|unit| !next.contains(&unit));
     let (since, returns) = (now, true);

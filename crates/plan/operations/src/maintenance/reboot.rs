@@ -112,6 +112,7 @@ impl<'a> Planning<'a> {
         self.reboot.turn = Some(Turn { awaited, ..turn });
     }
 
+    /// Checks that the machine's turn may begin.
     fn check(&self, can_lose_machine: &dyn Fn() -> bool) -> Result<(), Obstacle> {
         if self
             .cluster
@@ -130,6 +131,7 @@ impl<'a> Planning<'a> {
         }
     }
 
+    /// Checks that all movable units run elsewhere, and that the remaining ones may stop.
     fn is_drained(&self) -> Result<(), Obstacle> {
         self.are_units_running()?;
         let stays = |unit: &UnitName| self.is_assigned_here(unit);
@@ -270,7 +272,8 @@ impl<'a> Planning<'a> {
                     .collect();
                 turn.cordon = cluster.cordons.get(machine).cloned();
                 remember(&mut self.step, cluster, machine, now);
-                self.cordon(Some(1));
+                let units_at_a_time = 1;
+                self.cordon(Some(units_at_a_time));
                 self.record(
                     EventKind::RebootStarted,
                     format!("by {}", self.reboot.author),

@@ -1,4 +1,8 @@
 //! What the records say about a target at this moment.
+//!
+//! A *target* is a unit, or a global unit on one machine. A rollout takes it from the version
+//! `from` to the version `to`, and `current` is the version that it has been given so far. An
+//! *order* is a request to restart or reload it instead.
 
 use model::activity::is_clean_exit;
 use model::address::UnitAddress;

@@ -1,4 +1,8 @@
 //! Judges whether a target is healthy with the version or the order that it got.
+//!
+//! A *target* is a unit, or a global unit on one machine. Most of its conditions become a verdict
+//! only after they have lasted for a time: a running target is healthy after the settle time, and a
+//! starting one has failed after `UpdateTimeoutSec=`.
 
 use std::time::Duration;
 
@@ -51,9 +55,10 @@ impl Observer<'_> {
         }
         let timers = &mut self.memory.attempts;
         let attempt = (id.clone(), target.current, order.map(|order| order.serial));
-        let (whole, present) = ((attempt.clone(), None), (attempt, Some(condition.clone())));
+        let (attempt_timer, condition_timer) =
+            ((attempt.clone(), None), (attempt, Some(condition.clone())));
         if !matches!(condition, Condition::Absent(_) | Condition::Postponed) {
-            timers.run(whole.clone());
+            timers.run(attempt_timer.clone());
         }
         let failed = |reason| Verdict::Failed(failure_of(cluster, id, reason));
         let (timer, limit, verdict) = match condition {
@@ -63,15 +68,15 @@ impl Observer<'_> {
             Condition::Up(_) if settle_time.is_zero() => return Verdict::Healthy,
             Condition::Up(_) => {
                 let to_fail = time_to_fail(cluster, id, target, order).unwrap_or_default();
-                (present, settle_time.max(to_fail), Verdict::Healthy)
+                (condition_timer, settle_time.max(to_fail), Verdict::Healthy)
             }
-            Condition::Failing(_, reason) => (present, failure_limit, failed(reason)),
+            Condition::Failing(_, reason) => (condition_timer, failure_limit, failed(reason)),
             Condition::Absent(_) => {
                 let failure = failure_of(cluster, id, "its machine is lost".to_owned());
-                (present, ABSENCE_LIMIT, Verdict::Pending(failure))
+                (condition_timer, ABSENCE_LIMIT, Verdict::Pending(failure))
             }
             Condition::InProgress => match timeout(cluster, id, target.current) {
-                Some(limit) => (whole, limit, failed(timed_out(cluster, id, limit))),
+                Some(limit) => (attempt_timer, limit, failed(timed_out(cluster, id, limit))),
                 None => return Verdict::Unsettled,
             },
         };
@@ -82,8 +87,9 @@ impl Observer<'_> {
         }
     }
 
-    /// What the fronts have found, if they must reach a target. They must if they reached what it
-    /// replaces: its previous version, or another unit with its domain.
+    /// Returns whether the fronts reach a target, or `None` if that is not required. It is required
+    /// if they reached what the target replaces: its previous version, or another unit with its
+    /// domain.
     fn required_reach(
         &self,
         id: &TargetId,

@@ -171,6 +171,7 @@ pub(super) fn hasten_overdue(observer: &mut Observer<'_>) -> Vec<Write> {
         .collect()
 }
 
+/// Sets how many units a drain moves at a time, and removes its deadline. `None` ends the drain.
 fn set_pace(machine: &MachineId, cordon: &Cordon, drain: Option<u32>, author: &str) -> Edit {
     let cordon = Cordon {
         drain,

@@ -21,24 +21,28 @@ pub(super) fn judge(
 ) -> Option<Step> {
     let ended = |progress, reason: &str| Some(step.clone().with(progress, reason));
     let cluster = observer.cluster;
+    // a machine carries a task out and reports its outcome, so only the loss of that machine is
+    // judged here
     if step.action.is_task() {
         let lost = step
             .machine
             .as_ref()
             .filter(|machine| !cluster.machines.contains_key(*machine))?;
-        observer.has_waited_for_holder(&step.unit).then_some(())?;
+        if !observer.has_waited_for_holder(&step.unit) {
+            return None;
+        }
         let (machine, unit) = (lost.short(), &step.unit);
         let reason =
             format!("machine {machine} was lost before it reported; see \"fleetctl why {unit}\"");
         return ended(Progress::Failed, &reason);
     }
 
-    let least = match step.action {
+    let required_state = match step.action {
         Action::Move | Action::Evict => DesiredState::Loaded,
         _ => DesiredState::Launched,
     };
     let unit = match cluster.units.get(&step.unit) {
-        Some(unit) if unit.desired >= least => unit,
+        Some(unit) if unit.desired >= required_state => unit,
         _ if step.action == Action::Evict
             && drain::lingers(observer, &operation.subject, &step.unit)
             && !observer.is_removed(&step.unit) =>
@@ -95,12 +99,12 @@ pub(super) fn judge(
         Verdict::Pending(failure) => (Progress::Pending, failure),
         Verdict::Failed(failure) => (Progress::Failed, failure),
     };
-    Some(
-        ended(progress, &failure.reason)?.on(failure.machine.as_ref().or(step
-            .machine
-            .as_ref()
-            .filter(|_| step.action == Action::Move))),
-    )
+    let destination = step
+        .machine
+        .as_ref()
+        .filter(|_| step.action == Action::Move);
+    let machine = failure.machine.as_ref().or(destination);
+    Some(ended(progress, &failure.reason)?.on(machine))
 }
 
 /// Why the requested machine does not run a unit that it has got.

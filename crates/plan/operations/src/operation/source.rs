@@ -32,17 +32,17 @@ pub(super) enum Source<'a> {
 
 /// Gives operations to the requests in progress that have none.
 pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
+    // the kind, subject and author of each request, by its ID
     let mut requests = BTreeMap::<&str, (Kind, &str, &str)>::new();
     for (service, rollout) in cluster
         .rollouts
         .iter()
         .filter(|(_, rollout)| rollout.is_active())
     {
-        requests.entry(&rollout.id).or_insert((
-            describe(rollout).0,
-            service.as_str(),
-            &rollout.author,
-        ));
+        let (kind, _) = describe(rollout);
+        requests
+            .entry(&rollout.id)
+            .or_insert((kind, service.as_str(), &rollout.author));
     }
     if !requests.is_empty() {
         // the rollouts of a deployment are its steps, and get no operation of their own

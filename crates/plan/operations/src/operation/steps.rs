@@ -17,8 +17,8 @@ use crate::observe::Observer;
 /// How many units one write destroys. A transaction is limited.
 const MAX_REMOVALS: usize = 40;
 
-/// Outcomes are written once there is one for every so many open steps, because each write contains
-/// the whole record.
+/// Outcomes are collected until there is one for every so many open steps, because each write
+/// contains the whole record. With 500 open steps, a write needs 10 outcomes.
 const OPEN_STEPS_PER_OUTCOME: usize = 50;
 
 /// Returns what to write for an operation.

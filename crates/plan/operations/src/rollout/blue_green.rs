@@ -1,5 +1,7 @@
 //! `UpdateOrder=blue-green`: all instances of a service switch to the new version at once.
 //!
+//! Each instance gets a *double*, a temporary extra instance that serves while it restarts.
+//!
 //! | step | doubles | instances | requests go to |
 //! |---|---|---|---|
 //! | 1 | start with the new version | old | the instances |
@@ -34,7 +36,8 @@ struct Pair {
 }
 
 impl<'a> Step<'a> {
-    /// Like [`has_cover`](Self::has_cover); none if the rollout neither has doubles nor needs any.
+    /// Adds the doubles that the rollout needs to `needed`, and returns whether its targets may
+    /// change. Returns `None` if the rollout goes without doubles.
     pub(super) fn has_doubles(
         &mut self,
         observer: &mut Observer<'_>,

@@ -25,7 +25,8 @@ pub(super) fn plan_orders(
     rollouts.sort_by_key(|(_, rollout, _)| (&rollout.id, rollout.turn));
     let mut steps = Vec::new();
     for request in rollouts.chunk_by(|(_, a, _), (_, b, _)| a.id == b.id) {
-        // the others wait for the first one that has not succeeded, and end when it has failed
+        // The rollouts of one request run in turn, so only the first of these advances. If it has
+        // failed, all later ones fail with it.
         let failure = request
             .first()
             .and_then(|(_, rollout, _)| rollout.failure.as_ref());
@@ -100,7 +101,8 @@ impl Step<'_> {
         failure
     }
 
-    /// Gives the order to as many targets as may be changed at a time, first to those that lose nothing.
+    /// Gives the order to as many targets as may be changed at a time, first to those that are not
+    /// ready.
     ///
     /// A target on a lost machine gets none: after a mass failure, all would restart at the same time.
     fn order_next_targets(&mut self, order: Order, observer: &mut Observer<'_>) {

@@ -8,8 +8,8 @@ use crate::observe::condition::is_pending;
 use crate::observe::{Observer, failure};
 use scheduler::{Hypothesis, simulate};
 
-/// Why the new version of a unit is to blame if no machine can run it: one could run the version
-/// `previous`. Returns `None` if that would be pending, too.
+/// Returns a failure if a unit is pending because of its new version: no machine can run that, but
+/// one could run the version `previous`.
 pub(super) fn placement_failure(
     observer: &Observer<'_>,
     id: &TargetId,

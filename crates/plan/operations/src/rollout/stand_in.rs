@@ -1,4 +1,5 @@
-//! Starts and destroys the [stand-ins](model::stand_in) of rollouts.
+//! Starts and destroys the [stand-ins](model::stand_in) of rollouts. A stand-in is an extra
+//! instance that serves ("covers") while a unit restarts.
 //!
 //! A rollout names its stand-in in each plan for as long as it needs it. All others are destroyed, so
 //! none outlives a rollout that was replaced, cancelled or lost.

@@ -1,4 +1,7 @@
 //! One step of a rollout in the making. `update`, `withdraw` and `order` decide what it changes.
+//!
+//! A *target* is a unit, or a global unit on one machine. A rollout with an *order* restarts or
+//! reloads its targets instead of giving them another version.
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -145,6 +148,7 @@ impl<'a> Step<'a> {
         targets.filter(|id| !id.unit.is_template()).count()
     }
 
+    /// How many targets may change at a time.
     pub(super) fn max_updates(&self) -> usize {
         if self.rollout.urgent && self.rollout.failure.is_none() {
             return usize::MAX;
@@ -166,6 +170,8 @@ impl<'a> Step<'a> {
         };
         target.was_reached |= is_reached;
         let from = std::mem::replace(&mut target.current, version);
+        // The unit's record needs no write if the version stays, nor for a global unit, whose
+        // machines get their versions from the rollout's record.
         if id.machine.is_some() || from == version {
             target.state = state;
             return;
@@ -186,6 +192,7 @@ impl<'a> Step<'a> {
         self.versions.insert(id.unit.clone(), change);
     }
 
+    /// Whether a target has a domain, and the fronts reach it.
     fn is_reached(&self, id: &TargetId) -> bool {
         let cluster = self.cluster;
         is_site(cluster, id)

@@ -1,4 +1,5 @@
-//! Finds the services that must be released together.
+//! Finds the services whose rollouts are *tied*: they succeed or roll back together, because their
+//! units depend on each other or share a machine by `MachineOf=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

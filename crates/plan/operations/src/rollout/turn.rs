@@ -9,7 +9,7 @@ use model::{
 use crate::observe::Observer;
 use crate::observe::condition::{machine_of, state_of};
 
-/// The readiness of a target. A rollout begins with the targets that lose least.
+/// The readiness of a target. A rollout begins with the targets that are not ready.
 pub(super) fn readiness(cluster: &Cluster, id: &TargetId) -> Readiness {
     state_of(cluster, id).map_or(Readiness::Idle, UnitState::readiness)
 }

@@ -1,4 +1,8 @@
 //! The update of one service: which targets get another version in the next step.
+//!
+//! A *target* is a unit, or a global unit on one machine. It goes from the version `from` to the
+//! version `to`, and `current` is the version that it has been given so far. Targets of tied
+//! services that change together, such as `web@2` and `web-log@2`, share a [`Slot`].
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -204,8 +208,8 @@ impl Step<'_> {
         waiting.sort_by_cached_key(|id| {
             let target = &self.rollout.targets[id];
             let is_ready = readiness(self.cluster, id) == Readiness::Ready;
-            let loses = is_ready && target.current == target.from;
-            (loses, is_ready, !slots.contains(&Slot::of(id)))
+            let serves_old_version = is_ready && target.current == target.from;
+            (serves_old_version, is_ready, !slots.contains(&Slot::of(id)))
         });
         waiting
     }
@@ -340,6 +344,8 @@ impl Step<'_> {
             .collect();
         let is_last_step = unrecorded.len() <= MAX_CHANGES;
         for (unit, from, to) in unrecorded.into_iter().take(MAX_CHANGES) {
+            // make `from` match the new record, so that the next step neither writes the unit again
+            // nor takes it for replaced by another client
             if !is_last_step {
                 let targets = self.rollout.targets.iter_mut();
                 for (_, target) in targets.filter(|(id, _)| id.unit == unit) {

@@ -10,8 +10,8 @@ use crate::observe::Observer;
 use crate::observe::condition::{has_machine, is_activated, is_launched};
 
 impl Step<'_> {
-    /// Gives the previous version back: first to the targets that got the new one last, then to those
-    /// that are not ready.
+    /// Gives the previous version back: first to the targets whose update is in progress, then to
+    /// those that are not ready, and then to the rest.
     pub(super) fn restore_next_targets(&mut self, observer: &mut Observer<'_>) {
         let mut restoring = self.targets_in(Progress::RollingBack).len();
         let order = [

@@ -1,4 +1,5 @@
-//! The volumes that a change closes, and what that means for their other writers.
+//! Finds the volumes that a change closes for writing, and warns about their other writers: the
+//! processes that write to a volume without belonging to its units.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +15,7 @@ use crate::effects::{Effects, options};
 pub struct ClosedVolume {
     /// Its name.
     pub name: VolumeName,
-    /// Its holder, which is registered.
+    /// The machine that has the volume's valid data. It is registered.
     pub machine: MachineId,
     closing: Closing,
 }

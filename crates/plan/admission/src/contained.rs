@@ -23,6 +23,7 @@ pub fn is_contained(cluster: &Cluster, change: &Change) -> bool {
         .all(|edit| is_plain(cluster, edit) && edit.unit().is_none_or(is_untied))
 }
 
+/// Whether an edit is harmless, provided that its unit is in no namespace and has no followers.
 fn is_plain(cluster: &Cluster, edit: &Edit) -> bool {
     match edit {
         Edit::Destroy(_) | Edit::Interrupt(_) | Edit::SetState(_, DesiredState::Inactive) => true,
@@ -30,8 +31,8 @@ fn is_plain(cluster: &Cluster, edit: &Edit) -> bool {
         Edit::SetState(unit, _) => options(cluster, unit).is_some_and(is_free_to_place),
         Edit::Store(unit, file, _) => {
             let new = Requirements::from_unit_file(unit, file);
-            // a unit that is placed already may drive others off its machine
-            let keeps_peace = |old: &Requirements| {
+            // a unit that is placed already could drive others off its machine with new rules
+            let keeps_placement_rules = |old: &Requirements| {
                 !old.sticky
                     && (
                         &old.conflicts,
@@ -45,13 +46,15 @@ fn is_plain(cluster: &Cluster, edit: &Edit) -> bool {
                         new.max_per_machine,
                     )
             };
-            is_free_to_place(&new) && options(cluster, unit).is_none_or(keeps_peace)
+            is_free_to_place(&new) && options(cluster, unit).is_none_or(keeps_placement_rules)
         }
         Edit::Credential(name) => Namespace::of_name(name).is_none(),
         _ => false,
     }
 }
 
+/// Whether a unit has no namespace, volumes or `Replaces=`, so that it may come to any machine
+/// without a warning.
 fn is_free_to_place(options: &Requirements) -> bool {
     options.namespace.is_none() && options.volumes.is_none() && options.replaces.is_empty()
 }

@@ -1,4 +1,5 @@
-//! The guards of data.
+//! The guards of data. A guard is a rule that looks for one risk in the effects of a request. The
+//! comment on each guard describes the situation that it reports.
 
 use api_types::v2::{StickyUnit, Volume};
 use api_types::warning::{Finding, Warning, WarningKind};
@@ -179,7 +180,8 @@ fn machine_with_data<'a>(
         let has_run = present.units.get(&step.unit)?.desired == DesiredState::Launched;
         return (has_run || directory(present, from, volume).is_some()).then_some(from);
     }
-    // a unit that no longer exists is this one under its former name, unless all instances have the directory
+    // Count a directory as the unit's own if its last user no longer exists, because that may be
+    // this unit under its former name. A directory that all instances have is an exception.
     let is_own = |user: &UnitName| {
         *user == step.unit
             || !(effects.after.units.contains_key(user) || all.is_common_to_instances)

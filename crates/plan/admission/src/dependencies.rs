@@ -19,7 +19,8 @@ pub(crate) enum Relation {
     Conflicts,
 }
 
-/// Options by which a unit acts on those that it names.
+/// The options by which a unit acts on the units that it names, as relation, section and option
+/// names. With `Wants=db.service` in `web.service`, web starts db.
 const FORWARD: [(Relation, &str, &str); 4] = [
     (
         Relation::Starts,
@@ -31,7 +32,8 @@ const FORWARD: [(Relation, &str, &str); 4] = [
     (Relation::Conflicts, "Unit", "Conflicts"),
 ];
 
-/// Options by which the named units act on it, besides its [`stop_dependencies`].
+/// The options by which the named units act on a unit, besides its [`stop_dependencies`]. With
+/// `WantedBy=web.service` in `db.service`, web starts db.
 const BACKWARD: [(Relation, &str, &str); 3] = [
     (Relation::Starts, "Install", "WantedBy RequiredBy UpheldBy"),
     (Relation::Stops, "Unit", "StopPropagatedFrom BindTo"),
@@ -108,7 +110,9 @@ pub(crate) fn names(unit: &UnitName, file: &UnitFile, section: &str, options: &s
         .collect()
 }
 
-/// systemd completes the name of a template with the unit's own instance, or else with its prefix.
+/// Completes the name of a template as systemd does: with the instance of `unit`, or else with its
+/// prefix. `log@.service` means `log@1.service` in `web@1.service`, and `log@db.service` in
+/// `db.service`.
 fn with_instance(name: &str, unit: &UnitName) -> String {
     name.replace(
         "@.",

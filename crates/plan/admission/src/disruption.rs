@@ -54,6 +54,8 @@ struct Transition<'a> {
 }
 
 impl<'a> Transition<'a> {
+    /// Adds the stops and starts on one machine: those that the change causes directly, and those
+    /// that systemd derives from them through dependencies and `Conflicts=`.
     fn add_machine(&self, machine: &MachineId, disruption: &mut Disruption) {
         let assigned = |cluster: &'a Cluster| cluster.schedule.get(machine).into_iter().flatten();
         let next = |unit: &UnitName| self.after.schedule.get(machine)?.get(unit);

@@ -90,7 +90,8 @@ fn settled(cluster: &Cluster, context: &PlanContext) -> Cluster {
     cluster
 }
 
-/// A global unit moves if it loses one machine and gains another.
+/// Returns the units that get their first machine, or lose one machine and gain another. A global
+/// unit that only gains further machines does not count.
 fn scheduled_moves(before: &Cluster, after: &Cluster) -> Vec<Move> {
     let mut had = machines_by_unit(before);
     let moves = machines_by_unit(after)

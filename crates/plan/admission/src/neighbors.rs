@@ -1,4 +1,5 @@
-//! The guards of the units that a request does not name.
+//! The guards of the units that a request does not name. A guard is a rule that looks for one risk,
+//! and its comment describes the situation that it reports.
 //!
 //! Each finding names the unit that is affected, so the policy can refuse a limited user. Other callers get
 //! a warning only if a request within namespaces has an effect outside of them.
@@ -171,6 +172,7 @@ pub(crate) fn claimed_volumes(effects: &Effects<'_>) -> Vec<Finding> {
         let Some(new) = options(&effects.after, unit).filter(|new| new.namespace.is_some()) else {
             continue;
         };
+        // Skip the volumes that the unit has already, unless the change makes them managed.
         let known = options(effects.present, unit)
             .filter(|old| old.managed_volumes().is_some() || new.managed_volumes().is_none());
         // another unit may have taken the volume while this one was inactive
@@ -273,6 +275,7 @@ impl<'a> Home<'a> {
         }
     }
 
+    /// Whether a unit is outside of the namespaces in which the author expects effects.
     fn lacks(&self, unit: &UnitName) -> bool {
         match self {
             Home::Cluster => false,

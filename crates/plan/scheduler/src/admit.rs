@@ -42,8 +42,9 @@ impl Pass<'_> {
         }
     }
 
-    /// Whether a unit leaves a machine now that it may not stay on. A unit waits only for a rule of the
-    /// operator, not if the machine is unable to run it.
+    /// Whether a unit that may not stay on a machine leaves it now. The eviction waits for the
+    /// disruption budget only if its reason is a rule of the operator, not if the machine is unable
+    /// to run the unit.
     pub(crate) fn admit_eviction(
         &mut self,
         unit: UnitKey,
@@ -85,6 +86,7 @@ impl Pass<'_> {
         Some(next)
     }
 
+    /// Returns why the next assignment would restart a unit; none if it would not.
     fn restart_cause(&self, unit: UnitKey, machine: MachineKey) -> Option<Cause<'static>> {
         let present = self.snapshot.units[unit].assignment(machine)?;
         let next = self.admitted_assignment(unit, machine)?;
@@ -108,6 +110,9 @@ impl Pass<'_> {
         is_admitted
     }
 
+    /// Asks the disruption budget about a stop, and returns what the stop must wait for. The budget
+    /// is not asked if a rollout has asked it already, an operator stops the unit, or the machine
+    /// is lost or leaving.
     fn wait_for_budget(
         &mut self,
         unit: UnitKey,
@@ -153,7 +158,8 @@ impl Pass<'_> {
             }),
             _ => [unit].into(),
         };
-        // a unit without a machine may be one that `retain` has not come to yet
+        // Count the units that this plan has moved as starting. Leave a unit without a machine to
+        // its records, because `retain` may not have come to it yet.
         let moved = |name: &UnitName| {
             let unit = units
                 .find(name.as_str())

@@ -225,16 +225,17 @@ impl Cache {
         self.work.changed_machines.insert(id.clone());
         self.update_departed(cluster, id);
         let machine = self.snapshot.machines.find_or_add(id);
-        let network = self.snapshot.machines[machine].network_protocol();
+        let previous_protocol = self.snapshot.machines[machine].network_protocol();
         let (_, changed) = self.snapshot.update_machine(cluster, id);
         let machines = &self.snapshot.machines;
         let is_still_asked = || {
             machines
                 .members()
-                .any(|other| machines[other].network_protocol() >= network)
+                .any(|other| machines[other].network_protocol() >= previous_protocol)
         };
-        if machines[machine].network_protocol() < network && !is_still_asked() {
-            // reconsider all machines: those of an earlier release may take units again
+        if machines[machine].network_protocol() < previous_protocol && !is_still_asked() {
+            // No member requires that network protocol any more, so machines of an earlier release
+            // may take units again.
             self.work.machines.extend(self.snapshot.machines.members());
             self.work
                 .reopened_machines
@@ -256,12 +257,15 @@ impl Cache {
         if change.new_spec {
             self.apply_spec(unit, change);
         } else if had_failed_attempts {
-            // they end with the version of the unit file, also if its requirements stay the same
+            // failed attempts are forgotten with a new unit file, even if its requirements are the
+            // same
             self.look_for_machines(unit);
         }
         self.work.units.insert(unit);
     }
 
+    /// Marks the files of a unit as possibly unused, so that the plan checks whether to delete
+    /// them.
     fn release_files_of(&mut self, unit: UnitKey) {
         if !self.loading {
             self.work
@@ -337,8 +341,9 @@ impl Cache {
         }
     }
 
-    /// Has the machines checked where the records and the placement of a unit differ. If the unit may
-    /// run on one machine only, the decision about one of them is a decision about all.
+    /// Marks the machines for a new check on which the records and the placement of a unit differ.
+    /// For a unit that is not global, all its machines are marked, because it can stay on only one
+    /// of them.
     fn compare_placement(&mut self, unit: UnitKey) {
         let entry = &self.snapshot.units[unit];
         let recorded = match entry.spec {

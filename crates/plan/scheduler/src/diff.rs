@@ -28,7 +28,8 @@ impl Pass<'_> {
         changes
     }
 
-    /// The plan has dealt with every destroyed unit, and with every requested move that does not wait.
+    /// Deletes the requests that the plan has dealt with: all destructions, and all moves that do
+    /// not wait.
     fn finished_requests(&self, cluster: &Cluster) -> impl Iterator<Item = Change> {
         let destroyed = cluster.destroyed_units.keys().cloned();
         let moved = cluster.move_requests.keys().filter(|name| {

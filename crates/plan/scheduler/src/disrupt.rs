@@ -174,6 +174,7 @@ impl Pass<'_> {
         }
     }
 
+    /// Moves failed services to a machine that has what they lack (cause 7).
     fn move_unequipped_units(&mut self) {
         let failed = self.snapshot.failed_services.iter().copied();
         for unit in self.snapshot.units.sorted_by_name(failed) {
@@ -218,15 +219,15 @@ impl Pass<'_> {
                 continue;
             };
             let max = usize::try_from(max).unwrap_or(usize::MAX);
-            let budget = max.saturating_sub(self.snapshot.moving_units(machine).count());
+            let max_moves = max.saturating_sub(self.snapshot.moving_units(machine).count());
             let reason = Refusal::Cordoned(cordon.reason.clone());
-            self.drain_machine(machine, budget, &reason);
+            self.drain_machine(machine, max_moves, &reason);
         }
     }
 
-    /// Moves units until `budget` of them are on their way. The last group may exceed it.
-    fn drain_machine(&mut self, machine: MachineKey, budget: usize, reason: &Refusal) {
-        let mut remaining = budget;
+    /// Moves units until `max_moves` of them are on their way. The last group may exceed that.
+    fn drain_machine(&mut self, machine: MachineKey, max_moves: usize, reason: &Refusal) {
+        let mut remaining = max_moves;
         for group in self.view().affinity_groups(machine) {
             if remaining == 0 {
                 return;
@@ -288,9 +289,12 @@ impl Snapshot {
         self.units[unit].runs_job || (is_trigger && others.iter().any(is_its_job))
     }
 
-    /// The units that may be on their way from a machine: those that have not stopped there, and those
-    /// that have not settled on another member. The records do not say where a unit has come from, so
-    /// any starting unit counts, unless it waits for a job. In return, a new leader continues a drain.
+    /// The units that may be on their way from a machine: those that have not stopped there, and
+    /// those that have not settled on another member.
+    ///
+    /// The records do not say where a unit has come from, so any starting unit counts, unless it
+    /// waits for a job. That may slow a drain down, but it lets a new leader continue from the
+    /// records alone.
     pub(crate) fn moving_units(&self, machine: MachineKey) -> impl Iterator<Item = &UnitName> {
         let is_other_member =
             move |target: MachineKey| target != machine && self.machines[target].is_member();

@@ -196,7 +196,9 @@ impl<'a> View<'a> {
         (self.snapshot.departures.now < attempt.retry_at()).then_some(attempt)
     }
 
-    /// `MachineOf=`: its units run on the machine, or come with `companions`.
+    /// Checks `MachineOf=`: the named units are on the machine, or come with `companions`. A
+    /// pattern needs one matching unit there, and with `all:` every matching unit. The unit itself
+    /// never counts.
     pub(crate) fn check_peers(
         self,
         unit: UnitKey,
@@ -330,7 +332,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the machine has the reserved resources left. One of unknown capacity has.
+    /// Whether the machine has room for a reservation. An unknown capacity (0) counts as unlimited.
     pub(crate) fn check_reservation(
         self,
         reservation: Resources,

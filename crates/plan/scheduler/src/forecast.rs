@@ -222,7 +222,8 @@ impl Reader<'_> {
         }
     }
 
-    /// A unit that gets a machine may still fail there.
+    /// Returns the outcome for a unit that the plan moves to `to`. It counts as refused if it would
+    /// lack a need or a port there.
     fn outcome_on(&self, unit: UnitKey, group: &[UnitKey], to: MachineKey) -> FailoverOutcome {
         let machines = &self.view.snapshot.machines;
         let moving = Vec::from_iter(
@@ -263,7 +264,7 @@ impl Reader<'_> {
         FailoverOutcome::Moves(all.take(count.max(1)).map(id).collect())
     }
 
-    /// A unit that waits for a peer has the outcome of that peer.
+    /// Returns why a unit stays pending. A unit that waits for a peer has the outcome of that peer.
     fn cause_of_wait(&self, unit: UnitKey, group: &[UnitKey]) -> FailoverOutcome {
         let snapshot = self.view.snapshot;
         let stranded_peers = |follower: UnitKey| {

@@ -1,6 +1,9 @@
 //! Whether a machine has the programs, files and users that a unit needs, by the machine's own checks.
 //!
 //! A machine that lacks one is the last resort of a pending unit, and no destination of a move.
+//!
+//! A need is *certain* if the unit is known to fail without it. It is *disproved* if the unit has
+//! started successfully on a machine that lacked it.
 
 use std::net::Ipv4Addr;
 
@@ -128,8 +131,9 @@ impl Snapshot {
 }
 
 impl View<'_> {
-    /// Whether a unit may move to a machine. A unit that cannot start on its own machine either has
-    /// nothing to lose, unless it still runs.
+    /// Refuses a move to a machine that lacks a need of the unit. The move is allowed if the unit
+    /// works nowhere and could not start on its own machine either, because it then has nothing to
+    /// lose.
     pub(crate) fn check_needs(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
         let Some(subject) = snapshot.lack(unit, machine) else {
@@ -161,7 +165,8 @@ impl View<'_> {
             .filter(|&port| group.iter().any(|&member| self.listens_on(member, port)));
         match taken.min() {
             Some(port) if !self.is_port_taken(unit, machine) => {
-                // without their addresses, the machines have equal refusals, which a message counts
+                // leave the address out, so that a message can count the equal refusals of several
+                // machines
                 Err(Refusal::Lacks(Subject::Path(
                     (Ipv4Addr::UNSPECIFIED, port).into(),
                 )))
@@ -198,10 +203,9 @@ impl View<'_> {
                 .unmet_needs(unit, machine)
                 .map(|need| &need.subject)
         };
-        snapshot
-            .failed_services
-            .get(&unit)
-            .and(unmet_on(from).next())?;
+        if !snapshot.failed_services.contains(&unit) || unmet_on(from).next().is_none() {
+            return None;
+        }
         let group = self.affinity_group_of(unit, from);
         if !snapshot.may_leave_after_failure(unit, &group) {
             return None;

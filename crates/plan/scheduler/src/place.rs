@@ -179,6 +179,8 @@ impl View<'_> {
         let mut best: Option<(Score, MachineKey)> = None;
         for (penalty, group) in groups {
             for (rank, &machine) in &group.machines {
+                // whether `best` is at least as good as the best score that this machine could
+                // have; the rest of the group ranks lower still
                 let is_beaten = |(best, _): &(Score, MachineKey)| {
                     best.failures == Failures::NONE
                         && !best.is_port_taken
@@ -207,7 +209,8 @@ impl View<'_> {
         best.map(|(_, machine)| machine)
     }
 
-    /// The only machines that `MachineOf=` or `MachineID=` can leave.
+    /// The only candidates for a unit with `MachineOf=` or `MachineID=`: the members that have its
+    /// first peer, or else those with that ID.
     fn named_machines(self, unit: UnitKey) -> Vec<MachineKey> {
         let machines = &self.snapshot.machines;
         let unit = &self.snapshot.units[unit];

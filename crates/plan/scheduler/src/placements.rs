@@ -51,7 +51,7 @@ pub(crate) struct Matches {
     pub(crate) replacing: u32,
 }
 
-/// The element of a vector that is indexed by a key, which may be longer than the vector.
+/// Returns the element at `key`, and first extends the vector if it is too short.
 fn entry<T: Default>(values: &mut Vec<T>, key: usize) -> &mut T {
     if key >= values.len() {
         values.resize_with(key + 1, T::default);
@@ -94,6 +94,8 @@ impl Placements {
         true
     }
 
+    /// Updates the derived numbers of a machine. `change` is 1 for a unit that comes, and -1 for
+    /// one that leaves.
     fn count(&mut self, snapshot: &Snapshot, unit: UnitKey, machine: MachineKey, change: i32) {
         let Some(spec) = &snapshot.units[unit].spec else {
             return;

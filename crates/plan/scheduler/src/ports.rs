@@ -17,8 +17,9 @@ impl View<'_> {
     /// The unit that keeps a planned move of `unit` off a machine. A unit that shares a port on its
     /// present machine, as with `SO_REUSEPORT`, may share it on the next one.
     ///
-    /// Instances of one template may be made to share it, and only a start shows that. So a drain tries
-    /// it once, unless the instance could not return, or can wait for the machine, as in a reboot.
+    /// Instances of one template may be designed to share the port, and only a start shows that. So
+    /// a drain may move `web@1` beside `web@2` once. It does not try that if `web@1` could not
+    /// return after a failure, or can wait for its machine, as in a reboot.
     pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
         let (units, from) = (&self.snapshot.units, self.placements.machine_of(unit)?);
         let cordon = self.snapshot.machines[from].cordon();
@@ -31,10 +32,10 @@ impl View<'_> {
             && self
                 .snapshot
                 .may_leave_after_failure(unit, &self.affinity_group_of(unit, from));
-        let template = may_try.then(|| units[unit].name.template()).flatten();
-        let holders = self
-            .port_holders(unit, to)
-            .filter(|&other| template.is_none() || units[other].name.template() != template);
+        let exempt_template = may_try.then(|| units[unit].name.template()).flatten();
+        let holders = self.port_holders(unit, to).filter(|&other| {
+            exempt_template.is_none() || units[other].name.template() != exempt_template
+        });
         let holder = holders.min_by_key(|&other| &units[other].name)?;
         (!self.is_port_taken(unit, from)).then_some(holder)
     }

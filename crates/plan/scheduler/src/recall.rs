@@ -37,10 +37,12 @@ pub fn recall(cluster: &Cluster, context: &PlanContext) -> Vec<Change> {
         let units = units.filter(|unit| still_has(cluster, machine, unit, absence));
         moves.extend(units.filter_map(|unit| move_back(cluster, unit, id)));
     }
+    // repeat, because dropping one move may leave another unit without its peer
     while drop_evicted(cluster, context, &mut moves) {}
     moves
 }
 
+/// Whether a unit returns to a machine, by the table at the top of this file.
 fn still_has(cluster: &Cluster, machine: &Machine, unit: &UnitName, absence: Duration) -> bool {
     let unit = cluster.units.get(unit);
     let Some(requirements) = unit.and_then(|unit| unit.requirements.as_deref()) else {

@@ -105,7 +105,8 @@ fn find_holder<'a>(
         })
 }
 
-/// Whether a unit that no machine has keeps its target, which may return or has the unit's data.
+/// Whether a unit that no machine reports keeps its recorded machine. It does if that machine has
+/// not returned yet, or has the data of a sticky unit.
 fn keeps_target(unit: &Unit, holder: Option<&MachineId>, target_has_returned: bool) -> bool {
     let requirements = unit.requirements.as_ref();
     let is_sticky = requirements.is_some_and(|requirements| requirements.sticky);

@@ -114,7 +114,8 @@ impl Pass<'_> {
         }
     }
 
-    /// Evicts units that have lost their company, and then the units that follow those.
+    /// Evicts the units that lack a unit of their `MachineOf=`, or the unit that brings their
+    /// volume. Then evicts the units that follow those.
     pub(crate) fn evict_abandoned_followers(&mut self, machine: MachineKey) {
         let units = &self.snapshot.units;
         let placed = self.placements.units_on(machine);

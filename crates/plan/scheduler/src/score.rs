@@ -79,8 +79,9 @@ impl View<'_> {
             + self.avoided_units_penalty(unit, machine)
     }
 
-    /// The penalty of a machine from `Prefer=` and `Avoid=`; with `Spread=`, the weight of each key
-    /// for every instance on machines with the same value.
+    /// The penalty of a machine from `Prefer=`, `Avoid=` and `Spread=`. Each key of `Spread=` adds
+    /// its weight for every instance on a machine with the same value: with two instances in zone
+    /// a, each machine of that zone gets twice the weight of `zone`.
     pub(crate) fn traits_penalty(self, unit: UnitKey, traits: &MachineTraits) -> i64 {
         let unit = &self.snapshot.units[unit];
         let siblings = unit.spec.as_ref().and_then(|spec| spec.siblings);

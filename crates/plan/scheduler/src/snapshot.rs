@@ -79,8 +79,8 @@ pub(crate) struct Snapshot {
     pub(crate) unstable_machines: BTreeSet<MachineId>,
     /// Machines whose drain has succeeded. They may be thrown away, so no unit returns to them.
     pub(crate) drained_machines: BTreeSet<MachineId>,
-    /// Units that machines have refused because of their own units of these names, with the origin of
-    /// those.
+    /// For each machine, the unit names that it refuses because it has a unit of its own with that
+    /// name, each with the origin of that unit.
     pub(crate) own_units: BTreeMap<MachineKey, BTreeMap<UnitName, String>>,
     /// Machines that cannot write the unit file of some unit.
     pub(crate) machines_with_unwritable_units: BTreeSet<MachineKey>,
@@ -103,7 +103,8 @@ impl Snapshot {
         departure.retention(spec.requirements.as_deref(), self.departures.now)
     }
 
-    /// Whether a machine gets only the units that no stable one may run. So does one whose fleetd is down.
+    /// Whether a machine was lost several times lately, or its fleetd is down. It gets only the
+    /// units that no stable machine may run.
     pub(crate) fn is_unstable(&self, machine: MachineKey) -> bool {
         let machine = &self.machines[machine];
         self.unstable_machines.contains(&machine.id)

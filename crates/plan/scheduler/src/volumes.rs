@@ -1,6 +1,9 @@
 //! Where the data of a unit is, and which machines can get it.
 //!
 //! A managed volume decides which machines are feasible. Any other volume only attracts its unit.
+//!
+//! A volume is *managed* if one of its units, a *manager*, has `VolumeMode=follow` or `replicate`.
+//! Its *holder* is the machine with the valid data.
 
 use std::collections::BTreeSet;
 
@@ -66,7 +69,7 @@ impl Snapshot {
         record.is_some_and(|record| record.machine != self.machines[machine].id)
     }
 
-    /// Whether a unit names the mode of a volume that has yet to come to a machine.
+    /// Whether a unit is a manager, and one of its volumes has yet to come to this machine.
     pub(crate) fn brings_volume(&self, unit: UnitKey, machine: MachineKey) -> bool {
         self.volumes.managed_units.contains(&unit)
             && self
@@ -74,7 +77,8 @@ impl Snapshot {
                 .any(|(name, _)| self.is_elsewhere(name, machine))
     }
 
-    /// Whether a holder can send its volume. One that shuts down has time only for the rest of a replica.
+    /// Whether the holder can send its volume. A holder that shuts down has no time for a full
+    /// copy, so it can only bring a replica up to date.
     fn can_send(&self, record: &VolumeRecord, mode: VolumeMode) -> bool {
         let machine = self.machines.find(&record.machine).filter(|_| !record.lost);
         let machine = machine.map(|key| &self.machines[key]);
@@ -195,8 +199,8 @@ impl View<'_> {
         }
     }
 
-    /// A volume comes only to the machine of a unit that names its mode. Any other unit would start there
-    /// without it.
+    /// Checks that each volume which is elsewhere would come to the machine. It comes only if one
+    /// of its managers is there too. Any other unit would start without the data.
     pub(crate) fn check_arrival(
         self,
         unit: UnitKey,

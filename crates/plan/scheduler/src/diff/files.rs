@@ -26,8 +26,8 @@ impl Pass<'_> {
             }
         }
         self.remove_used(&mut candidates);
-        // keep the files of orphans: a machine's copy of a lost unit may be written back, with its
-        // file
+        // keep the files of units that machines have although their records were lost, because
+        // those records may be written back
         let orphaned = cluster.orphans().map(|(_, _, state)| state.hash);
         let needed: BTreeSet<Hash> = orphaned.filter(|file| candidates.contains(file)).collect();
         candidates.retain(|file| !needed.contains(file));

@@ -63,7 +63,7 @@ impl Pass<'_> {
         let changed = lost
             .iter()
             .filter(|&(id, record)| cluster.lost_machines.get(*id) != Some(*record));
-        // write mass failures first, so that the records never show one less than before and after
+        // write mass failures first, so that a partly written plan never interrupts the protection
         let (mass_failures, others): (Vec<_>, Vec<_>) =
             changed.partition(|(_, record)| record.mass_failure);
         let recorded: BTreeSet<&MachineId> = cluster

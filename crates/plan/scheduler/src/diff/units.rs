@@ -23,7 +23,8 @@ impl Pass<'_> {
             .unzip();
         let transitions = Vec::from_iter(keys.iter().map(|&key| self.transition(key)));
         let mut ranks = boot_order::ranks(&transitions);
-        // a machine learns from such a unit that the other units of its volumes must wait
+        // Assign a unit first if its `VolumeMode=` brings a shared volume to the machine. The
+        // machine learns from it that the volume's other units must wait for the data.
         for (rank, &key) in ranks.iter_mut().zip(&keys) {
             let mut machines = self.placements.machines_of(key);
             if self.snapshot.sharers(key).next().is_some()
@@ -73,8 +74,8 @@ impl Pass<'_> {
         Some(self.claimable(unit, assignment, machine))
     }
 
-    /// Takes the requests of clients out of an assignment if the machine could not claim the unit with
-    /// them: 1.0.0 claims a fenced unit only if its assignment has no field that it does not know.
+    /// Takes the start request and the order out of a fenced unit's assignment if its machine runs
+    /// 1.0.0. That release cannot claim a unit whose assignment has fields that it does not know.
     fn claimable(&self, unit: &Unit, assignment: Assignment, machine: MachineKey) -> Assignment {
         let requirements = unit.requirements();
         let is_fenced = requirements.is_some_and(|requirements| requirements.fence);
@@ -143,7 +144,8 @@ impl<'a> UnitDiff<'a> {
             .chain(self.unassigned_copies())
             .filter(|&machine| !is_placed(machine));
         let placed = self.sorted_by_id(self.pass.placements.machines_of(self.key));
-        // a unit that has become global has no target; one of a machine that it leaves goes with it
+        // A unit that has become global must lose its target. If it leaves that machine, the
+        // unassignment clears the target.
         let leaves_target = self
             .unit
             .assigned_target()

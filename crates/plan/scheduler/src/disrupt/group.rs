@@ -88,8 +88,8 @@ impl View<'_> {
         group.iter().copied().find(|&unit| !follows_member(unit))
     }
 
-    /// Whether the scheduler may choose a machine for a group that moves. An operator who names the
-    /// machine decides about its ports.
+    /// Whether the scheduler may choose a machine for a group that moves. Unlike `check_group`,
+    /// which suffices when an operator names the machine, this also requires free ports.
     pub(crate) fn check_destination(
         self,
         group: &[UnitKey],
@@ -132,6 +132,8 @@ impl View<'_> {
         })
     }
 
+    /// Checks all rules for a group. `if_unavailable` gets each refusal of `check_availability`,
+    /// and may waive it.
     fn check_group_with(
         self,
         group: &[UnitKey],

@@ -132,6 +132,8 @@ impl View<'_> {
             .sum();
         let load = |machine: MachineKey| i64::from(self.placements.load(machine));
         let gathers_site = self.site_instances(first, to) > self.site_instances(first, from);
+        // Compare the preferences first. Among equals, the move must not bring more instances of a
+        // site together, and must leave `to` with less load than `from` has now.
         let current = (self.penalty_in_place(first, from), false, load(from));
         let proposed = (self.penalty(first, to), gathers_site, load(to) + added_load);
         (proposed < current).then_some(to)

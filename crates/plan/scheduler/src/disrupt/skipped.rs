@@ -26,11 +26,12 @@ impl Pass<'_> {
                 continue;
             };
             let (from, to) = (attempt.from, Destination::Machine(attempt.to));
-            // after a request to start the unit again, the report is about the previous start: the
-            // machine gets no pause, and is tried again after the others
+            // Record the attempt only if the assignment is unchanged. After a request to start the
+            // unit again, the report is about the previous start, so the machine is tried again
+            // without a pause.
             let assigned = self.snapshot.units[unit].assignment(from);
-            let is_answer = assigned == self.assignment(unit, from).as_ref();
-            if self.relocate(&attempt.group, from, to, &attempt.reason) && is_answer {
+            let is_report_current = assigned == self.assignment(unit, from).as_ref();
+            if self.relocate(&attempt.group, from, to, &attempt.reason) && is_report_current {
                 self.rescheduled.push((unit, from));
             }
         }

@@ -8,8 +8,9 @@ use crate::feasible::View;
 use crate::snapshot::{MachineKey, UnitKey};
 
 impl View<'_> {
-    /// The best machine for all pending units that are tied to `unit` by a volume. If there is none, the
-    /// best one for those that name the mode and the units that these follow.
+    /// Returns the pending units that are tied to `unit` by a volume, and the best machine for
+    /// them. If no machine fits all, the group shrinks to the units whose `VolumeMode=` makes the
+    /// volume managed, and the units that these follow.
     pub(super) fn place_for_sharers(self, unit: UnitKey) -> Option<(AffinityGroup, MachineKey)> {
         let snapshot = self.snapshot;
         snapshot

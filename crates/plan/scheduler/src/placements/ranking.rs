@@ -1,6 +1,8 @@
 //! Machines in order of load, for each selector that units have.
 //!
 //! Without it every unit would have to look at every machine.
+//!
+//! A *selector* is what a unit requires and prefers of a machine's metadata.
 
 use std::collections::BTreeMap;
 

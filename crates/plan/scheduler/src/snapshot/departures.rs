@@ -172,8 +172,9 @@ impl Departures {
         departures
     }
 
-    /// Whether the machines being lost now, with the unresponsive ones, are too many for a
-    /// coincidence beside those that respond.
+    /// Whether the recently lost and the unresponsive machines together are more than
+    /// `brake_percent` of all. They must be at least two, and one must be lost. At 50 percent, 3 of
+    /// 5 exceed the limit, and 2 of 4 do not.
     fn exceeds_limit(&self, unresponsive: usize, responsive: usize, context: &PlanContext) -> bool {
         let lost = self
             .all
@@ -185,7 +186,8 @@ impl Departures {
         lost > 0 && failed > 1 && failed * 100 > context.brake_percent as usize * all
     }
 
-    /// Marks the machines that were lost together, for as long as they are too many.
+    /// Marks the machines that were lost together, for as long as they are too many. When that
+    /// ends, they get time to return if the records had marked more than one (`several_failed`).
     fn apply_protection(&mut self, is_mass_failure: bool, several_failed: bool) {
         let now = self.now;
         for departure in &mut self.all {

@@ -29,7 +29,7 @@ pub(crate) struct Machine {
     pub(crate) unwritable_units: BTreeSet<UnitKey>,
     /// The needs of units that the machine has found.
     pub(crate) present: BTreeSet<Subject>,
-    /// The others, each with the time until which the machine had it.
+    /// The needs that the machine lacks, each with the time until which the machine had it.
     pub(crate) missing: BTreeMap<Subject, u64>,
     /// The subjects that say on which ports its units listen.
     pub(crate) listeners: Vec<Subject>,

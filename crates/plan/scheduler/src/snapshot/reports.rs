@@ -1,4 +1,6 @@
 //! What machines report about units, reduced to what matters for placement.
+//!
+//! A unit's *target* is the machine that the scheduler has chosen for it.
 
 use std::collections::BTreeSet;
 
@@ -203,8 +205,8 @@ impl Snapshot {
             })
     }
 
-    /// Whether the target of a unit cannot fetch its version, and no machine has one that could stay
-    /// instead. A sticky unit waits for its machine.
+    /// Whether the target of a unit cannot fetch its files, and no machine has loaded any version
+    /// of the unit. Always false for a sticky unit, which waits for its machine.
     fn cannot_be_fetched(&self, unit: UnitKey, states: &States<'_>) -> bool {
         let state = self
             .placement_of(unit)

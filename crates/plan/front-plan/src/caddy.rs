@@ -60,6 +60,7 @@ impl Edition {
         }
     }
 
+    /// Lets the WebSockets of a proxy outlast a reload, if this Caddy can do that.
     pub(crate) fn keep_streams(self, proxy: &mut Value) {
         if self == Edition::Recent && proxy["stream_close_delay"].is_null() {
             proxy["stream_close_delay"] = json!("168h");

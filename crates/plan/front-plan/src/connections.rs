@@ -59,6 +59,10 @@ impl Peers {
     }
 }
 
+/// Returns the ends of the connection in a line of `ss`, if it leads from Caddy to a former
+/// instance and would not end by itself. A line looks like this:
+///
+/// `0 0 10.0.0.1:41000 10.0.0.2:8080 timer:(on,1sec,3) uid:998`
 fn if_endless(line: &str, uid: &str, former: &BTreeSet<SocketAddr>) -> Option<Ends> {
     let words = Vec::from_iter(line.split_whitespace());
     let field = |name| words.iter().find_map(|word| word.strip_prefix(name));
@@ -67,13 +71,8 @@ fn if_endless(line: &str, uid: &str, former: &BTreeSet<SocketAddr>) -> Option<En
         // Caddy's configuration marks streams of events by leaving out the probes
         None => true,
         Some(timer) => {
-            timer
-                .trim_end_matches(')')
-                .rsplit(',')
-                .next()?
-                .parse::<u32>()
-                .ok()?
-                >= RETRANSMISSIONS
+            let retransmissions = timer.trim_end_matches(')').rsplit(',').next()?;
+            retransmissions.parse::<u32>().ok()? >= RETRANSMISSIONS
         }
     };
     (never_ends && former.contains(&peer) && field("uid:") == Some(uid)).then_some([local, peer])

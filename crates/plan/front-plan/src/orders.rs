@@ -77,7 +77,8 @@ pub struct Orders {
     pub requested: bool,
     /// The authority of the latest attempt.
     authority: String,
-    /// The attempts since the latest success. Each counts before it begins: its machine may fail.
+    /// The attempts since the latest success. An attempt is counted before it begins, because the
+    /// leader may fail before it can record the outcome.
     failures: u32,
     /// When the latest attempts began.
     attempts: Vec<u64>,
@@ -150,6 +151,8 @@ impl Orders {
         self.advised.and(self.certificate.as_ref())
     }
 
+    /// Whether to ask the authority when to renew a valid certificate. A `next_advice` more than a
+    /// day ahead can only come from a wrong clock, and is ignored.
     fn needs_advice(&self, now: u64) -> bool {
         self.failures == 0
             && self
@@ -170,6 +173,8 @@ impl Orders {
                 .all(|certificate| certificate.expires < now)
     }
 
+    /// When the next order is due. After failures, the pause is 1, 4 and 16 minutes, and then grows
+    /// to an hour, four hours and a day. The hourly limit of the host name applies in addition.
     fn due(&self, authority: &str, now: u64) -> u64 {
         if self.authority != authority {
             return now;
@@ -230,7 +235,8 @@ fn past(time: u64, now: u64) -> u64 {
     if time < now + HOUR { time } else { 0 }
 }
 
-/// From when on the last hour has fewer than `limit` of these ascending times.
+/// Returns when fewer than `limit` of these ascending times lie within the past hour. With a limit
+/// of 2 and attempts at 9:00, 9:10 and 9:20, that is 10:10.
 fn below_limit(attempts: impl DoubleEndedIterator<Item = u64>, limit: usize) -> u64 {
     attempts.rev().nth(limit - 1).map_or(0, |time| time + HOUR)
 }

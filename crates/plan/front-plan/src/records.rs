@@ -76,7 +76,7 @@ pub struct OwnSite {
     pub directives: String,
     /// A certificate that is served in place of an ordered certificate.
     pub certificate: Option<Certificate>,
-    /// What Caddy cannot refuse.
+    /// The options that fleetd applies itself. Unlike directives, Caddy cannot refuse them.
     #[serde(flatten)]
     pub options: SiteOptions,
 }

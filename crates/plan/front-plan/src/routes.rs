@@ -79,7 +79,8 @@ struct Route {
 
 /// How much a route is preferred. A domain's requests go to its routes of the earliest rank.
 ///
-/// The guard of release 1.5.0 outlasts an upgrade, and closes the front if it finds another name.
+/// The serialized names must not change. The guard of release 1.5.0 keeps running through an
+/// upgrade, and closes the front if it reads an unknown name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {
     Ready,
@@ -118,7 +119,8 @@ impl Route {
         }
     }
 
-    /// An instance that this machine has failed to reach comes after all others.
+    /// Returns the sort key of the route; the lowest wins. An instance that this machine has failed
+    /// to reach comes after all others.
     fn preference(&self) -> (bool, Rank) {
         (self.reach == ConditionStatus::False, self.rank)
     }
@@ -176,6 +178,8 @@ impl Routes {
         }
     }
 
+    /// Returns the routes while the records are out of reach: the instances that machines have
+    /// named, and the earlier routes to machines whose fleetd has not answered.
     fn without_records(
         &self,
         own: &Machine,
@@ -276,7 +280,8 @@ impl Routes {
             .into_iter()
             .flatten()
             .filter(|route| now < route.expires);
-        // a canary gets its share, wherever the visitors arrive
+        // prefer local instances only while all have one version, so that a canary gets its share
+        // of the requests wherever the visitors arrive
         let versions = BTreeSet::from_iter(routes.clone().map(|route| route.instance.version));
         let prefers_local = label == LOCAL && versions.iter().flatten().count() <= 1;
         let preference = |route: &Route| (route.preference(), prefers_local && !route.is_local);

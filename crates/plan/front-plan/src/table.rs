@@ -1,6 +1,8 @@
 //! The table of the front: the domains and their instances, which the leader derives from all records.
 //!
 //! The other machines read only this table, so units without a domain cost them nothing.
+//!
+//! The *seal* is the entry that marks the table as complete and current.
 
 use std::collections::BTreeMap;
 

@@ -1,6 +1,9 @@
 //! The chains of nftables that keep the network and the ports of units private.
 //!
 //! An `accept` ends only one chain, so these chains open nothing that another one closes.
+//!
+//! An *active* network closes the private ports that units declare. A *closed* network also closes
+//! their undeclared ports.
 
 mod closed;
 
@@ -42,6 +45,8 @@ struct Filter<'a> {
 }
 
 impl Filter<'_> {
+    /// The rules for all arriving packets. From outside, they drop packets with the network's
+    /// addresses, and packets to private ports.
     fn arriving(&self) -> Vec<String> {
         let (network, mut rules) = (self.mesh.network, self.admit_inside());
         if !self.host.has_collision {
@@ -67,6 +72,7 @@ impl Filter<'_> {
         rules
     }
 
+    /// The rules for forwarded packets, which protect the containers.
     fn forwarded(&self) -> Vec<String> {
         let mut rules = self.admit_inside();
         if self.mesh.network.is_closed() {
@@ -81,6 +87,7 @@ impl Filter<'_> {
         rules
     }
 
+    /// The rules that keep packets for the network's addresses from leaving outside of the tunnel.
     fn leaving(&self) -> Vec<String> {
         let network = self.mesh.network;
         if !self.host.has_collision {
@@ -106,7 +113,8 @@ impl Filter<'_> {
         &self.host.ssh_ports | &[SSH_PORT, self.mesh.port].into()
     }
 
-    /// A unit may declare a port that the front has. It then fails to bind the port, and must not close it.
+    /// Returns the rule that keeps the front's ports open. A unit may declare such a port as
+    /// private. It then fails to bind the port, and must not close it for the front.
     fn admit_front(&self) -> Option<String> {
         let ports_of = |is_front: bool| {
             let sockets = self.host.listeners.iter().filter(|socket| {
@@ -119,11 +127,13 @@ impl Filter<'_> {
         Some(format!("tcp dport {declared} accept"))
     }
 
+    /// The rules that accept packets from the machine itself, its containers and the tunnel.
     fn admit_inside(&self) -> Vec<String> {
         let known = ["lo", INTERFACE, RELAY_INTERFACE, "docker0"]
             .into_iter()
             .chain(PODMAN_BRIDGES);
-        let names = known.map(quoted).chain(self.bridges(true));
+        let for_containers = true;
+        let names = known.map(quoted).chain(self.bridges(for_containers));
         names.map(|name| format!("iifname {name} accept")).collect()
     }
 
@@ -139,8 +149,9 @@ impl Filter<'_> {
         set(chosen.map(|bridge| quoted(&bridge.name)))
     }
 
-    /// Members keep their connections when the network becomes active, and reach an `Address=` outside of
-    /// it. That holds only for TCP: the sender of a datagram is easy to forge.
+    /// The rules that accept TCP from the outside addresses of members. So members keep their
+    /// connections when the network becomes active, and reach an `Address=` outside of it. UDP is
+    /// left out, because the sender of a datagram is easy to forge.
     ///
     /// In a closed network, the connections that members have pass only to be reset by a later chain.
     fn admit_members(&self) -> impl Iterator<Item = String> {
@@ -154,7 +165,7 @@ impl Filter<'_> {
                 .mesh
                 .others
                 .values()
-                .filter_map(|it| Some(it.endpoint?.ip()));
+                .filter_map(|remote| Some(remote.endpoint?.ip()));
             let members = set(all.filter(|ip| family(*ip) == wanted))?;
             Some(format!("{wanted} saddr {members} {packets} accept"))
         })
@@ -204,7 +215,8 @@ impl Destination {
     }
 }
 
-/// The priority is after connection tracking, and before podman translates its published ports.
+/// Formats the chain for a hook. Priority -150 is after connection tracking, and before podman
+/// translates its published ports.
 fn base_chain(hook: &str, mut rules: Vec<String>) -> String {
     rules.insert(0, format!("type filter hook {hook} priority -150"));
     chain(hook, &rules)
@@ -226,7 +238,8 @@ fn port_set(ports: impl IntoIterator<Item = u16>) -> Option<String> {
     set(PortRange::merge(ports))
 }
 
-/// nft refuses an empty set.
+/// Formats a set such as `{ 22, 80 }`. Returns `None` without items, because nft refuses an empty
+/// set.
 fn set(items: impl IntoIterator<Item: Ord + ToString>) -> Option<String> {
     let items = Vec::from_iter(BTreeSet::from_iter(items).iter().map(ToString::to_string));
     (!items.is_empty()).then(|| format!("{{ {} }}", items.join(", ")))

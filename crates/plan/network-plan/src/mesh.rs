@@ -32,7 +32,7 @@ pub struct Mesh {
 /// Another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Remote {
-    /// Its place in the network.
+    /// Its key and its address in the network.
     pub peer: Peer,
     /// Its address outside of the network; none behind NAT, or if its name does not resolve.
     pub endpoint: Option<SocketAddr>,
@@ -51,8 +51,10 @@ impl Mesh {
         self.network.active && recorded != Some(self.network) && changed <= self.changed
     }
 
-    /// Whether the range would hide a route of the machine, or be hidden by it. Once the machine
-    /// `has_used` the range, a wider route that appears does no harm.
+    /// Whether the network's address range would hide a route of the machine, or be hidden by it.
+    /// Once the machine `has_used` the range, a wider route that appears does no harm. For the
+    /// range 10.5.0.0/16, a route to 10.5.1.0/24 always collides, and one to 10.0.0.0/8 only before
+    /// that.
     pub fn collides_with(&self, route: &IpNetwork, has_used: bool) -> bool {
         let range = &self.network.range;
         route.prefix >= (if has_used { range.prefix } else { WIDEST_ROUTE })

@@ -1,4 +1,7 @@
 //! Which ports of a machine have kept their owners since its fleetd stopped working.
+//!
+//! Fronts keep sending requests to such a port. A port with another owner may lead to the wrong
+//! program.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +10,7 @@ use crate::{Listener, Owner, Protocol};
 /// Remembers who listened while fleetd still vouched for the machine's units.
 #[derive(Debug, Default)]
 pub struct PortOwners {
-    /// The sockets that fleetd has outlasted.
+    /// The sockets at the look before the latest. fleetd is known to have worked after that look.
     confirmed: BTreeSet<Listener>,
     /// The sockets at the latest look. fleetd may have ended just before it.
     latest: BTreeSet<Listener>,
@@ -26,7 +29,8 @@ impl PortOwners {
         let port = |socket: &Listener| socket.address.port();
         sockets.retain(|socket| socket.protocol == Protocol::Tcp);
         if !std::mem::replace(&mut self.is_fleetd_absent, true) {
-            // a unit may have started at the last moment; fleetd has not given it the port of another site
+            // At the first look without fleetd, also trust units on new ports. They may have
+            // started just before fleetd ended, and fleetd gives no unit the port of another site.
             self.confirmed
                 .retain(|socket| socket.protocol == Protocol::Tcp);
             let known = BTreeSet::from_iter(self.confirmed.iter().map(port));

@@ -1,6 +1,7 @@
 //! Which members answer through the network.
 //!
-//! Probes are counted, not time: a process that was suspended has learned nothing.
+//! A path is judged by the number of unanswered probes, not by elapsed time. Otherwise a process
+//! that was suspended would take all paths for broken.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -10,7 +11,8 @@ use model::network::NetworkState;
 
 use crate::Mesh;
 
-/// A path is broken after more probes without an answer. WireGuard repeats a lost handshake after 5 s.
+/// A path is broken after more than this many unanswered probes. WireGuard repeats a lost handshake
+/// after 5 s.
 const MAX_UNANSWERED: u32 = 4;
 
 /// The state of the path to a member.
@@ -35,7 +37,8 @@ struct Probes {
 }
 
 impl Paths {
-    /// The time between two rounds of probes. A machine sends at most 20 probes a second.
+    /// The time between two rounds of probes: 50 ms for each other member, and at least 2 s. So a
+    /// machine sends at most 20 probes a second.
     pub fn interval(mesh: &Mesh) -> Duration {
         Duration::from_millis(mesh.others.len().max(40) as u64 * 50)
     }

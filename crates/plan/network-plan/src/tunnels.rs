@@ -50,10 +50,12 @@ pub fn tunnel_changes(
         tunnel.addresses.extend(held.map(|(ip, _)| *ip));
         tunnel.addresses.insert(remote.peer.address);
         if is_direct {
+            // `None` leaves WireGuard's endpoint as it is. An endpoint to which the peer has roamed
+            // is reset only if the path is broken or the address is pinned.
             tunnel.endpoint = match present.get(key).and_then(|it| it.endpoint) {
                 None => remote.endpoint.or_else(|| previous.get(key)?.endpoint),
                 Some(_) if !remote.pinned && paths.to(id) != PathState::Broken => None,
-                Some(endpoint) => remote.endpoint.filter(|it| *it != endpoint),
+                Some(endpoint) => remote.endpoint.filter(|recorded| *recorded != endpoint),
             };
         }
     }
@@ -63,26 +65,35 @@ pub fn tunnel_changes(
         tunnel.endpoint.is_some()
             || present
                 .get(key)
-                .is_none_or(|it| it.addresses != tunnel.addresses)
+                .is_none_or(|existing| existing.addresses != tunnel.addresses)
     });
     changes.extend(
         wanted
             .into_iter()
-            .map(|(key, it)| TunnelChange::Set(key, it)),
+            .map(|(key, tunnel)| TunnelChange::Set(key, tunnel)),
     );
     changes
 }
 
-/// Both ends must choose the same relay, even without a quorum: WireGuard drops a packet from another
-/// peer than the one that it would answer through.
+/// Chooses the member that relays between machines behind NAT: the one with the lowest address,
+/// preferring those that answer. Both ends must choose the same relay, even without a quorum,
+/// because WireGuard drops a packet from another peer than the one that it would answer through.
 fn relay<'a>(mesh: &'a Mesh, paths: &Paths) -> Option<&'a Remote> {
-    let candidates = mesh.others.iter().filter(|(_, it)| !it.peer.behind_nat);
-    let best =
-        candidates.min_by_key(|(id, it)| (paths.to(id) != PathState::Working, it.peer.address));
+    let candidates = mesh
+        .others
+        .iter()
+        .filter(|(_, remote)| !remote.peer.behind_nat);
+    let best = candidates
+        .min_by_key(|(id, remote)| (paths.to(id) != PathState::Working, remote.peer.address));
     best.map(|(_, remote)| remote)
 }
 
+/// Whether an address is in the network's range, and belongs to no machine.
 fn is_for_units(mesh: &Mesh, ip: IpAddr) -> bool {
-    let mut machines = mesh.others.values().map(|it| &it.peer).chain([&mesh.own]);
-    mesh.network.range.contains(ip) && machines.all(|it| it.address != ip)
+    let mut machines = mesh
+        .others
+        .values()
+        .map(|remote| &remote.peer)
+        .chain([&mesh.own]);
+    mesh.network.range.contains(ip) && machines.all(|peer| peer.address != ip)
 }

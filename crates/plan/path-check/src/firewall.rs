@@ -21,7 +21,8 @@ pub enum Firewall {
 }
 
 impl Firewall {
-    /// Says how `machine` admits all packets from `sources`: the ports of units change.
+    /// Says how to let `machine` admit all packets from `sources`. Single ports would not do,
+    /// because the ports of units change.
     pub(crate) fn remedy(self, machine: &str, sources: &BTreeSet<IpAddr>) -> String {
         let each = |separator, text: fn(&IpAddr) -> String| {
             Vec::from_iter(sources.iter().map(text)).join(separator)

@@ -53,6 +53,8 @@ pub fn judge(hosts: &[Host]) -> PathCheck {
     check
 }
 
+/// Returns what is wrong with the path from `source` to `target`. The port of a unit counts only if
+/// `target` reaches it itself.
 fn fault(source: &Host, target: &Host) -> Option<Fault> {
     let seen = &source.outcomes;
     let member = (
@@ -65,8 +67,12 @@ fn fault(source: &Host, target: &Host) -> Option<Fault> {
             seen.ports.get(&address),
         )
     });
-    let units = target.units.iter().filter(|(it, _)| target.reaches(**it));
-    let units = units.map(|(it, unit)| (format!("{unit} at {it}"), seen.ports.get(it)));
+    let units = target
+        .units
+        .iter()
+        .filter(|(endpoint, _)| target.reaches(**endpoint));
+    let units =
+        units.map(|(endpoint, unit)| (format!("{unit} at {endpoint}"), seen.ports.get(endpoint)));
     let (mut blocked, mut loses_large) = (Vec::new(), false);
     for (port, state) in [member].into_iter().chain(echo).chain(units) {
         match state {
@@ -86,13 +92,19 @@ fn fault(source: &Host, target: &Host) -> Option<Fault> {
 }
 
 fn describe(fault: &Fault, sources: &[&Host], target: &Host) -> PathProblem {
-    let from = names(&Vec::from_iter(sources.iter().map(|it| it.name.as_str())));
+    let from = names(&Vec::from_iter(
+        sources.iter().map(|source| source.name.as_str()),
+    ));
     let to = &target.name;
     let (message, remedy) = match fault {
         Fault::Blocked(ports) => {
             let ports = names(&Vec::from_iter(ports.iter().map(String::as_str)));
-            let addresses = sources.iter().flat_map(|it| [it.address, it.member_ip()]);
-            let firewall = target.test_port.map_or(Firewall::Unknown, |it| it.firewall);
+            let addresses = sources
+                .iter()
+                .flat_map(|source| [source.address, source.member_ip()]);
+            let firewall = target
+                .test_port
+                .map_or(Firewall::Unknown, |port| port.firewall);
             (
                 format!("{from} cannot reach {to}: {ports}"),
                 firewall.remedy(to, &BTreeSet::from_iter(addresses.flatten())),
@@ -141,9 +153,9 @@ fn local_listeners(host: &Host) -> impl Iterator<Item = PathProblem> {
     let refusing = host
         .units
         .iter()
-        .filter(|(it, _)| host.outcomes.ports.get(it) == Some(&LinkState::Refused));
+        .filter(|(endpoint, _)| host.outcomes.ports.get(endpoint) == Some(&LinkState::Refused));
     refusing
-        .filter(|(it, _)| host.reaches(on_loopback(**it)))
+        .filter(|(endpoint, _)| host.reaches(on_loopback(**endpoint)))
         .map(|(endpoint, unit)| PathProblem {
             message: format!(
                 "{unit} on {} answers at 127.0.0.1, but its name leads to {endpoint}",
@@ -153,6 +165,8 @@ fn local_listeners(host: &Host) -> impl Iterator<Item = PathProblem> {
         })
 }
 
+/// The ports of a host's units that answer at a public address. Without other machines as
+/// `sources`, the host's own attempts decide.
 fn public_ports(sources: &[&Host], host: &Host) -> Vec<OpenPort> {
     let mut open = Vec::new();
     for (endpoint, unit) in &host.units {

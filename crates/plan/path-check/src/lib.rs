@@ -122,11 +122,11 @@ pub fn add_records(hosts: &mut [Host], cluster: &Cluster) {
         host.address = zone.addresses(&format!("{}.{MEMBER}", host.id)).next();
         host.addresses.clone_from(&machine.own_addresses);
         host.addresses.extend(machine.address.parse::<IpAddr>());
-        let own = copies.iter().filter(|it| it.machine.id == machine.id);
+        let own = copies.iter().filter(|copy| copy.machine.id == machine.id);
         if machine.network_address().is_some() && machine.network_problem().is_none() {
             host.closed = private_ports[&machine.id].all_declared();
         }
-        for endpoint in own.flat_map(|it| it.endpoints()) {
+        for endpoint in own.flat_map(|copy| copy.endpoints()) {
             if let Some(ip) = endpoint.address.parse().ok().or(host.address) {
                 host.units.insert((ip, endpoint.port).into(), endpoint.unit);
             }
@@ -149,7 +149,7 @@ pub fn attempts(hosts: &[Host], index: usize) -> Attempts {
         if distance <= MAX_PEERS_WITH_UNITS {
             attempts
                 .ports
-                .extend(endpoints.flat_map(|it| host.public(it).chain([it])));
+                .extend(endpoints.flat_map(|endpoint| host.public(endpoint).chain([endpoint])));
         }
     }
     attempts

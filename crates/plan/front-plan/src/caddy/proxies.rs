@@ -71,9 +71,10 @@ impl Proxies<'_> {
         json!({"handler": "subroute", "routes": routes})
     }
 
+    /// Returns the stages `local` and `all`, which fall back to the handler `last`.
     fn first_stages(&self, last: &Value) -> Value {
-        // An orderly end of the connection is left out: the program has then read the request. So is
-        // a request with a body, which has been used up.
+        // Repeat a safe request whose connection broke. Do not repeat it after an orderly close,
+        // because the program has then read it, nor if it has a body, which has been used up.
         let mut has_broken = matches(ERROR, "(read|write) tcp");
         has_broken["method"] = json!(SAFE_METHODS);
         has_broken["not"] = json!([
@@ -111,6 +112,8 @@ impl Proxies<'_> {
         } else {
             "100ms"
         };
+        // by the last digit of the Unix time: 0-1 and 4-6 for the first proxy, 2-3 and 7-9 for the
+        // second
         let is_first_turn = matches("{time.now.unix}", "[01456]$");
         let kept = json!({"probe_interval": "1s", "idle_timeout": idle_timeout, "max_idle_conns_per_host": 256});
         let mut proxy = self.proxy(label, &kept);
@@ -185,8 +188,8 @@ fn has_header(name: &str) -> Value {
     json!({"header": {name: ["*"]}})
 }
 
-/// Gives the proxies in a handler, including those of `forward_auth`, the cluster's names, its balancers
-/// and lasting WebSockets.
+/// Completes the proxies in an administrator's directives, including those of `forward_auth`. They
+/// resolve the cluster's DNS names, trust its load balancers, and keep WebSockets through a reload.
 pub(super) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, edition: Edition) {
     let is_in_cluster = |name: &Value| {
         name.as_str()
@@ -209,12 +212,13 @@ pub(super) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, ed
         // use the cluster's name server only if all upstreams are in the cluster, because it
         // refuses other names
         let upstreams = handler.get("upstreams").and_then(Value::as_array);
-        if upstreams.map_or(is_dynamic, |all| {
+        let are_all_in_cluster = upstreams.map_or(is_dynamic, |all| {
             all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))
-        }) && handler
+        });
+        let uses_http = handler
             .pointer("/transport/protocol")
-            .is_none_or(|protocol| protocol == "http")
-        {
+            .is_none_or(|protocol| protocol == "http");
+        if are_all_in_cluster && uses_http {
             handler["transport"]["protocol"] = json!("http");
             handler["transport"]["resolver"] = resolver();
         }

@@ -16,6 +16,7 @@ impl Front {
             .iter()
             .filter(|(_, time)| **time <= now)
             .map(|(host, _)| *host);
+        // fewest failures first; among equals, a renewal comes before a first certificate
         let first = due.min_by_key(|host| {
             orders.get(*host).map_or((0, true), |orders| {
                 (orders.failures, orders.certificate.is_none())
@@ -61,16 +62,18 @@ impl Front {
         let orders = &self.records.orders;
         let mut attempts = Vec::from_iter(orders.values().flat_map(|orders| orders.recent(now)));
         attempts.sort_unstable();
-        let [first, retry] =
+        let [first_attempt_at, retry_at] =
             [PER_HOUR, RETRIES_PER_HOUR].map(|limit| below_limit(attempts.iter().copied(), limit));
         let due = |host| match orders.get(host) {
             Some(orders) => {
                 let is_retry = orders.failures > 0 && !orders.requested;
-                orders
-                    .due(&self.settings.authority, now)
-                    .max(if is_retry { retry } else { first })
+                orders.due(&self.settings.authority, now).max(if is_retry {
+                    retry_at
+                } else {
+                    first_attempt_at
+                })
             }
-            None => now.max(first),
+            None => now.max(first_attempt_at),
         };
         let needed = self.hosts.keys().filter(|host| {
             self.settings.enabled && self.is_secure(host) && self.own_certificate(host).is_none()

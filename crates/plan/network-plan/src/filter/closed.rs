@@ -1,4 +1,4 @@
-//! The further rules of a closed network.
+//! The further rules of a closed network, which closes even the ports that units have not declared.
 //!
 //! The ports of a unit are not known before it listens, so these rules list what is open: the
 //! public ports, and the sockets that have proved to be the machine's own. Any other socket is closed from
@@ -43,7 +43,8 @@ impl Filter<'_> {
             // connections that were admitted, or that the machine has begun
             format!("{CONTINUES_TCP} accept"),
             "ct state established,related accept".to_owned(),
-            // Any socket matches. If it proves to be the machine's own, the client's next packet passes.
+            // Drop the packet if any socket listens (`{ 0, 1 }` matches all). If the socket proves
+            // to be the machine's own, the client's next packet passes.
             "meta l4proto tcp socket transparent { 0, 1 } drop".to_owned(),
             // without a socket, clients learn at once that they must try another machine
             "reject with tcp reset".to_owned(),
@@ -60,10 +61,9 @@ impl Filter<'_> {
         ];
         rules.extend(self.admit_public(Destination::Published));
         rules.extend(self.judge_listeners(Destination::Published));
-        rules.extend(
-            self.bridges(false)
-                .map(|names| format!("oifname {names} accept")),
-        );
+        let for_containers = false;
+        let other_bridges = self.bridges(for_containers);
+        rules.extend(other_bridges.map(|names| format!("oifname {names} accept")));
         rules.extend(GUEST_BRIDGES.map(|name| format!("oifname \"{name}\" accept")));
         rules.push("ct status dnat meta oifkind \"veth\" goto refuse".to_owned());
         rules.push("meta oifkind \"bridge\" goto refuse".to_owned());
@@ -77,8 +77,9 @@ impl Filter<'_> {
             .chain(self.admit_networks(destination))
     }
 
-    /// The sockets of units come first, in case that one shares its port with a socket of the machine.
-    /// The engines of containers keep a socket on each port that they publish.
+    /// The rules that refuse the sockets of units, and accept the machine's own. Refusals come
+    /// first, in case a unit shares its port with a socket of the machine. Published ports are
+    /// covered too, because the engines of containers keep a socket on each.
     fn judge_listeners(&self, destination: Destination) -> impl Iterator<Item = String> {
         let mut groups: BTreeMap<(bool, Protocol, Option<IpAddr>), BTreeSet<u16>> = BTreeMap::new();
         for Listener {
@@ -88,8 +89,9 @@ impl Filter<'_> {
         } in &self.host.listeners
         {
             let ip = Some(address.ip()).filter(|ip| !ip.is_unspecified());
+            let is_own = !matches!(owner, Owner::Unit(_));
             groups
-                .entry((!matches!(owner, Owner::Unit(_)), *protocol, ip))
+                .entry((is_own, *protocol, ip))
                 .or_default()
                 .insert(address.port());
         }

@@ -61,7 +61,7 @@ pub enum Activity {
     Failed,
 }
 
-/// Whether a unit does its work on a machine. The order is that of what a stop costs.
+/// Whether a unit does its work on a machine. The later the variant, the more a stop disrupts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Readiness {
     /// It is not expected to work: it is only loaded, has finished, was skipped, or is being stopped.

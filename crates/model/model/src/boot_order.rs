@@ -48,6 +48,9 @@ impl Transition<'_> {
 
 /// Returns a key for each transition, by which a stable sort puts them in order. It is 0 for a unit that
 /// comes after no other.
+///
+/// If `app` has `After=db`, `db` has the rank 0. `app` has 1 if it starts, and -1 if it stops.
+/// Units in a cycle have the same depth.
 pub fn ranks(transitions: &[Transition<'_>]) -> Vec<isize> {
     let graph = predecessors(transitions);
     let mut depths = vec![0; transitions.len()];

@@ -145,7 +145,7 @@ pub enum EvictionReason {
     NotDesired,
     /// The machine is lost.
     MachineLost,
-    /// The machine for which it has taken the unit is back, and still has the unit.
+    /// The unit's previous machine is back, and still has the unit.
     PredecessorReturned,
     /// The machine may no longer run the unit.
     Refused(Refusal),

@@ -118,8 +118,8 @@ impl Cluster {
         self.claims.values().any(|claim| claim.machine == *machine)
     }
 
-    /// Whether a machine's lease may end before its time. That of a machine with claims may not: it
-    /// keeps its addresses and fenced units for as long as it believes in the lease.
+    /// Whether other members may end a machine's lease early. They may not if it has claims: it
+    /// keeps its addresses and fenced units until the lease ends by its own clock.
     pub fn may_expire_early(&self, machine: &MachineId) -> bool {
         !self.has_claims(machine) && self.machines.get(machine).is_some_and(|it| it.early_expiry)
     }
@@ -398,8 +398,8 @@ impl Cluster {
         set(&mut self.units, name.clone(), unit);
     }
 
-    /// Adds the unit files that may be unused now, and the global units whose machines may have to
-    /// run another version.
+    /// Stores or deletes a rollout. Adds to `changes` the unit files that may be unused now, and
+    /// the global units whose machines may have to run another version.
     fn apply_rollout(
         &mut self,
         service: &UnitName,
@@ -424,8 +424,8 @@ impl Cluster {
         }
     }
 
-    /// Continues a rollout, unless it was written after the step. Adds the same items as
-    /// [`apply_rollout`](Self::apply_rollout), for the targets of the step.
+    /// Applies a step to its rollout, unless the rollout's record is newer. Adds the same items to
+    /// `changes` as [`apply_rollout`](Self::apply_rollout), for the targets of the step.
     fn apply_progress(
         &mut self,
         service: &UnitName,

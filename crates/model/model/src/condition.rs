@@ -1,8 +1,8 @@
-//! Conditions: what machines have checked. The other records say what should be.
+//! Conditions: the results of the checks that machines make, such as whether a program exists.
 //!
-//! The leader lists the [`Checks`] that depend on units, so that no other machine has to follow all
-//! units. A machine publishes each result on its lease, and writes it again only when it changes. The
-//! conditions of a machine that is gone are therefore unknown.
+//! The leader lists the [`Checks`] that depend on units, so that no other machine has to watch all
+//! units. A machine publishes each result on its lease, and writes it again only when it changes.
+//! The conditions of a lost machine are therefore unknown.
 
 mod needs;
 mod site;
@@ -22,7 +22,8 @@ pub use needs::{ENGINES, Need, needs};
 pub use site::{SiteCheck, SiteRequest};
 pub use subject::Subject;
 
-/// This port stands for all that `Port=NAME:auto` may get. `fleetctl cluster check` uses the last ones.
+/// The port that checks try on behalf of the whole range of `Port=NAME:auto`. It is below the last
+/// ports of the range, which `fleetctl cluster check` uses.
 pub const ANY_AUTO_PORT: u16 = AUTO_PORT_RANGE.end - 100;
 
 /// The service that runs Caddy. Each machine of the front has a condition for it.
@@ -83,7 +84,8 @@ pub enum Cause {
     Other,
 }
 
-/// Earlier releases tell a cause only by these reasons, and expect them from this one.
+/// The reason text of each cause. Earlier releases have no field `cause` and compare these texts,
+/// so they must not change.
 const REASONS: [(Cause, &str); 3] = [
     (Cause::Refused, "connection refused"),
     (

@@ -54,7 +54,8 @@ impl Domain {
         self.is_plain
     }
 
-    /// The [name](crate::names) that has the ports of its ready units. No unit's name has an underscore.
+    /// The internal [DNS name](crate::names) that lists the ports of the domain's ready units. Its
+    /// underscore keeps it apart from the DNS names of units.
     pub fn dns_name(&self) -> String {
         format!(
             "{:.32}._domain",

@@ -12,8 +12,8 @@ use std::time::Duration;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// An epoch begins each time that records are lost or restored. A forged higher number would never
-/// end, because no later epoch could follow it.
+/// The highest epoch that is accepted. A new epoch begins each time that records are lost or
+/// restored. Without a limit, a forged record could name an epoch that no other can follow.
 const MAX_EPOCH: u64 = 1_000_000_000;
 
 /// Tells serde to omit a field that has its default value.

@@ -1,4 +1,7 @@
 //! Which copies of units take requests, and where. Endpoints and [names](crate::names) follow from it.
+//!
+//! A *copy* is a unit on one machine, so a global unit has many. A copy is *listed* if clients are
+//! sent to it.
 
 mod endpoint;
 

@@ -10,10 +10,12 @@ use crate::files::words;
 /// specifiers and of the variables that it sets itself.
 pub fn expanded(unit: &UnitName, file: &UnitFile) -> UnitFile {
     let assignments = Vec::from_iter(file.values("Service", "Environment").flat_map(words));
-    // a name or a path is short, and long values could multiply the size of the file
+    // expand only short variables, which is enough for names and paths; long ones could multiply
+    // the size of the file
     let short = assignments.iter().filter(|it| it.len() < 256);
     let variables = BTreeMap::from_iter(short.filter_map(|it| it.split_once('=')));
     let (mut options, mut reset) = (Vec::new(), BTreeSet::new());
+    // read backwards, so that an empty value is seen before the values that it resets
     for option in file.read_options().iter().rev() {
         let key = (&option.section, &option.name);
         // systemd cannot reset dependencies

@@ -46,8 +46,9 @@ pub fn handover_state(cluster: &Cluster, unit: &str, old_machine: &MachineId) ->
     }
 }
 
-/// Whether a unit that leaves `old_machine` has another machine, which has not fetched its version or
-/// copied its volumes yet. A machine writes the unit file after it has fetched everything else.
+/// Whether a unit that leaves `old_machine` must wait for its new machine to fetch its files or
+/// copy its volumes. A machine writes the unit file last, so a state with the unit's hash proves
+/// that the fetch is complete.
 pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> bool {
     let (Some(record), Some(target)) = (cluster.units.get(unit), cluster.targets.get(unit)) else {
         return false;

@@ -6,7 +6,8 @@ use unitfile::UnitName;
 
 use crate::{HealthStatus, MachineId, MachineStates};
 
-/// The units whose checks show whether the failure of a unit has a cause outside of it.
+/// The other instances of a unit's service that report their health. If they fail too, the cause is
+/// probably outside of the unit.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Peers {
     /// How many there are, without the unit itself.
@@ -54,7 +55,9 @@ impl Peers {
     /// Whether the unit fails together with others, and they are the majority. The cause is then most
     /// likely something that all of them need, such as a database.
     pub fn fail_together(&self) -> bool {
-        self.failing > 0 && 2 * (self.failing + 1) > self.count + 1
+        // both numbers include the unit itself
+        let (failing, instances) = (self.failing + 1, self.count + 1);
+        self.failing > 0 && 2 * failing > instances
     }
 }
 

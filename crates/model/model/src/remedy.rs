@@ -57,8 +57,8 @@ impl Refusal {
         }
     }
 
-    /// The effort of the remedy: settings are cheaper than stopped units, and these than a new unit
-    /// file.
+    /// Rates the effort of the remedy. Changing a setting is cheapest, followed by stopping other
+    /// units, repairing the machine, and changing the unit file.
     fn effort(&self) -> u32 {
         match self {
             Refusal::MissingMetadata(_)

@@ -6,6 +6,9 @@
 //!
 //! A rollout can also give an [`Order`] to the units in place of a version. That has no way back: the
 //! rollout ends at the first failure.
+//!
+//! A *target* is what changes in one step: a unit, or a global unit on one machine. A version is
+//! *withdrawn* when it is rolled back.
 
 mod list;
 mod progress;

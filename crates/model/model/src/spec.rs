@@ -108,7 +108,7 @@ impl UnitSpec {
 
     /// How long the unit keeps running after it has left names and endpoints (`StopDelaySec=`).
     ///
-    /// By default, only a unit waits that serves clients, and whose clients can turn to another copy.
+    /// By default, a unit waits only if it serves clients, and these can turn to another copy.
     pub fn stop_delay(&self) -> Duration {
         let requirements = &self.requirements;
         let serves_clients = !requirements.ports.is_empty()

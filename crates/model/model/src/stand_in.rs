@@ -96,7 +96,9 @@ impl<'a> Switch<'a> {
         }
     }
 
-    /// Whether a running unit leaves the requests to the other version.
+    /// Whether a running unit gets no requests, because the other version does. A double gets none
+    /// until all doubles are ready. From then on, `web@1.service` gets none while it runs another
+    /// version than its double.
     pub(crate) fn passes_over(
         &self,
         unit: &UnitName,

@@ -1,4 +1,8 @@
 //! Unit files: a list of options.
+//!
+//! A file has two views. [`UnitFile::options`] keeps continued lines as they are written, for
+//! printing and hashing. [`UnitFile::read_options`] joins them as systemd does, for interpreting
+//! the values.
 
 use std::collections::BTreeMap;
 use std::fmt;

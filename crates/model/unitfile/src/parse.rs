@@ -54,8 +54,9 @@ pub fn parse_source(bytes: &[u8]) -> Result<Vec<SourceOption>, ParseError> {
 fn canonical_value(line: &Line, value: &str) -> String {
     let written = written_value(&line.written).filter(|written| is_read_back(written));
     written.unwrap_or_else(|| {
-        // A continuation protects the character next to it: fleet 1.0 would remove more white space
-        // than systemd, and take two backslashes for a continuation.
+        // Put a continuation after the value, and before it if it begins with white space.
+        // Otherwise fleet 1.0 would trim white space that systemd keeps, such as a no-break space,
+        // and would take two final backslashes for a continuation.
         let before = if value.starts_with(char::is_whitespace) {
             "\\\n"
         } else {

@@ -57,8 +57,8 @@ impl Capabilities {
         Capabilities::new(Protocols::SUPPORTED.latest, oldest)
     }
 
-    /// What follows from the versions, for a daemon before 1.4.0. If a proxy hides the version of
-    /// the server, that of the oldest machine counts.
+    /// Derives the capabilities from version numbers, for a daemon before 1.4.0. If a proxy hides
+    /// the version of the server, that of the oldest machine counts.
     pub fn of_versions(server: Option<&str>, machines: &[MachineSummary]) -> Self {
         let oldest = machines
             .iter()
@@ -70,6 +70,7 @@ impl Capabilities {
         Capabilities::new(protocol.unwrap_or(Protocols::FIRST.latest), oldest)
     }
 
+    /// Combines the server's protocol with the protocol, ID and version of the oldest machine.
     fn new(protocol: u32, oldest: Option<(u32, &str, &str)>) -> Self {
         let (of_machine, id, version) = oldest.unwrap_or((protocol, "", ""));
         Capabilities {

@@ -87,6 +87,7 @@ impl ProblemKind {
     /// without the ages and sizes that change while it lasts.
     pub fn with(self, severity: Severity, message: String) -> Problem {
         let words = message.split(": ").next().unwrap_or_default().split(' ');
+        // `5min` is a figure, but a machine ID such as `1f8dd964` has 8 characters and stays
         let is_figure = |word: &str| {
             word.trim_start_matches('(')
                 .starts_with(|c: char| c.is_ascii_digit())

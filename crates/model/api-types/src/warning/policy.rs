@@ -1,4 +1,6 @@
-//! The one policy that turns the findings of guards into an answer. No guard decides that itself.
+//! Decides whether a request is carried out or refused, from the findings of its guards.
+//!
+//! A *guard* is a check of a request. It only reports findings, and never refuses by itself.
 //!
 //! | caller | finding | answer |
 //! |---|---|---|
@@ -45,7 +47,8 @@ impl Finding {
         }
     }
 
-    /// See [`Weight::Changes`]. Without a `kind`, a caller who reaches the unit is told nothing.
+    /// Creates a finding with [`Weight::Changes`]. Without a `kind` it has no warning, so a caller
+    /// who may change the unit is told nothing.
     pub fn changes(unit: &str, reason: String, kind: Option<WarningKind>) -> Self {
         let unit = unit.to_owned();
         Finding {

@@ -78,19 +78,20 @@ pub fn conflict_with_unit<'a>(
         let mut addresses = keeps_addresses(other).iter().map(|address| address.ip());
         let ip = addresses.find(|ip| other != name && own.iter().any(|own| own.ip() == *ip))?;
         let tied = tied.get_or_insert_with(|| tied_units(name, units));
-        let is_confined = || {
+        let are_confined_to_one_machine = || {
             let own = selected_machines(tied, units, machines);
             own.is_some_and(|own| {
                 own.len() <= 1
                     && Some(own) == selected_machines(&tied_units(other, units), units, machines)
             })
         };
-        (!tied.contains(other) && !is_confined()).then(|| AddressConflict::Unit(ip, other.clone()))
+        (!tied.contains(other) && !are_confined_to_one_machine())
+            .then(|| AddressConflict::Unit(ip, other.clone()))
     })
 }
 
-/// The machines that the options of tied units leave them; `None` if no option selects machines. There
-/// may be none yet, as during an import.
+/// Returns the machines that all `tied` units accept; `None` if no option restricts them. The list
+/// is empty if no machine has the required metadata yet, as during an import.
 fn selected_machines<'m>(
     tied: &BTreeSet<&UnitName>,
     units: &BTreeMap<&UnitName, &Requirements>,

@@ -37,7 +37,7 @@ impl UnitAddress {
                 .filter(|network| network.contains(self.ip()));
             containing.map(move |network| (network.prefix, name.as_str()))
         });
-        // the first interface wins a tie
-        candidates.reduce(|best, next| if next.0 > best.0 { next } else { best })
+        // the longest prefix is the smallest network; the first interface wins a tie
+        candidates.min_by_key(|(prefix, _)| std::cmp::Reverse(*prefix))
     }
 }

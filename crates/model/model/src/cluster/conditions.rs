@@ -1,4 +1,7 @@
 //! What the checks of the machines have found, and which needs of units they leave unmet.
+//!
+//! A *subject* is something that a machine checks, such as a program or a user, and a *condition*
+//! is the result. A *need* is a subject that a unit expects on its machine.
 
 use unitfile::UnitName;
 
@@ -17,7 +20,8 @@ impl Cluster {
         self.checks.contains_key(&Checker::All)
     }
 
-    /// What a machine lacks, so that a unit would fail there.
+    /// Returns the first subject that a unit certainly needs, and that the machine has found
+    /// missing.
     pub fn lack<'a>(&self, machine: &MachineId, unit: &'a Requirements) -> Option<&'a Subject> {
         let is_lacking = |need: &&Need| {
             need.is_certain

@@ -15,7 +15,8 @@ impl Cluster {
             .values()
             .filter(|it| it.desired != DesiredState::Inactive);
         let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
-        // only these can add to what is recorded
+        // further domains can come only from units that are inactive or destroyed, or that still
+        // run another version than the recorded one
         let changing = self.unit_states.iter().filter(|(name, states)| {
             let unit = self
                 .units

@@ -12,8 +12,8 @@ impl Cluster {
         all().next().is_some() && all().all(|from| all().all(|to| from.reaches(to)))
     }
 
-    /// Whether the fault is with a machine that does not reach `unreachable`: these are all other
-    /// registered machines, and two of them reach each other.
+    /// Whether `machine` itself is the cause of its broken tunnels: `unreachable` has all other
+    /// registered machines, and two of those reach each other.
     pub fn is_cut_off(&self, machine: &MachineId, unreachable: &BTreeSet<MachineId>) -> bool {
         let others = || self.machines.values().filter(|it| it.id != *machine);
         others().all(|it| unreachable.contains(&it.id))

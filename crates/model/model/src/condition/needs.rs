@@ -1,6 +1,9 @@
 //! What a unit file expects to find on its machine: programs, files, accounts and services.
 //!
 //! `tests/scenarios/needs.txt` has an example of each rule.
+//!
+//! The file is read in the order of a start. A need is not *certain* if an earlier step may install
+//! it: after `ExecStartPre=/usr/bin/apt-get install nginx`, the machine need not have nginx yet.
 
 mod command;
 
@@ -61,7 +64,7 @@ const OF_PACKAGES: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
 /// The services of container engines. They install nothing.
 pub const ENGINES: [&str; 3] = ["docker.service", "containerd.service", "podman.service"];
 
-/// Neither do the units whose names begin like this.
+/// The prefixes of the operating system's own units, which install nothing either.
 const OF_THE_SYSTEM: [&str; 9] = [
     "systemd-",
     "dbus.",
@@ -119,7 +122,7 @@ pub fn needs(unit: &UnitName, file: &UnitFile, requirements: &Requirements) -> V
         .iter()
         .all(|option| reader.last(option).is_none())
     {
-        reader.read_context();
+        reader.read_accounts();
         reader.read_paths();
         reader.read_commands();
     }
@@ -164,8 +167,8 @@ impl Reader<'_> {
             || names("RequiresMountsFor").next().is_some()
     }
 
-    /// fleetd and podman create further services only where they are needed. Instances are left out, as
-    /// there may be thousands.
+    /// Adds the services that the unit requires. Leaves out those that fleetd and podman create on
+    /// demand, and instances, of which there may be thousands.
     fn read_dependencies(&mut self) {
         let is_checkable = |name: &&str| {
             name.ends_with(".service") && !name.contains(['@', '%']) && !name.starts_with("fleet")
@@ -179,7 +182,8 @@ impl Reader<'_> {
         }
     }
 
-    /// With an assertion, a unit names what its scripts need.
+    /// Adds the programs and paths of `Assert...=`, with which a unit can name what its scripts
+    /// need.
     fn read_assertions(&mut self) {
         for path in self.values("Unit", "AssertFileIsExecutable") {
             if path.starts_with('/') {
@@ -193,8 +197,8 @@ impl Reader<'_> {
         }
     }
 
-    /// systemd needs these for the first command already.
-    fn read_context(&mut self) {
+    /// Adds the unit's user and groups, which systemd needs before the first command.
+    fn read_accounts(&mut self) {
         if !self.file.is_enabled("Service", "DynamicUser") {
             let user = self.last("User").map(Subject::User);
             for subject in user
@@ -234,7 +238,7 @@ impl Reader<'_> {
                 .flat_map(|option| self.words(option))
                 .filter_map(|word| field(&word, 0)),
         );
-        // the sandbox of fleetd makes /etc read-only
+        // fleetd cannot check /etc, which is read-only in its sandbox
         for (option, parent) in CREATED_DIRECTORIES {
             if parent != "/etc" && self.last(option).is_some() {
                 self.add(Subject::Writable(parent.to_owned()), true);
@@ -283,7 +287,8 @@ impl Reader<'_> {
         }
     }
 
-    /// Adds a need, unless no machine could check it in advance.
+    /// Adds a need, unless no machine could check it in advance. `is_required` says that the start
+    /// fails without the subject.
     fn add(&mut self, subject: Subject, is_required: bool) {
         let (is_checkable, may_be_installed) = match &subject {
             Subject::User(name) | Subject::Group(name) => (

@@ -46,8 +46,9 @@ impl Copies {
         !machine.leaving && machine.protocols.include(FILES)
     }
 
-    /// The number of copies that a new version needs: one more than the losses that a store with
-    /// this many voters survives.
+    /// The number of copies that a new version needs: as many as a majority of the store's
+    /// `voters`, if there are enough machines. With 5 voters that is 3, so a copy remains after 2
+    /// failures.
     pub fn required(&self, voters: usize) -> usize {
         (voters / 2 + 1).min(self.machines.len()).max(1)
     }

@@ -1,4 +1,7 @@
 //! What a deployment consists of, and the records that hold it.
+//!
+//! A unit is *pruned* if the deployment removes it because the directory no longer has it. A change
+//! is *withdrawn* if it is rolled back after a failure.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -14,6 +17,8 @@ use crate::{Cluster, DesiredState};
 /// The units, groups and credentials in one record. A unit takes 1,300 bytes at most, and etcd
 /// accepts requests of 1.5 MiB.
 const PART_LENGTH: usize = 400;
+/// How many entries of [`Group::after`] fill one record.
+const PART_DEPENDENCIES: usize = 20_000;
 
 /// The whole set as a deployment leaves it, with the changes that lead there and the way back. It is
 /// immutable. Each record `deployment/<id>/<index>` has a slice of the three lists.
@@ -237,7 +242,9 @@ impl Content {
         });
         let mut parts: Vec<Content> = units.collect();
         let groups =
-            crate::limits::batches(&self.groups, PART_LENGTH, 20_000, |group| group.after.len());
+            crate::limits::batches(&self.groups, PART_LENGTH, PART_DEPENDENCIES, |group| {
+                group.after.len()
+            });
         let credentials = self.credentials.chunks(PART_LENGTH);
         let length = parts.len().max(groups.len()).max(credentials.len());
         parts.resize_with(length.max(1), Content::default);

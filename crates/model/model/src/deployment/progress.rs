@@ -65,10 +65,11 @@ impl Cluster {
             .into_iter()
             .flat_map(|rollout| rollout.targets_of(&unit.name));
         let mut states = targets.map(|(_, target)| target.state);
-        match states
+        // a global unit has one target for each machine
+        let common_state = states
             .next()
-            .filter(|first| states.all(|state| state == *first))
-        {
+            .filter(|first| states.all(|state| state == *first));
+        match common_state {
             Some(progress @ (Progress::Waiting | Progress::Done)) => progress,
             _ => of_service,
         }

@@ -1,4 +1,8 @@
 //! The record of a set: its latest deployments, and how far they are.
+//!
+//! A *set* is the units that `fleetctl apply` creates from one directory. A deployment changes them
+//! in *groups*, usually one service each. To *withdraw* a group is to roll it back. A *canary* is
+//! the one instance that gets a new version first, until an operator *promotes* the deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -24,7 +24,8 @@ const UNCLEAN_STOP: &str = "exited with an error or was killed after TimeoutStop
 #[derive(Debug, Default)]
 pub struct UnitEventRecorder {
     units: BTreeMap<UnitName, RecordedUnit>,
-    /// Jobs that are about to be finished without a run. Until then they may have no state.
+    /// Jobs that have finished earlier, and that this machine will report as finished without
+    /// running them. They are kept apart from `units`, because they may have no state until then.
     finished_earlier: BTreeSet<UnitName>,
 }
 
@@ -171,7 +172,8 @@ impl RecordedUnit {
             return None;
         }
         let kind = match (self.transition(phase, state)?, cause, phase) {
-            // the guard has stopped it, so it has counted as not launched since before it was down
+            // a unit that the fence guard stops counts as not launched before it is down, so
+            // `transition` mistakes the stop for an exit
             (EventKind::Exited, Some(_), Phase::Loaded) => EventKind::Stopped,
             (kind, ..) => kind,
         };

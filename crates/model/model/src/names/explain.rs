@@ -37,6 +37,7 @@ pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) 
     };
     let zone = Zone::of(cluster);
     let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
+    // for `any.web`, which includes the copies that are not ready, this is `web`; otherwise none
     let ready_name = node.split_once('.').map(|(_, rest)| rest);
     let ready_name = ready_name.filter(|it| naming.any(it).as_deref() == Some(node));
     let units = named_units(

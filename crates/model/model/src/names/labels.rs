@@ -102,6 +102,8 @@ impl<'a> UnitNaming<'a> {
         }))
     }
 
+    /// Gives a name to the units with this `spelling`, unless another spelling ranks first. For the
+    /// name `my-app`, the order is `my-app`, `My-App`, `my_app`.
     fn claim(&mut self, name: String, spelling: &'a str) {
         let rank = |it: &'a str| (name.split('.').next() != Some(it), it);
         let owner = self.owners.get(&name);
@@ -123,7 +125,8 @@ pub fn label_of(unit: &UnitName) -> Option<String> {
     service_label(unit).ok()
 }
 
-/// Whether `NameCheck=` may give this name. With two hyphens, it would be that of a namespace's unit.
+/// Whether `NameCheck=` accepts this name. It must be a label without `--`, which would look like
+/// the prefix of a namespace.
 pub(crate) fn is_further_name(text: &str) -> bool {
     label(text).as_deref() == Some(text) && text != MEMBER && !text.contains("--")
 }

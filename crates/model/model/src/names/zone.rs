@@ -89,7 +89,8 @@ impl Zone {
         zone
     }
 
-    /// Returns the records of a name; none if the name does not exist. The domain itself is empty.
+    /// Returns the records of a name; none if the name does not exist. The empty name stands for
+    /// the domain itself, which exists and has no records.
     pub fn records(&self, name: &str) -> Option<Records<'_>> {
         let (selector, name) = split_selector(name);
         if name.is_empty() && selector == Selector::All {
@@ -129,11 +130,14 @@ impl Zone {
         node.targets.extend(targets.iter().cloned());
     }
 
+    /// Adds the addresses and ports of a unit on one machine to the names of its service and
+    /// instance.
     fn add(&mut self, copy: &UnitCopy<'_>, service: &str, instance: Option<&str>) {
         let requirements = &copy.requirements;
         let machine = machine_names(copy.machine).next().unwrap_or_default();
         let mut addresses = Vec::from_iter(requirements.addresses.iter().map(|it| it.ip()));
-        // the host of a port must not have the addresses of copies with other ports
+        // An SRV record names a host and a port. Other copies may have other ports, so the host
+        // should resolve to this copy alone: `1.web` or the machine, rather than `web`.
         let host = match instance {
             Some(instance) if !requirements.global => instance,
             _ if addresses.is_empty() => &machine,
@@ -184,8 +188,9 @@ pub(super) fn split_selector(name: &str) -> (Selector, &str) {
     with_port.unwrap_or((Selector::All, name))
 }
 
-/// A machine whose `public_ip` is a DNS name gets the addresses of its interfaces, apart from those
-/// that other machines have too, such as that of a bridge for containers.
+/// Returns the addresses for a machine's DNS names: its address in the cluster's network, or else
+/// its `public_ip`. If that is not an IP address, returns those of its interfaces, apart from
+/// addresses that other machines have too, such as that of a bridge for containers.
 pub fn machine_addresses(cluster: &Cluster, machine: &Machine) -> Vec<IpAddr> {
     if let Some(address) = machine.network_address().or(machine.address.parse().ok()) {
         return vec![address];

@@ -12,8 +12,8 @@ impl Namespace {
     }
 }
 
-/// Whether a service must not get a mount namespace: it says so, or it runs podman, whose mounts that
-/// would hide from its other commands.
+/// Whether a service must not get its own Linux mount namespace: it has `PrivateMounts=no`, or it
+/// runs podman. The mounts of one podman command would be hidden from the service's other commands.
 pub fn needs_machine_mounts(file: &UnitFile) -> bool {
     let has_choice = file.values("Service", "PrivateMounts").next().is_some();
     (has_choice && !file.is_enabled("Service", "PrivateMounts"))
@@ -30,6 +30,7 @@ pub fn as_written(file: &UnitFile) -> UnitFile {
     };
     let (prefix, mut is_marked) = (namespace.prefixed(""), false);
     let mut options = file.without(SECTION, NAMESPACE).options().to_vec();
+    // the options that the namespace has added to `[Service]` begin with the mark
     options.retain(|option| {
         is_marked |= option.name == MARK;
         !is_marked || option.section != "Service"

@@ -66,7 +66,8 @@ pub enum RecordWrite {
 }
 
 impl Edit {
-    /// The same changes on the condition that `stored` is unchanged, and a write of its record.
+    /// Makes the edit depend on the operation `stored` being unchanged. `record` says what the same
+    /// transaction does with the operation's record.
     #[must_use]
     pub fn of(self, stored: &Operation, record: RecordWrite) -> Self {
         let (key, revision) = (stored.key(), stored.revision);

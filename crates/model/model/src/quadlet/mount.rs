@@ -178,7 +178,8 @@ impl Mount {
 
 impl MountSource {
     fn parse(source: &str) -> MountSource {
-        // other specifiers stand for directories
+        // these specifiers expand to names, as in the volume `%N-data`; others, such as `%h`, are
+        // taken for directories
         let is_name = ["%i", "%j", "%n", "%N", "%p", "%H"].map(|it| source.starts_with(it));
         let is_path =
             source.contains('/') || (source.starts_with(['%', '$']) && !is_name.contains(&true));

@@ -1,4 +1,8 @@
 //! Which ports of a unit the cluster's network closes: `Port=`, `PublishPort=` and `PublicPort=`.
+//!
+//! A port in `Port=` or `PublishPort=` is *declared*. It is *private*, and closed to the outside,
+//! unless it is *public* by `PublicPort=80`. `PublicPort=5432@10.8.0.0/24` makes a port *limited*:
+//! private, but open to that network. A *closed* network also closes the undeclared ports of units.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -140,7 +144,7 @@ fn auto_name(name: &str) -> &str {
     if name.is_empty() { "auto" } else { name }
 }
 
-/// An empty line discards the earlier ones.
+/// Returns the words of `PublicPort=`. An empty line discards the earlier ones.
 fn public_words(section: &Section<'_>) -> Vec<String> {
     let lines = Vec::from_iter(section.values(PUBLIC_PORT));
     let valid = lines.iter().rev().take_while(|it| !it.is_empty());

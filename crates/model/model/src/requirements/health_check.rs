@@ -187,7 +187,7 @@ fn keeps_running(section: &Section<'_>) -> bool {
         && (!is_job(file) || file.is_enabled("Service", "RemainAfterExit"))
 }
 
-/// The error says what was expected.
+/// Parses a URL or a command. The error says what was expected.
 fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str> {
     let mut words = line.split_whitespace();
     let first = words.next().unwrap_or_default();
@@ -212,7 +212,8 @@ fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str>
     }
 }
 
-/// Says what is wrong with a URL that curl in a command would accept.
+/// Returns what was expected instead of an invalid URL, with advice for passwords, variables and
+/// specifiers.
 fn expected_of_url(url: &str) -> &'static str {
     let authority = url.split('/').nth(2).unwrap_or_default();
     if authority.contains('@') {

@@ -63,7 +63,8 @@ impl Requirements {
         let is_quadlet = QuadletName::of(section.file).is_some();
         let update_order = Self::update_order_of(section.file);
         let volumes = super::volumes::from_section(section);
-        // a volume is on one machine at a time
+        // `UpdateOrder=start-first` and `blue-green` imply `MoveOrder=start-first`, except with a
+        // volume, which is on one machine at a time
         let moves_without_gap = update_order.has_stand_in() && volumes.is_none();
         let domains = Vec::from_iter(section.all(typed::DOMAIN));
         let earliest_podman = is_quadlet.then_some(PodmanVersion::EARLIEST);

@@ -47,7 +47,8 @@ pub(super) fn parse_auto(text: &str) -> Option<&str> {
     (number == "auto").then_some(name)
 }
 
-/// A name begins with a letter, so that no IP address passes as one.
+/// Splits `http:80` into its name and the rest. The name is empty unless it is valid. It must begin
+/// with a letter, so that `10.0.0.1:80` has none.
 fn split_name(text: &str) -> (&str, &str) {
     let is_name = |name: &str| {
         name.starts_with(|c: char| c.is_ascii_alphabetic())

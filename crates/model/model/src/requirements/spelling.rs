@@ -56,7 +56,8 @@ fn unquoted(value: &str) -> Option<String> {
     open.is_none().then(|| text.trim().to_owned())
 }
 
-/// Quotes around a program belong to the command, as in `ExecStart=`: its path may have spaces.
+/// Removes the quotes around a whole `HealthCheck=`, as in `"curl -f localhost"`. `None` if they
+/// may enclose only a program, as in `"/opt/my app/check"`: they then belong to the command.
 fn unquoted_probe(value: &str) -> Option<&str> {
     let quote = value.chars().next().filter(|c| QUOTES.contains(c))?;
     let inner = value[1..].strip_suffix(quote)?.trim();

@@ -69,7 +69,8 @@ pub(super) fn stops_with(section: &Section<'_>) -> Vec<UnitName> {
         .collect()
 }
 
-/// systemd starts no socket beside its running service, so the restart of a socket stops the service.
+/// Returns the units that stop when this one does: those in `PropagatesStopTo=`, and the service of
+/// a socket. systemd cannot start a socket while its service runs, so a restart stops both.
 pub(super) fn stops(section: &Section<'_>) -> Vec<UnitName> {
     let socket = section.unit.filter(|it| it.unit_type() == UnitType::Socket);
     let mut stopped = named_units(section, "PropagatesStopTo");

@@ -1,4 +1,7 @@
 //! `UpdateOrder=`: whether [stand-ins](crate::stand_in) serve during an update.
+//!
+//! A *stand-in* is a temporary extra instance with the new version. A blue-green update starts one
+//! for each instance, which is called its *double*.
 
 /// The values of `UpdateOrder=`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -53,7 +53,8 @@ impl UpdatePolicy {
     }
 }
 
-/// The default leaves room for all that the unit's own limits allow. A job runs for as long as it takes.
+/// Returns the default of `UpdateTimeoutSec=`: 30 minutes, plus the unit's own limits for its stop,
+/// its start and its first health check. `None` for a job, which may take any time.
 fn default_timeout(unit: &UnitName, file: &UnitFile) -> Option<Duration> {
     let limit = |option: &str| {
         let options = file.section("Service");

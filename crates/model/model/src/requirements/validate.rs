@@ -204,6 +204,7 @@ fn check_combinations(
 
 /// Checks the values of an option against its type.
 fn check_values(section: &Section<'_>, option: &FleetOption) -> Result<(), RequirementsError> {
+    // in a template, most values are checked only later, when an instance expands their specifiers
     let is_final = |value: &str| {
         section.unit.is_some()
             || option.is(Property::Literal)

@@ -61,6 +61,8 @@ fn backups<'a>(section: &'a Section<'a>) -> impl Iterator<Item = String> + 'a {
     since_reset(section.file, SECTION, VOLUME_BACKUP).map(str::to_owned)
 }
 
+/// Returns the effective `VolumeMode=`. If the option is missing or `local`, `VolumeBackup=`
+/// implies `follow`, and otherwise `Sticky=no` implies `scratch`.
 fn mode(section: &Section<'_>) -> VolumeMode {
     let is_cache = section.last_value(STICKY).is_some() && !section.is_enabled(STICKY);
     match section.last_value(VOLUME_MODE).as_deref() {
@@ -111,6 +113,7 @@ fn mounted_names(file: &UnitFile) -> Vec<String> {
     let name = |mount: Mount| match &mount.source {
         MountSource::Volume(name) => Some(format!("podman:{name}")),
         MountSource::Quadlet(used) if used.kind.suffix() == "volume" => {
+            // `QuadletUses=FILE SERVICE NAME` has the volume's name in podman
             let mut uses = file.values(SECTION, QUADLET_USES).map(words);
             let found = uses.find(|it| it.first() == Some(&used.to_string()))?;
             Some(format!("podman:{}", found.get(2)?))
@@ -124,7 +127,8 @@ fn mounted_names(file: &UnitFile) -> Vec<String> {
     mounts.filter_map(name).collect()
 }
 
-/// A directory that takes writes ends with a slash in `Files=`.
+/// Whether a relative mount has only shipped files, and keeps no data. A directory that takes
+/// writes does not match, because `Files=` lists it with a final slash.
 fn is_shipped_file(file: &UnitFile, path: &str) -> bool {
     let mut files = file.values(SECTION, super::FILES).flat_map(words);
     path == "." || files.any(|it| it == path)

@@ -10,8 +10,8 @@ use super::{Rollout, TargetId, TargetUpdate};
 use crate::requirements::UpdatePolicy;
 use crate::{Cluster, DesiredState, Kind, Phase, Requirements, Unit, UnknownFields};
 
-/// How long a unit must run without a crash after its return to an earlier version: the later one is
-/// probably broken, and users are waiting.
+/// The longest settle time for a version that the unit has run before. It is short, because the
+/// version being replaced is probably broken, and users are waiting.
 const PROVEN_SETTLE_TIME: Duration = Duration::from_secs(2);
 
 impl Rollout {

@@ -3,6 +3,9 @@
 //! systemd counts `OnUnitActiveSec=` and `OnUnitInactiveSec=` from a run on the same machine since its
 //! boot. The first run comes from another option, usually `OnBootSec=`. A timer that starts with a stamp
 //! skips `OnBootSec=` and `OnStartupSec=` if their time has passed, as it has for a timer of the cluster.
+//!
+//! The *stamp* is the file in which systemd records when a timer with `Persistent=yes` last
+//! elapsed.
 
 use unitfile::{UnitFile, UnitName};
 

@@ -1,4 +1,7 @@
 //! Why a volume is not protected better.
+//!
+//! The *holder* is the machine with the volume's valid directory. A replicated volume is stored in
+//! an *image*, a file system of the size `VolumeSize=`.
 
 use std::time::Duration;
 

@@ -39,6 +39,8 @@ impl State {
     }
 
     /// Whether `other` is this state, or an earlier one of the same generation.
+    ///
+    /// An `origin` or `branch` of 0 in `other` is unknown, and matches any.
     pub fn includes(self, other: State) -> bool {
         self.generation == other.generation
             && [0, self.origin].contains(&other.origin)
@@ -68,7 +70,8 @@ impl Lineage {
         self.0.iter().any(|end| end.includes(state))
     }
 
-    /// Whether the tip descends from a generation that 1.3.0 has begun, and from each one since.
+    /// Whether the lineage begins with a generation from 1.3.0, and skips no generation since. Only
+    /// then does an old directory without a recorded state count as an ancestor.
     pub(super) fn includes_unlabeled_moves(&self) -> bool {
         self.0.first().is_some_and(|oldest| oldest.branch == 0)
             && self
@@ -94,7 +97,8 @@ impl Lineage {
         (1..self.tip().generation).rfind(|generation| !is_complete(*generation))
     }
 
-    /// The lineage of a state, as far as this one has its ancestors.
+    /// Returns the lineage of `state`: this lineage, cut off at that state. If its generation is
+    /// not in this lineage, the result has no ancestors.
     pub fn of(&self, state: State) -> Lineage {
         let Some(index) = self.0.iter().position(|end| end.includes(state.at(0))) else {
             return Lineage(vec![state]);

@@ -100,7 +100,7 @@ impl VolumeName {
         }
     }
 
-    /// A short name for the files that belong to the volume, such as `db-3f29a1c4`.
+    /// A short name for the files that belong to the volume, such as `db-3f29a1c407be`.
     pub fn file_name(&self) -> String {
         let (VolumeName::Path(text) | VolumeName::Podman(text)) = self;
         let last = text.rsplit('/').next().unwrap_or_default().chars();

@@ -1,4 +1,8 @@
 //! How the data of a volume is protected now, and why not better.
+//!
+//! The *holder* is the machine with the volume's valid directory. A *successor* is a machine on
+//! which the units would continue if the holder failed. A [`Gap`] is one reason for weaker
+//! protection.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -30,7 +30,8 @@ pub enum VolumeRefusal {
 }
 
 impl VolumeRefusal {
-    /// Tells a removed holder from one that is off. The scheduler does not know the members.
+    /// Changes `HolderOffline` to `HolderRemoved` if the machine with the volume is no longer a
+    /// member. The scheduler cannot tell, because it does not know the members.
     pub fn note_removal(&mut self, is_member: impl Fn(&MachineId) -> bool) {
         if let VolumeRefusal::HolderOffline(unit, volume, holder) = self.clone()
             && !is_member(&holder)

@@ -42,7 +42,8 @@ impl fmt::Display for Shortfall {
 }
 
 impl VolumeRecords {
-    /// What a machine lacks for an image of a size. 1.3.0 does not publish its room.
+    /// Returns the shortfall if a machine has no room for an image of `size` bytes. `None` if it
+    /// has, or if its room is unknown, as with 1.3.0.
     pub fn shortfall(
         &self,
         name: &VolumeName,
@@ -72,6 +73,8 @@ pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortf
         able.clone()
             .filter_map(|machine| records.shortfall(name, &machine.id, size)),
     );
+    // until replicas are chosen, every shortfall counts if too few machines remain for the volume
+    // and its replicas
     let lacks_machines = able.count() - all.len() <= REPLICAS
         && record.is_none_or(|record| record.replicas.is_empty());
     let is_chosen = |id: &MachineId| {

@@ -20,7 +20,7 @@ pub struct OtherWriter {
     pub only_appends: bool,
 }
 
-/// What becomes of the data when a planned operation closes a volume.
+/// How a volume is stored when a planned operation closes it. This decides which writers must end.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Closing {
     /// It is a plain directory, which stays on the machine under another name.

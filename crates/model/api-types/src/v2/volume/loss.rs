@@ -58,9 +58,10 @@ impl Volume {
                 "machine {last:.8} has the last replica of {name} ({units})"
             ));
         }
-        let has_no_successor = !self.successors.is_empty() && self.successors.iter().all(is_lost);
+        let loses_all_successors =
+            !self.successors.is_empty() && self.successors.iter().all(is_lost);
         let rest = match level {
-            Level::Failover if !has_no_successor => return None,
+            Level::Failover if !loses_all_successors => return None,
             _ if !kept.is_empty() => "a replica remains, for \"fleetctl volume adopt\"",
             Level::None => "the cluster would have no replica or backup of it",
             _ if self.backup_time.is_none() => "the cluster would have no replica or backup of it",

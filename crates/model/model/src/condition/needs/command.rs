@@ -57,6 +57,8 @@ impl Command {
             .chain(self.wrapped(directory))
     }
 
+    /// Returns the program or script that a shell, an interpreter or `env` runs, such as `app.py`
+    /// in `python3 app.py`. `directory` is the working directory.
     fn wrapped(&self, directory: &str) -> Option<Subject> {
         let (name, first) = (self.name(), self.arguments.first()?);
         let is_shell = SHELLS.contains(&name);
@@ -66,7 +68,7 @@ impl Command {
             || INTERPRETERS
                 .contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))
         {
-            // node adds a missing extension
+            // `node app` may run `app.js`, so only a name with the extension counts
             let is_script = !first.starts_with('-') && (name != "node" || first.ends_with("js"));
             is_script.then(|| Subject::File(Path::new(directory).join(first).display().to_string()))
         } else if name == "env" {
@@ -114,7 +116,8 @@ fn first_command(script: &str, stops_at_errors: bool) -> Option<Subject> {
     absolute_program(words.iter().find(|word| *word != "exec")?)
 }
 
-/// A name would be searched in the unit's own `PATH`.
+/// Returns the program if `word` is an absolute path. A bare name cannot be checked, because it is
+/// searched in the unit's own `PATH`.
 fn absolute_program(word: &str) -> Option<Subject> {
     word.starts_with('/')
         .then(|| Subject::Program(word.to_owned()))

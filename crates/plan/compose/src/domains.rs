@@ -1,6 +1,7 @@
 //! Turns the labels of Traefik and caddy-docker-proxy into `Domain=`.
 //!
-//! A label that is not understood may be what keeps strangers out. The service then gets no domain.
+//! A service with an unknown label of these proxies gets no domain. The label might restrict
+//! access, and the service must not become public without it.
 
 use std::collections::BTreeSet;
 
@@ -82,7 +83,7 @@ _ => return self.report(first, format!("{name} has no Domain=, as its network_mo
     }
 }
 
-/// `apply` would take `{{upstreams}}` for a variable.
+/// Removes the labels of both proxies. `apply` would take Caddy's `{{upstreams}}` for a variable.
 fn remove_labels(place: &mut Node) {
     let stays =
         |key: &str| !["caddy", "traefik"].contains(&words(key.split('=').next().unwrap_or(key))[0]);
@@ -106,6 +107,7 @@ fn words(key: &str) -> Vec<&str> {
         .collect()
 }
 
+/// Interprets one label. `None` if it is meant for one of the proxies and cannot be converted.
 fn read<'a>(key: &str, value: &'a str) -> Option<Label<'a>> {
     Some(match words(key)[..] {
         ["traefik", "http", "routers", _, "rule"] => Label::Domains(rule(value)?),

@@ -56,7 +56,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Gives systemd the secrets that it puts into the commands of a service.
+    /// Writes the secrets that a service's commands use to a credential, which becomes an
+    /// environment file. The Quadlet has only `${NAME}`, and systemd fills in the value.
     pub(crate) fn convert_command_secrets(&mut self, name: &str, service: &Node, unit: &mut Unit) {
         let nodes = service.descendants().into_iter();
         let kept = BTreeSet::from_iter(nodes.flat_map(|it| kept_in(it.text())));
@@ -93,7 +94,8 @@ impl Converter<'_> {
         })
     }
 
-    /// A variable without a value gets the caller's, or is left out.
+    /// Resolves values as Compose does. A variable without a value gets it from the caller's
+    /// environment or `.env`, or is left out. Unquoted numbers and booleans are normalized.
     pub(crate) fn with_values(&mut self, entries: Vec<(String, Node)>) -> Vec<(String, Node)> {
         let complete = entries.into_iter().filter_map(|(variable, mut node)| {
             if matches!(node.value, Value::Null) {

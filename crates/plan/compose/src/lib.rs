@@ -119,7 +119,7 @@ pub fn convert(text: &str, name: &str, project: &dyn Project) -> Result<Conversi
         .zip(text.lines())
         .filter(|(_, line)| line.contains('\u{a0}'));
     let suspects = BTreeSet::from_iter(lines.map(|(number, _)| number));
-    // text from a web page has this invisible cause, which may show a line earlier or later
+    // text copied from a web page may have no-break spaces, which cause errors up to a line away
     let explain = |Problem { line, mut message }| {
         if let Some(near) = suspects.range(line.saturating_sub(1)..=line + 1).next() {
             message +=
@@ -141,7 +141,7 @@ fn convert_document(
 ) -> Result<Conversion, Problem> {
     let mut result = Conversion::default();
     let variables = Variables::of(project, &mut result.problems);
-    // anchors have been resolved
+    // the parser has resolved the anchors, so the `x-` keys are no longer needed
     document.take_extensions();
     printed::restore(
         &mut document,
@@ -194,7 +194,7 @@ struct Converter<'a> {
     /// The services of profiles that are not active.
     left_out: BTreeSet<String>,
     project_paths: BTreeMap<String, project_paths::Users>,
-    /// What each volume stands for that the file does not define, by its name.
+    /// The volumes that the conversion has added, by name, each with the mount that it replaces.
     implied_volumes: BTreeMap<String, String>,
     result: Conversion,
 }
@@ -222,10 +222,12 @@ impl Converter<'_> {
         self.write(line, path, Output::Text(unit.to_text()));
     }
 
+    /// Records a problem: something that the converted files lack.
     fn report(&mut self, node: &Node, message: impl Into<String>) {
         self.result.problems.insert(node.problem(message));
     }
 
+    /// Records a note: something that is converted, but works differently than with Compose.
     fn note(&mut self, node: &Node, message: impl Into<String>) {
         self.result.notes.insert(node.problem(message));
     }

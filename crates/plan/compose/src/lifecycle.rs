@@ -66,7 +66,9 @@ impl Converter<'_> {
         conditions.any(|it| it.text() == condition)
     }
 
-    /// With `Requires=`, each restart of a database would restart its clients.
+    /// Converts one entry of `depends_on` to `After=` and usually `Wants=`. `Requires=` would
+    /// restart the clients of a database with it, so it is used only for an awaited job and for
+    /// `restart: true`.
     fn convert_dependency(&mut self, needed: &str, details: &Node, unit: &mut Unit) {
         self.note_ignored(
             details,

@@ -21,6 +21,8 @@ pub(crate) fn documents(documents: Vec<Node>) -> Node {
     merged
 }
 
+/// Merges the values that two documents have for `key`. In general, maps are merged by key, lists
+/// are appended, and a later scalar replaces an earlier one.
 fn merge(key: &str, earlier: Node, later: Node) -> Node {
     if later.merge != Merge::Extend || earlier.merge == Merge::Reset {
         return later;
@@ -55,7 +57,8 @@ fn maps(earlier: Node, later: Node) -> Value {
     Value::Map(Vec::from_iter(entries))
 }
 
-/// An item replaces an earlier one with the same path in the container.
+/// Appends two lists. A later volume, device, secret or config replaces an earlier one with the
+/// same target in the container.
 fn lists(key: &str, earlier: Node, later: Node) -> Value {
     let target = |item: &Node| match key {
         "volumes" | "devices" => Some(Mount::of(item).target),
@@ -75,6 +78,7 @@ fn lists(key: &str, earlier: Node, later: Node) -> Value {
     Value::List(items)
 }
 
+/// Turns `build: DIR` into `build: {context: DIR}`.
 fn long_build(build: Node) -> Node {
     if build.is_map() {
         return build;

@@ -22,6 +22,7 @@ pub(crate) struct Mount {
 }
 
 impl Mount {
+    /// Reads the short syntax `[SOURCE:]TARGET[:OPTIONS]`, or the long syntax, which is a map.
     pub(crate) fn of(item: &Node) -> Mount {
         let mut parts = Vec::from_iter(item.text().splitn(3, ':'));
         if item.is_map() {
@@ -90,7 +91,8 @@ pub(crate) fn is_of_system(path: &str) -> bool {
     path == "/" || of_system.iter().any(|it| Path::new(path).starts_with(it))
 }
 
-/// Docker's tmpfs starts empty; podman would fill it with the files of the image.
+/// Adds a `Tmpfs=` that starts empty by default, as with Docker. podman would fill it with the
+/// files of the image.
 fn add_tmpfs(target: &str, mut options: Vec<String>, unit: &mut Unit) {
     if !options.iter().any(|it| it.ends_with("tmpcopyup")) {
         options.push("notmpcopyup".to_owned());
@@ -156,7 +158,7 @@ impl Converter<'_> {
 
     fn convert_mount(&mut self, name: &str, mut item: Node, mut mount: Mount, unit: &mut Unit) {
         mount.source = match mount.source.chars().next() {
-            // podman would remove an anonymous volume at each restart
+            // an anonymous volume gets a name, or podman would remove it at each restart
             None if self.replicas(name) == 1 => {
                 self.implied_volume(&item, &format!("{name}:{}", mount.target), "")
             }

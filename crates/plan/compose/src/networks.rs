@@ -7,7 +7,8 @@ use crate::unit::{Unit, safe_name};
 use crate::variables::{CLOSE, OPEN};
 use crate::yaml::Node;
 
-/// Docker lets every user of a container listen on any port, and podman does not.
+/// The sysctl with the lowest port that needs no privileges. It is set to 0, because Docker lets
+/// every user of a container listen on any port, and podman does not.
 const FIRST_USER_PORT: &str = "net.ipv4.ip_unprivileged_port_start";
 
 impl Converter<'_> {
@@ -90,7 +91,8 @@ impl Converter<'_> {
         }
     }
 
-    /// A stack of Swarm asks for the machine's network as the external network `host`.
+    /// Whether the service's only network is the external network `host`. That is how a Swarm stack
+    /// asks for the machine's network.
     fn joins_host(&self, service: &Node) -> bool {
         let networks = service
             .get("networks")
@@ -101,8 +103,8 @@ impl Converter<'_> {
         matches!(&networks[..], [(name, _)] if external(name).as_deref() == Some("host"))
     }
 
-    /// Publishes a port of the container at one that its machine chooses. The cluster does not learn
-    /// which port podman would choose.
+    /// Publishes a port of the container with `Port=NAME:auto` where possible. If podman chose the
+    /// number instead, the cluster would not learn it.
     fn publish_automatic_port(
         &mut self,
         port: &Node,
@@ -253,7 +255,8 @@ impl Converter<'_> {
     }
 }
 
-/// Returns the address and the container's port, if a `PublishPort=` leaves the machine's port open.
+/// Returns the address and the container's port if a `PublishPort=` names no port of the machine,
+/// as in `80` or `127.0.0.1::80`.
 fn without_published_port(text: &str) -> Option<(&str, &str)> {
     let (machine, target) = text.rsplit_once(':').unwrap_or(("", text));
     let (address, published) = machine.rsplit_once(':').unwrap_or(("", machine));

@@ -16,8 +16,8 @@ enum Target {
 
 use Target::{Argument, Single, Word};
 
-/// A list gives a line for each item, and a map one for each `KEY=VALUE`. Options that Quadlets have
-/// gained after podman 4.9 are arguments.
+/// Each key of Compose with what it becomes. A list gives one line for each item, and a map one for
+/// each `KEY=VALUE`. Options that the Quadlets of podman 4.9 lack are passed as arguments.
 const KEYS: &[(&str, Target)] = &[
     ("container_name", Single("ContainerName")),
     ("hostname", Single("HostName")),

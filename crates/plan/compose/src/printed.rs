@@ -9,13 +9,14 @@ use crate::variables::{COMMANDS, Variables};
 use crate::yaml::{Node, Value};
 use crate::{PRINT_COMMAND, Problem};
 
-/// A shorter secret would be found in commands by chance.
+/// The shortest secret that is searched in commands. A shorter one could match by chance.
 const MIN_SECRET_LENGTH: usize = 6;
 
 /// Limits how much a command grows when names replace values.
 const MAX_NAME_LENGTH: usize = 100;
 
-/// Changes nothing in a file that a person wrote. `directory` is the absolute path of the project.
+/// Undoes what Compose has added to a document that it has printed. Any other document stays as it
+/// is. `directory` is the absolute path of the project.
 pub(crate) fn restore(
     document: &mut Node,
     directory: &str,
@@ -33,14 +34,15 @@ pub(crate) fn restore(
     else {
         return;
     };
-    // without interpolation, Compose sorts the keys
+    // `name` is directly followed by `services` only if Compose has filled in the variables; with
+    // `--no-interpolate`, it sorts the keys
     let is_resolved = document.keys().starts_with(&["name", "services"]);
     let images = String::from_iter(
         services
             .iter()
             .filter_map(|it| Some(it.get("image")?.text())),
     );
-    // a password such as `postgres` is also the name of a program
+    // skip secrets that occur in the name of an image: `postgres` in a command may be the program
     let mut secrets = variables.secrets();
     secrets.retain(|(name, value)| {
         name.len() <= MAX_NAME_LENGTH && value.len() >= MIN_SECRET_LENGTH && !images.contains(value)
@@ -149,6 +151,7 @@ fn restore_secrets(service: &mut Node, secrets: &[(&str, &str)]) {
     }
 }
 
+/// In each text below `node`, replaces the longest secret that occurs there with its `${NAME}`.
 fn restore_variables(node: &mut Node, secrets: &[(&str, &str)]) {
     if let Value::Text(text) = &mut node.value {
         let printed = secrets

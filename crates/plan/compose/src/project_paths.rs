@@ -47,7 +47,7 @@ impl Converter<'_> {
     /// Returns the path without `./`, if a source is below the project's directory.
     fn project_path(&self, source: &str) -> Option<String> {
         let path = match source.strip_prefix("~/") {
-            // a home directory without data is as good as any other place
+            // `~/data` is treated as `./data` if neither has any files
             Some(below) => {
                 let in_home = format!("{}/{below}", self.project.variable("HOME")?);
                 [&in_home, below]
@@ -61,7 +61,8 @@ impl Converter<'_> {
             .filter(|path| path != "." && path.split('/').all(|part| part != ".."))
     }
 
-    /// Returns the source for `Volume=`.
+    /// Converts the source of a mount such as `./data` for the service `name`, and returns the
+    /// source for `Volume=`: a volume if containers share the data, and otherwise a relative path.
     pub(crate) fn project_source(
         &mut self,
         name: &str,
@@ -195,12 +196,13 @@ impl Converter<'_> {
         shared
     }
 
-    /// Copies files that travel with the unit, and returns their path. Every viewer can read them, so
-    /// data must not become such files.
+    /// Copies a path of the project into the output, so that it travels with the unit, and returns
+    /// the path of the copy. `None` if it may hold data, which every viewer of the cluster could
+    /// then read, or if it is in `credentials/`.
     fn ship(&mut self, name: &str, item: &Node, mount: &Mount, path: &str) -> Option<String> {
         let (source, is_directory) = (&mount.source, self.project.entry(path) == Entry::Directory);
-        let is_changed = is_directory && mount.is_writable();
-        if is_changed && !self.project.is_public_text(path) {
+        let is_writable_directory = is_directory && mount.is_writable();
+        if is_writable_directory && !self.project.is_public_text(path) {
             self.report(item, format!("{source} may hold data, and is not copied; add :ro to ship it with the unit, or bring the data to the unit's machine"));
             return None;
         }
@@ -211,7 +213,7 @@ impl Converter<'_> {
             );
             return None;
         }
-        if is_changed {
+        if is_writable_directory {
             self.note(item, format!("{source} travels with the unit, and every viewer can read it; the container's changes stay on its machine"));
         } else if mount.is_writable() {
             self.note(
@@ -221,7 +223,7 @@ impl Converter<'_> {
         }
         let shares = |users: &Users| {
             users.writers.iter().any(|writer| writer != name)
-                || (is_changed && users.readers.iter().any(|reader| reader != name))
+                || (is_writable_directory && users.readers.iter().any(|reader| reader != name))
         };
         if is_directory && self.mounts_around(path).any(|(_, mount)| shares(mount)) {
             self.note(item, format!("the containers that mount {source} do not see each other's changes; use a volume if they must"));
@@ -231,7 +233,7 @@ impl Converter<'_> {
             .project_paths
             .get(path)
             .and_then(|users| users.writers.first());
-        let copy = if is_changed && first.is_some_and(|writer| writer != name) {
+        let copy = if is_writable_directory && first.is_some_and(|writer| writer != name) {
             format!("copies/{}/{path}", self.own_name(name))
         } else {
             path.to_owned()

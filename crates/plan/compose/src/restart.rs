@@ -5,8 +5,8 @@ use crate::lifecycle::COMPLETED;
 use crate::unit::Unit;
 use crate::yaml::Node;
 
-/// Docker's pause grows from 100 ms to a minute, and shrinks when the container runs again.
-/// `RestartSteps=` would never shrink it.
+/// The default `RestartSec=`. It is constant, although Docker's pause grows from 100 ms to a
+/// minute: unlike Docker, `RestartSteps=` would not shrink the pause when the container runs again.
 const PAUSE: &str = "2s";
 
 #[derive(Clone, Copy, PartialEq)]
@@ -86,7 +86,9 @@ impl Converter<'_> {
         }
     }
 
-    /// Swarm restarts a service by default, and Compose does not. Both read `deploy.resources`.
+    /// Chooses the policy of a service that has `deploy` but names none. Swarm restarts by default,
+    /// and Compose does not. The file counts as a Swarm stack if any `deploy` has a key other than
+    /// `resources`, which both read.
     fn default_restart(&mut self, name: &str, deploy: &Node) -> Restart {
         let deploys = self.services.values().filter_map(|it| it.get("deploy"));
         let (restart, effect) = if deploys.flat_map(Node::keys).all(|it| it == "resources") {
@@ -107,8 +109,9 @@ impl Converter<'_> {
         restart
     }
 
-    /// `docker compose up` succeeds whatever becomes of a container; a deployment does not. The file
-    /// does not say which containers exit, so the likely ones get a note.
+    /// Adds a note if the container is likely to exit soon after its start. That fails a
+    /// deployment, whereas `docker compose up` succeeds. The file does not say which containers
+    /// exit, so this is a guess.
     fn note_early_exit(&mut self, name: &str, restart: Restart, is_job: bool) {
         let Some(service) = self.services.get(name) else {
             return;

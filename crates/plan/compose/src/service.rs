@@ -85,7 +85,8 @@ impl Converter<'_> {
         }
     }
 
-    /// A driver that sends the output elsewhere stays in the service, and is reported.
+    /// Converts `logging` with a local driver or `none`. With any other driver, the key stays in
+    /// the service, so that it is reported as not converted.
     fn convert_logging(&mut self, service: &mut Node, unit: &mut Unit) {
         let Some(logging) = service.get("logging") else {
             return;
@@ -122,7 +123,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Docker looks for a short name in its own registry; podman would ask.
+    /// Returns the value of `Image=`: the `.build` of the service that builds the image, or the
+    /// full name. `redis` becomes `docker.io/library/redis`, because podman assumes no registry.
     fn image_name(&self, image: &str) -> String {
         let builds = |service: &Node| {
             service.get("build").is_some()
@@ -197,7 +199,8 @@ impl Converter<'_> {
         }
     }
 
-    /// Compose splits a text much as a shell would, but knows no comments, and runs no shell.
+    /// Splits a command into words as Compose does: with a shell's quotes and escapes, but without
+    /// comments or operators.
     fn words(&mut self, command: &Node) -> Vec<String> {
         if let Value::List(items) = &command.value {
             return Vec::from_iter(items.iter().map(|it| it.text().to_owned()));

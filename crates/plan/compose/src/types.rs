@@ -81,6 +81,8 @@ fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
 }
 
 /// What Compose makes of a number or a boolean without quotes, if that differs from the text.
+///
+/// For example, `0x10` becomes `16`, `1.50` becomes `1.5`, and `TRUE` becomes `true`.
 pub(crate) fn resolved(node: &Node) -> Option<String> {
     let text = node.is_plain.then(|| node.text())?;
     let value = if ["True", "TRUE", "False", "FALSE"].contains(&text) {

@@ -36,7 +36,8 @@ impl Unit {
 
     /// Adds an option whose value podman splits into words.
     pub(crate) fn add_words(&mut self, option: &str, words: &[impl AsRef<str>]) {
-        // the generator ends a line at an empty word, and leaves `;` for systemd to split the command
+        // Two words are passed through variables: podman's generator would end the line at an empty
+        // word, and systemd would split the command at `;`.
         let mut write = |text: &str| {
             let variable = match text {
                 "" => "EMPTY",
@@ -55,7 +56,8 @@ impl Unit {
         self.add_words("PodmanArgs", &[argument]);
     }
 
-    /// Adds a command of `[Service]`, whose failure the start of the container reports.
+    /// Adds a command to `[Service]` with the prefix `-`, so that systemd ignores its failure. The
+    /// start of the container reports the resulting error.
     pub(crate) fn add_command(&mut self, option: &str, words: &[&str]) {
         let words = Vec::from_iter(words.iter().map(|it| word(it)));
         self.add_to("Service", option, &format!("-{}", words.join(" ")));

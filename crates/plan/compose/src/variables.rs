@@ -1,4 +1,8 @@
 //! `${NAME}` in the values of a Compose file, and the syntax of `.env`.
+//!
+//! A secret in a command is *kept* where possible: the Quadlet gets `${NAME}` instead of the value,
+//! and systemd fills it in. Until the Quadlet is written, the name stands between `OPEN` and
+//! `CLOSE`, so that it is not escaped like other uses of `$`.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -28,7 +32,7 @@ pub(crate) fn kept_in(text: &str) -> impl Iterator<Item = &str> {
     parts.filter_map(|part| Some(part.split_once(CLOSE)?.0))
 }
 
-/// The caller's environment, and below it the file `.env`.
+/// The values of variables. The caller's environment takes precedence over the file `.env`.
 pub(crate) struct Variables<'a> {
     project: &'a dyn Project,
     file: BTreeMap<String, String>,
@@ -162,7 +166,8 @@ impl<'a> Variables<'a> {
                 rest
             } else if name.is_empty() {
                 if after.starts_with('{') {
-                    // the search for the closing brace has read all of it
+                    // the failed search for `}` has read the whole rest, which counts against the
+                    // limit
                     self.spend(after.len());
                 }
                 result.text.push('$');
@@ -176,6 +181,9 @@ impl<'a> Variables<'a> {
     }
 
     /// Expands `NAME`, or `NAME` with one of `-`, `+` and `?`, each with or without `:` before it.
+    ///
+    /// `${A-x}` gives `x` if `A` is unset, `${A+x}` gives `x` if it is set, and `${A?}` reports a
+    /// problem if it is unset. With the colon, an empty value counts as unset.
     fn substitute(&self, inner: &str, nesting: usize, result: &mut Expansion) {
         let name = name_at(inner);
         let (operation, mut value) = (&inner[name.len()..], self.get(name));
@@ -295,7 +303,8 @@ fn not_set(name: &str) -> String {
     format!("the variable {name} is not set; set it in .env, and convert again")
 }
 
-/// Whether a value needs no quotes. Those around a variable are chosen without its value.
+/// Whether a value needs no quotes. Only such a secret can be kept, because the command is split
+/// and quoted without its value.
 fn is_word(value: &str) -> bool {
     !value.is_empty()
         && value

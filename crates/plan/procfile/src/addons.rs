@@ -17,7 +17,8 @@ pub(crate) struct Addon {
     files: &'static [(&'static str, &'static str)],
 }
 
-/// The name of an application chooses among this many ports, so that several can share a machine.
+/// The size of each add-on's range of ports. A hash of the application's name selects the port, so
+/// that several applications can share a machine.
 const PORTS: u32 = 1000;
 
 const POSTGRES: Addon = Addon {
@@ -35,7 +36,7 @@ const POSTGRES: Addon = Addon {
     ],
 };
 
-/// The module `patroni` writes its units.
+/// PostgreSQL under Patroni. It lists no units, because the module `patroni` writes them.
 const PATRONI: Addon = Addon {
     packages: &[
         "postgresql",

@@ -8,6 +8,8 @@ use crate::{
 };
 
 const FILE: &str = "app.json";
+/// The default of `HealthCheckStartSec=`.
+const DEFAULT_START_SECONDS: u64 = 90;
 
 /// These describe the application to people, or concern only Heroku's own machines.
 const WITHOUT_EFFECT: [&str; 11] = [
@@ -206,7 +208,7 @@ impl Converter<'_> {
         );
     }
 
-    /// `.env` takes precedence.
+    /// Reads one entry of `env`, unless `.env` or an add-on provides the variable already.
     fn read_variable(&mut self, name: &str, node: Node<'_>) {
         let is_provided =
             self.variables.contains_key(name) || self.addons().any(|addon| addon.variable == name);
@@ -250,7 +252,8 @@ impl Converter<'_> {
         }
     }
 
-    /// A unit has one check for all purposes, so the first one with a path or a command counts.
+    /// Reads the health checks of a process. A unit has only one check, so the first one with a
+    /// path or a command counts.
     fn read_checks(&mut self, name: &str, list: Node<'_>) {
         if !list.value.is_array() {
             self.report_key(name, list);
@@ -325,9 +328,9 @@ impl Converter<'_> {
         let patience = number("attempts", 3)
             .saturating_mul(number("wait", 5))
             .saturating_add(number("initialDelay", 0));
-        check
-            .timing
-            .extend((patience > 90).then(|| format!("HealthCheckStartSec={patience}")));
+        check.timing.extend(
+            (patience > DEFAULT_START_SECONDS).then(|| format!("HealthCheckStartSec={patience}")),
+        );
         check
     }
 

@@ -2,14 +2,15 @@
 
 use unitfile::quote_argument;
 
-/// Words that begin no program.
+/// Built-in commands and keywords of the shell, which `exec` cannot run.
 const OF_THE_SHELL: [&str; 14] = [
     ".", ":", "!", "}", "cd", "done", "esac", "eval", "exec", "exit", "export", "fi", "source",
     "wait",
 ];
 
-/// Returns the value of `Exec=`. Plain words stay words, because they may be the arguments of an
-/// `ENTRYPOINT`, and the image may have no shell.
+/// Returns the value of `Exec=`. A simple command stays a list of words, with `$PORT` filled in: it
+/// may be the arguments of an `ENTRYPOINT`, and the image may have no shell. Any other command runs
+/// in a shell.
 pub(crate) fn container_arguments(command: &str, port: u16) -> String {
     let words = command.split(' ').map(|word| {
         let stem = word.strip_suffix("$PORT").or(word.strip_suffix("${PORT}"));
@@ -52,7 +53,9 @@ fn without_quoted_text(command: &str) -> String {
     command.bytes().map(hide).collect()
 }
 
-/// What lets a command replace the shell; nothing unless it is certain to be one program.
+/// Returns the prefix with which a command replaces its shell: `exec` for `app`, and `exec env` for
+/// `A=1 app`. Empty unless the command is certain to be one program. `syntax` is the result of
+/// `without_quoted_text`.
 fn exec_prefix(syntax: &str) -> &'static str {
     let is_simple = !syntax.replace("2>&1", "").contains(['&', '|', '(', ')']);
     let mut words = syntax.split_whitespace().enumerate();

@@ -4,13 +4,13 @@ use crate::runtime::Runtime;
 use crate::{Converter, Problem, read};
 
 /// The files that list what stays out of an image. Which one counts depends on the engine.
-const OF_IMAGE: [&str; 4] = [
+const IMAGE_IGNORE_FILES: [&str; 4] = [
     ".dockerignore",
     ".containerignore",
     "Dockerfile.dockerignore",
     "Containerfile.containerignore",
 ];
-const OF_FILES: &str = ".fleetignore";
+const FLEETIGNORE: &str = ".fleetignore";
 
 /// Where builds commonly put what an application needs to run.
 const BUILD_OUTPUTS: [&str; 6] = [
@@ -43,17 +43,17 @@ impl Converter<'_> {
         }
         if matches!(self.runtime, Runtime::Image(_)) {
             let files = Vec::from_iter(
-                OF_IMAGE
+                IMAGE_IGNORE_FILES
                     .into_iter()
-                    .filter(|file| *file == OF_IMAGE[0] || self.project.has(file)),
+                    .filter(|file| *file == IMAGE_IGNORE_FILES[0] || self.project.has(file)),
             );
             return files
                 .into_iter()
                 .try_for_each(|file| self.add_lines(file, &lines));
         }
-        if !self.project.has(OF_FILES) {
-            let first = self.like_a_push()?;
-            self.result.additions.insert(OF_FILES.to_owned(), first);
+        if !self.project.has(FLEETIGNORE) {
+            let first = self.initial_fleetignore()?;
+            self.result.additions.insert(FLEETIGNORE.to_owned(), first);
         }
         if let Some(path) = uploads {
             // the volume is mounted on this directory, so it must travel, even from a fresh clone
@@ -66,11 +66,11 @@ impl Converter<'_> {
             );
             lines.push(format!("!/{path}/"));
         }
-        self.add_lines(OF_FILES, &lines)
+        self.add_lines(FLEETIGNORE, &lines)
     }
 
     /// The beginning of a new `.fleetignore`: what Heroku would get from git, and what it would build.
-    fn like_a_push(&self) -> Result<String, Problem> {
+    fn initial_fleetignore(&self) -> Result<String, Problem> {
         let mut text = "# \"fleetctl apply\" ships all other files, and every user of the cluster can read them.\n".to_owned();
         for file in [".gitignore", ".slugignore"] {
             text.extend(

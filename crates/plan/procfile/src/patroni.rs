@@ -37,7 +37,8 @@ const FILES: &[(&str, &str)] = example![
     "pg.service",
 ];
 
-/// The ports of the example, and how far below the application's port of PostgreSQL each one goes.
+/// The ports of the example, each with the offset to subtract from the application's PostgreSQL
+/// port. If that is 15123, then 5432 becomes 15123, and 8008 becomes 14123.
 const PORTS: [(&str, u32); 4] = [("5432", 0), ("8008", 1000), ("8432", 2000), ("8433", 3000)];
 const PASSWORDS: [&str; 4] = ["{{superuser}}", "{{replication}}", "{{api}}", "{{store}}"];
 

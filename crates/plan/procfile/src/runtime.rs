@@ -16,7 +16,7 @@ const DEFAULT_PORT: u16 = 5000;
 
 /// What a language needs if there is no image.
 pub(crate) struct Language {
-    /// The files that show it.
+    /// A project uses the language if it has one of these files.
     marks: &'static [&'static str],
     packages: &'static [&'static str],
     /// The directory with the dependencies or the program, and the command that fills it.
@@ -123,6 +123,8 @@ impl Image {
             );
             match keyword.to_uppercase().as_str() {
                 "FROM" => {
+                    // `FROM BASE AS NAME`: save the finished stage, and inherit from `BASE` if that
+                    // is an earlier stage
                     stages.insert(std::mem::replace(&mut stage, words.nth(1)), image);
                     image = stages.get(&Some(first)).cloned().unwrap_or_default();
                 }
@@ -205,7 +207,8 @@ impl Converter<'_> {
         Ok(())
     }
 
-    /// Says what the servers need, and what a buildpack would have done.
+    /// Lists the packages that the servers need, and adds notes about what the user must still do,
+    /// such as the build that a buildpack would have run.
     pub(crate) fn name_needs(&mut self) {
         if let Runtime::Image(image) = &self.runtime {
             self.result.packages.extend(["podman", "catatonit"]);

@@ -12,7 +12,7 @@ VolumeMode=replicate
 VolumeSize=2G
 VolumeShared=yes";
 
-/// 143 is how a shell, npm and Java report SIGTERM.
+/// The options of a process that keeps running. A shell, npm and Java exit with 143 after SIGTERM.
 const RESTARTS: &str = "Restart=always\nRestartSec=2\nSuccessExitStatus=143";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,8 @@ impl Converter<'_> {
             lines.push(format!("ImageFrom={}\nResolveNames=yes", options.engine));
         }
         if matches!(kind, Kind::Web | Kind::Worker) {
-            // with uploads, a second instance would fail together with the first
+            // with uploads, all instances share one machine, so a second one would fail with the
+            // first
             let default = if kind == Kind::Web && options.uploads.is_none() {
                 WEB_INSTANCES
             } else {

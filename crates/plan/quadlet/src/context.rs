@@ -94,9 +94,11 @@ impl Rule {
         (!line.starts_with('#') && !rule.names.is_empty()).then_some(rule)
     }
 
-    /// Whether it matches a path or a directory above it. `or_below`: or may match a path below it.
+    /// Whether the rule matches `path` or a directory above it. With `or_below`, it is enough that
+    /// the rule may match something inside `path`: `docs/*.md` then matches `docs`.
     fn matches(&self, path: &[String], or_below: bool) -> bool {
-        // how many names of the path the patterns so far can stand for, in ascending order
+        // The numbers of leading names in `path` that the patterns so far can match, ascending. For
+        // the path `a/b/c`, that is [1] after `a`, and [1, 2, 3] after `a/**`.
         let mut lengths = vec![0];
         for pattern in &self.names {
             let Some(&shortest) = lengths.first() else {

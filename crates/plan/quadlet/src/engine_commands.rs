@@ -115,10 +115,11 @@ fn split_script(script: &str) -> Vec<String> {
     commands
 }
 
-/// Only what stands before `run` can choose the engine. The rest, such as `-v /srv/ssh:/ssh`, is for
-/// the container.
+/// Whether a command line may reach the engine of another machine, as `docker -H HOST run` does.
+/// Only `Environment=` and the words before `run` count. The rest, such as `-v /srv/ssh:/ssh`, is
+/// for the container.
 fn may_be_remote(line: &str, file: &UnitFile) -> bool {
-    let chooses = |word: &String, is_of_engine: bool| {
+    let chooses_engine = |word: &String, is_of_engine: bool| {
         let name = word.split('=').next().unwrap_or_default();
         let name = if name.starts_with("-H") {
             "-H"
@@ -128,7 +129,7 @@ fn may_be_remote(line: &str, file: &UnitFile) -> bool {
         OTHER_ENGINE.contains(&name) && (is_of_engine || !name.starts_with('-'))
     };
     let mut variables = file.values("Service", "Environment").flat_map(assignments);
-    variables.any(|assignment| chooses(&assignment, false))
+    variables.any(|assignment| chooses_engine(&assignment, false))
         || commands(line, file).iter().any(|words| {
             let before = words
                 .iter()
@@ -136,15 +137,16 @@ fn may_be_remote(line: &str, file: &UnitFile) -> bool {
             let engine = find_program(words).map_or(usize::MAX, |(position, _)| position);
             before
                 .enumerate()
-                .any(|(position, word)| chooses(word, position > engine))
+                .any(|(position, word)| chooses_engine(word, position > engine))
         })
 }
 
-/// Returns the values of `ExecStart=` with the option that gives Docker's containers the cluster's names.
-/// `None` if no command needs it. podman takes the name servers from the resolv.conf of the service.
+/// Returns the values of `ExecStart=` with `$FLEET_DNS_OPTIONS` after each `docker run`, so that
+/// the container resolves the cluster's DNS names. `None` if no command changes. podman needs no
+/// option: it takes the name servers from the service's resolv.conf.
 pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
     let with_option = |line: &str| {
-        let has_own = |(option, value): (&str, &str)| {
+        let conflicts_with_dns = |(option, value): (&str, &str)| {
             // a variable may stand for any network
             let is_special = value == "none" || value.contains([':', '$']);
             ["--dns", "--pod"].contains(&option) || (option == "--network" && is_special)
@@ -152,19 +154,21 @@ pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
         let invocations = Invocation::in_command(&with_variables(line, file));
         // after the prefix `:`, systemd expands no variables
         let prefixes = line.split(['/', ' ']).next().unwrap_or_default();
-        let has_servers = line.contains(PODMAN_VARIABLE)
+        let stays_unchanged = line.contains(PODMAN_VARIABLE)
             || prefixes.contains(':')
             || may_be_remote(line, file)
             || commands(line, file)
                 .iter()
                 .any(|words| may_hide_options(words))
-            || invocations.iter().any(|it| it.options().any(has_own));
+            || invocations
+                .iter()
+                .any(|it| it.options().any(conflicts_with_dns));
         let (mut adapted, mut follows_docker) = (String::new(), false);
         for piece in line.split_inclusive(char::is_whitespace) {
             adapted += piece;
             match piece.trim() {
                 "" | "\\" | "container" => {}
-                "run" if std::mem::take(&mut follows_docker) && !has_servers => {
+                "run" if std::mem::take(&mut follows_docker) && !stays_unchanged => {
                     adapted += &format!("${PODMAN_VARIABLE} ")
                 }
                 word => follows_docker = word.ends_with("docker"),
@@ -224,7 +228,7 @@ fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
     let name = match arguments[command].as_str() {
         _ if !is_local => None,
         "run" => options.values("--name").last(),
-        // without `--attach`, the service may only nudge the container of another
+        // without `--attach`, the started container may belong to another service
         "start" if rest.iter().any(is_attached) => rest
             .iter()
             .map(String::as_str)

@@ -1,4 +1,5 @@
-//! The variables of a Quadlet's service. A pull needs them too: they may name a proxy.
+//! Reads `Environment=` of a Quadlet's service. Pulling the image needs these variables too,
+//! because they may name a proxy.
 
 /// The assignments in a value of `Environment=`. Like systemd, this skips invalid words.
 pub(crate) fn assignments(value: &str) -> Vec<String> {

@@ -1,4 +1,5 @@
-//! The container in which `fleetctl exec` runs a command while the unit has none.
+//! Describes the temporary container in which `fleetctl exec` runs a command while the unit's own
+//! container is not running.
 
 use unitfile::{UnitFile, UnitOption};
 

@@ -1,5 +1,7 @@
-//! Where a Quadlet has its files if `/opt/fleet` and `/var/opt/fleet` are one directory, as on Fedora
-//! CoreOS. The unit's name in that directory then belongs to its data.
+//! Keeps the shipped files of a Quadlet apart from its data.
+//!
+//! Normally `web` has its files in `/opt/fleet/web`, and its data in `/var/opt/fleet/web`. On
+//! Fedora CoreOS these are one directory, so the files are at `/opt/fleet/.files/web` instead.
 
 use model::files::DIRECTORY;
 use unitfile::{UnitName, expand_specifiers};
@@ -9,8 +11,7 @@ use crate::{MountSource, Quadlet};
 /// The directory in `/opt/fleet` with the links to the files of such units.
 pub const FILES_APART: &str = ".files";
 
-/// Leads a generated service to `/opt/fleet/.files/%N` in place of `/opt/fleet/%N`. Comments stay as they
-/// are.
+/// Replaces `/opt/fleet/%N` with `/opt/fleet/.files/%N` in a generated service, except in comments.
 pub fn with_files_apart(unit: &UnitName, service: &str) -> String {
     let is_in_name = |c: char| c.is_alphanumeric() || "-_.@".contains(c);
     let directory = format!("{DIRECTORY}/");
@@ -20,13 +21,12 @@ pub fn with_files_apart(unit: &UnitName, service: &str) -> String {
             let end = start + directory.len();
             let names = ["%N", unit.stem()];
             let after_name = names.iter().find_map(|it| line[end..].strip_prefix(it));
-            // the path of the data ends in the same way
-            if after_name.is_some_and(|it| !it.starts_with(is_in_name))
-                && !line[..start]
-                    .trim_end_matches(['-', '@'])
-                    .ends_with(is_in_name)
-                && !line.starts_with('#')
-            {
+            // `/var/opt/fleet/%N` contains the same text, and must stay
+            let begins_path = !line[..start]
+                .trim_end_matches(['-', '@'])
+                .ends_with(is_in_name);
+            let is_whole_name = after_name.is_some_and(|rest| !rest.starts_with(is_in_name));
+            if begins_path && is_whole_name && !line.starts_with('#') {
                 adapted.insert_str(end, &format!("{FILES_APART}/"));
             }
         }

@@ -115,7 +115,7 @@ impl Quadlet {
             )
         });
         let mut earlier = spec.starts.iter().chain(&spec.after);
-        let is_ready = self.kind() == QuadletKind::Container
+        let must_exist_already = self.kind() == QuadletKind::Container
             && self.value("GlobalArgs").is_none()
             && self.value("Pull") != Some("never")
             && self.file.values("Service", "ExecStartPre").next().is_none()
@@ -123,7 +123,7 @@ impl Quadlet {
                 dependency.as_str().starts_with("network")
                     || storage.iter().any(|used| used.service == *dependency)
             });
-        self.image_named(name, unit).filter(|_| is_ready)
+        self.image_named(name, unit).filter(|_| must_exist_already)
     }
 
     /// Whether the start of its service may contact a registry.
@@ -131,8 +131,10 @@ impl Quadlet {
         matches!(self.kind(), QuadletKind::Build | QuadletKind::Kube) || self.image_name().is_some()
     }
 
+    /// Returns `reference` with the options and variables for its pull. `None` if it has a
+    /// specifier or a variable that only systemd can expand.
     fn image_named(&self, reference: &str, unit: &UnitName) -> Option<Image> {
-        // root's files are where a user's podman had them
+        // units run as root, so `%h`, `%t` and `%E` stand for the system's directories
         let expand = |text: &str| {
             let parts = text.split("%%").map(|it| expand_specifiers(it, unit));
             let parts = parts.map(|part| {
@@ -162,7 +164,8 @@ impl Quadlet {
         (!image.reference.contains(['%', '$'])).then_some(image)
     }
 
-    /// What a machine pulls to find the digest; see [`moving_image`](Self::moving_image).
+    /// The image by its tag, even if it is pinned. A machine pulls it to find the tag's present
+    /// digest; see [`moving_image`](Self::moving_image).
     pub fn tagged_image(&self, unit: &UnitName) -> Option<Image> {
         Some(Image {
             reference: self.moving_image()?,

@@ -3,6 +3,9 @@
 //! They say in the cluster's terms what podman's generator will make of the source, so that no other
 //! part of the cluster needs to know Quadlets. In each section they follow the author's options and a
 //! mark.
+//!
+//! The mark is a line such as `X-Quadlet=web.container`, or `Quadlet=web.container` in `[X-Fleet]`.
+//! It lets [`as_source`] tell the added options from the author's.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

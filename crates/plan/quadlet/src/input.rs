@@ -21,8 +21,9 @@ use crate::{DEPENDENCIES, Mount, Quadlet, QuadletKind, Used, health};
 /// find each other there by the names of their containers.
 pub const NAMES_NETWORK: &str = "fleet-names";
 
-/// SIGKILL is a failure unless it comes from podman's stop. systemd sets the variable for a stop command
-/// only if the program has ended before it.
+/// An `ExecStop=` command that fails if SIGKILL (status 137) has ended the container before the
+/// stop. systemd sets `EXIT_STATUS` for it only if the program has already ended, so a kill by
+/// podman's own stop is not a failure.
 const FAIL_IF_KILLED: &str =
     "/bin/sh -c 'test \"$$EXIT_STATUS\" != 137 || ! echo error: the container was killed'";
 
@@ -175,7 +176,8 @@ impl<'a> Source<'a> {
         values.into_iter().for_each(|value| self.add(name, value));
     }
 
-    /// Only podman 5.5 and later understand `Requires=db.container`.
+    /// Rewrites `Requires=db.container` to `Requires=db.service`, which podman does itself only
+    /// from 5.5 on.
     fn rename_dependencies(&mut self, uses: &[Used]) {
         let is_dependency =
             |it: &&mut UnitOption| it.section == "Unit" && DEPENDENCIES.contains(&&*it.name);
@@ -188,7 +190,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The image changes only with the version of the unit, and a start needs no registry.
+    /// Replaces the image with its pinned digest, and removes the options that would update it. The
+    /// image then changes only with the version of the unit, and a start needs no registry.
     fn use_pinned_image(&mut self, uses: &mut [Used]) {
         self.remove("AutoUpdate");
         let Some(pin) = self.quadlet.pinned_image() else {
@@ -205,7 +208,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Before podman 5.3, the generator rejects a port with a specifier or a variable.
+    /// Moves each `PublishPort=` with a specifier or a variable to `PodmanArgs=`. Before podman
+    /// 5.3, the generator rejects such a port.
     fn pass_variable_ports(&mut self) {
         let section = self.quadlet.kind().section();
         let is_variable = |port: &&str| port.contains(['%', '$']);
@@ -228,8 +232,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// In the networks of its namespace, a container or pod also has the name that its author wrote. Not
-    /// in other networks: there, the name may be that of another copy.
+    /// Gives a container or pod such as `staging--db` the alias `db` in the networks of its
+    /// namespace. It gets none in other networks, where `db` may belong to another namespace.
     fn keep_written_name(&mut self, unit: &UnitName) {
         let quadlet = self.quadlet;
         let has_name = matches!(quadlet.kind(), QuadletKind::Container | QuadletKind::Pod);
@@ -270,8 +274,9 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// The number of servers is that of the machine at the start. In a network with DNS, podman's server
-    /// asks them for all that is no container.
+    /// Lets the container resolve the cluster's DNS names, if it asks for them. The options for the
+    /// name servers come from a variable, because they depend on the machine at the start. In a
+    /// network with DNS, podman forwards all names except those of containers to them.
     fn resolve_names(&mut self) {
         let (networks, has_names) = (
             self.quadlet.networks(),
@@ -313,7 +318,9 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// Each unit has secrets of its own in podman: two units may have different versions of one.
+    /// Creates podman's secrets from credentials before the start, and removes them after the stop.
+    /// Their names include the unit's, because two units may use different versions of a
+    /// credential.
     fn serve_secrets(&mut self) {
         let own_name = |name: &str| format!("{SECRET_PREFIX}{name}");
         let secrets = self.quadlet.words("Secret").into_iter().map(|secret| {
@@ -347,7 +354,9 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// podman kills the program before systemd gives up the stop command, which cleans up after it.
+    /// Passes the fencing token to the container, and by default sets podman's stop timeout two
+    /// seconds below systemd's. podman can then kill the program and clean up before systemd gives
+    /// up on the stop command.
     fn adapt_to_fence(&mut self) {
         self.add("Environment", "FLEET_FENCING_TOKEN=${FLEET_FENCING_TOKEN}");
         let timeout = fence::stop_timeout(&self.quadlet.file);
@@ -357,7 +366,8 @@ impl<'a> Source<'a> {
         }
     }
 
-    /// podman's own timer is off if fleetd runs podman's check, unless the start waits for it.
+    /// Turns podman's own timer off if fleetd runs the check. With `Notify=healthy` the timer
+    /// stays, because the start waits for its result.
     fn share_health_check(&mut self, probe: &Probe) {
         let is_run_by_fleetd = matches!(probe, Probe::Command(line) if line.contains(health::RUN));
         if self.quadlet.value("Notify") == Some("healthy") {

@@ -25,7 +25,8 @@ const OPTIONS: [(&str, &str, &str); 13] = [
     ("--volume", "-v", "Volume"),
 ];
 
-/// The usual options without a value. Any other would take the image for its value.
+/// The common options that take no value. The parser assumes that all others take one, so a switch
+/// that is missing here swallows the next word, which may be the image.
 const SWITCHES: &str = "--detach --disable-content-trust --env-host --http-proxy --init --interactive --no-healthcheck \
      --no-hosts --oom-kill-disable --passwd --privileged --publish-all --quiet --read-only --read-only-tmpfs \
      --replace --rm --rmi --sig-proxy --tls-verify --tty --unsetenv-all --use-api-socket";

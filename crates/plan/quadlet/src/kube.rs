@@ -35,7 +35,8 @@ fn is_relative(path: &str) -> bool {
     !path.is_empty() && !path.starts_with('/')
 }
 
-/// podman reports the errors of a manifest.
+/// Returns the `path` of each `hostPath` in a manifest. Stops silently at malformed YAML, which
+/// podman reports.
 fn host_paths_in(manifest: &str) -> Vec<String> {
     let events = Parser::new_from_str(manifest).map_while(|event| Some(event.ok()?.0));
     let mut events = events.peekable();

@@ -1,17 +1,20 @@
-//! Where the relative mounts of a Quadlet are on a machine.
+//! Rewrites the relative mounts of a Quadlet, such as `./data`, for a machine.
 //!
-//! They are among the unit's files, which never change. What a container writes to a directory goes to
-//! the unit's data, and files that get another owner are copied first.
+//! A path without shipped files becomes a directory in the unit's data. Shipped files must never
+//! change, so they are mounted read-only. A writable shipped directory is *layered* instead: an
+//! overlay has the files as its lower layer, and keeps the writes in the unit's data. If a mount
+//! changes the owner (`:U`), the files are copied first.
 
 use model::files;
 use unitfile::{UnitName, expand_specifiers};
 
 use crate::{DATA_DIRECTORY, Mount, MountSource, Quadlet};
 
-/// Where a container has the parts of a layered directory that belongs to its user.
+/// Where the layers of an overlay are also mounted in the container, only to change their owner.
 const PARTS: &str = "/dev/.fleet";
 
-/// Where a unit has its copies. They are no data, and stay out of its volume.
+/// The directory for the copies of shipped files. They are not data, so it is outside of the
+/// volume.
 const COPIES: &str = "/var/cache/fleet/mounts/%N";
 
 /// The relative mounts of one unit.
@@ -56,8 +59,8 @@ impl<'a> MovedMounts<'a> {
         let work = format!("{DATA_DIRECTORY}/%N/.work/{path}");
         self.prepare(format!("mkdir -p \"{data}\""));
         self.prepare(format!("mkdir -p \"{work}\""));
-        // Only podman knows the user, and it refuses `U` for layers that last. It changes the owner of
-        // each layer if that is a mount of its own.
+        // Only podman knows the container's user, but it refuses `U` on a persistent overlay. So
+        // each layer is also mounted by itself with `U`, which makes podman change its owner.
         if let Some(copy) = &copy {
             for (name, layer) in [("lower", copy), ("upper", &data)] {
                 let volume = format!("{layer}:{PARTS}/{name}{}:ro,U", self.copies);

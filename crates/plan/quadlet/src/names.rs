@@ -1,4 +1,7 @@
-//! Whether a container gets the cluster's names, and which servers it has for all others.
+//! Decides whether a container resolves the cluster's DNS names.
+//!
+//! Such a container sends its queries to the *relay*, a DNS server on its machine. The relay
+//! answers for `fleet.internal`, and forwards all other queries.
 
 use std::net::IpAddr;
 
@@ -7,7 +10,7 @@ use crate::{Quadlet, QuadletKind};
 /// The name servers of the containers in a network.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum NameServers {
-    /// The machine's relay can ask these in their place. Without any, they are the machine's.
+    /// The relay forwards queries to these servers, or to the machine's if the list is empty.
     Relayed(Vec<IpAddr>),
     /// The containers cannot reach the relay, or their servers are not known before the start.
     Direct,
@@ -45,8 +48,8 @@ impl NameServers {
 }
 
 impl Quadlet {
-    /// Returns the servers for other names if a stored container or pod sends its queries to the relay.
-    /// An empty list stands for the machine's.
+    /// Returns the servers to which the relay forwards the queries of this container or pod. An
+    /// empty list stands for the machine's servers. `None` if it does not use the relay.
     pub fn relayed_servers(&self) -> Option<Vec<IpAddr>> {
         if !model::names::are_requested(&self.file) || !self.has_own_resolv_conf() {
             return None;
@@ -61,7 +64,7 @@ impl Quadlet {
         Some(servers)
     }
 
-    /// Whether podman writes a resolv.conf for it, with servers that it has not chosen.
+    /// Whether the container or pod has its own resolv.conf, and its author has chosen no servers.
     fn has_own_resolv_conf(&self) -> bool {
         let is_shared =
             |it: &&str| *it == "none" || it.starts_with("container:") || it.ends_with(".container");

@@ -128,7 +128,8 @@ impl Quadlet {
         match (self.kind(), named) {
             (QuadletKind::Image, _) => self.value("ImageTag").or(named).unwrap_or_default().into(),
             (QuadletKind::Build, _) => self.values("ImageTag").first().map_or("", |it| it).into(),
-            // the name of its stand-in has an `@`, which podman refuses
+            // during an update, a second copy runs as `web@stand-in.service`; podman would refuse
+            // the `@` in its `%N`
             (QuadletKind::Container, _)
                 if !self.name.stem().contains('@')
                     && model::Requirements::update_order_of(&self.file).has_stand_in() =>

@@ -1,7 +1,8 @@
-//! `QuadletUses=`: what a stored Quadlet remembers about those that it names.
+//! `QuadletUses=`: what a stored Quadlet remembers about the Quadlets that it refers to.
 //!
-//! The generator needs their files, but reads only their names from them. With those names in its own
-//! text, a version of a unit gives the same service whatever becomes of the others.
+//! With `Volume=data.volume`, podman's generator needs the file `data.volume`, but reads only names
+//! from it. `QuadletUses=data.volume data-volume.service systemd-data` records those names. A
+//! version of a unit thus always gives the same service, even after `data.volume` has changed.
 
 use std::fmt;
 
@@ -46,7 +47,8 @@ impl Used {
         })
     }
 
-    /// The smallest file that means the same to the Quadlets that name it.
+    /// Returns a minimal Quadlet with the same names, which the generator gets instead of the real
+    /// one.
     pub(crate) fn stand_in(&self) -> String {
         let kind = self.name.kind;
         let (section, option) = (kind.section(), name_option(kind));

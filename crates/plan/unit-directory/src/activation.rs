@@ -1,6 +1,11 @@
-//! Units that systemd starts: the service of a timer, socket or path unit is loaded beside that unit,
-//! and a job in `OnFailure=` or `OnSuccess=` on every machine. Units with `RefuseManualStart=yes` are
-//! loaded, too. fleet does not start them.
+//! Finds the units that a deployment loads but does not start, because systemd starts them.
+//!
+//! `backup.timer` is an *activating* unit, and `backup.service` its *activated* unit. Both must be
+//! on one machine. If their files do not ensure that, they are *tied*: the *follower* gets
+//! `MachineOf=` with the name of the other unit. Usually the timer follows the service.
+//!
+//! A job in `OnFailure=` or `OnSuccess=` is loaded on every machine by default. Units with
+//! `RefuseManualStart=yes` are only loaded, too.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -101,7 +106,8 @@ pub(crate) fn manual_jobs(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<UnitNa
         // an instance exists because `Instances=` or a link asks for it
         unit.kind().is_job()
             && !unit.name.as_str().contains('@')
-            && QuadletName::of(&unit.file).is_some_and(|name| name.kind >= QuadletKind::Container)
+            && QuadletName::of(&unit.file)
+                .is_some_and(|name| matches!(name.kind, QuadletKind::Container | QuadletKind::Kube))
             && !unit.file.has_section("Install")
             && unit.started_by.is_none()
             && !named.contains(&unit.name)
@@ -118,7 +124,7 @@ fn is_job(unit: &DesiredUnit) -> bool {
     !unit.name.is_template() && unit.kind().is_job()
 }
 
-/// Whether only `MachineOf=` brings the two units to the same machine.
+/// Whether the two units need a further `MachineOf=` to end up on the same machine.
 pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bool {
     let follows = |follower: &Requirements, unit: &DesiredUnit| {
         let mut peers = follower.peers.iter();
@@ -154,8 +160,10 @@ fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<
     options
 }
 
-/// Whether the activating unit chooses the machine of both: it names the machine, or has conditions,
-/// which make only a unit move that follows no other.
+/// Whether the service must follow its timer, socket or path unit, instead of the reverse.
+///
+/// The activating unit chooses the machine if it has `MachineID=` or conditions. An unmet condition
+/// moves a unit to another machine only if that unit follows no other.
 fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
     let (follower, leader) = (activated.requirements(), activating.requirements());
     let is_placed = |unit: &Requirements| unit.global || !unit.peers.is_empty();

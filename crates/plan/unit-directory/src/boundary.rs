@@ -1,7 +1,9 @@
-//! Keeps units from what those of other namespaces and sets have.
+//! Finds the paths, ports and names that new units share with units of other namespaces or sets.
 //!
-//! Each finished unit is reduced to the resources that it uses. One rule, [`Boundary::judge`], decides
-//! on a resource that two units use, however their files spell it.
+//! For example, `db.service` and its *copy* `staging--db.service` may both write to `/srv/db`. Each
+//! unit is reduced to the resources that it uses, however its file spells them. A unit *claims* a
+//! resource if it creates it, writes to it or answers on it. [`Boundary::judge`] decides how
+//! serious it is that two units use one resource.
 //!
 //! | file | content |
 //! |---|---|
@@ -41,7 +43,8 @@ pub struct Boundary<'a> {
     pub(crate) cluster: &'a Cluster,
     /// Whether the operator accepts all that they share with other namespaces.
     pub(crate) allow_shared: bool,
-    /// Whether they come from a directory. No release has refused an undo or a single unit.
+    /// Whether the units come from a directory. Only then is a clash forbidden, because earlier
+    /// releases accept it in an undo and in a single unit.
     pub(crate) is_directory: bool,
 }
 
@@ -113,9 +116,10 @@ impl<'a> Boundary<'a> {
         Vec::from_iter(findings)
     }
 
-    /// Returns the findings about one use. Only the first of its `overlaps` is worth a warning.
+    /// Turns the `overlaps` of one use, sorted worst first, into findings. Only the first overlap
+    /// can give a warning. The others only record which further units a new use affects.
     fn findings(&self, used: Use<'_>, overlaps: Vec<(Overlap, &Tenant<'_>)>) -> Vec<Finding> {
-        // what a unit has in the cluster already must not block its updates
+        // a use that the stored version already has must not block the unit's updates
         let is_new = !overlaps.is_empty() && self.is_new(used);
         let findings = overlaps
             .into_iter()
@@ -174,7 +178,8 @@ impl<'a> Boundary<'a> {
             let text = String::from_utf8_lossy(value);
             unit.footprint.add_peers(&text);
             if QuadletName::of(unit.file).is_none() {
-                unit.footprint.add_places(&text, false);
+                let may_write = false;
+                unit.footprint.add_places(&text, may_write);
             }
         }
     }
@@ -192,10 +197,11 @@ impl<'a> Boundary<'a> {
             (_, Usage::Claims) => self.judge_reference(own, other),
             (Usage::Names, _) => None,
             _ => (is_copy && own.resource == other.resource)
-                .then(|| Overlap::Doubt(self.unseparated(own, other))),
+                .then(|| Overlap::Doubt(self.describe_unseparated(own, other))),
         }
     }
 
+    /// Judges two claims of units that are in the same namespace, or both in none.
     fn judge_in_namespace(&self, own: Use<'_>, other: Use<'_>) -> Option<Overlap> {
         let both = |rest| self.both(own, other) + rest;
         Some(match own.resource {
@@ -218,6 +224,8 @@ impl<'a> Boundary<'a> {
         })
     }
 
+    /// Judges two claims from different namespaces. `is_copy` says that the units have the same
+    /// name apart from their prefixes.
     fn judge_claims(&self, own: Use<'_>, other: Use<'_>, is_copy: bool) -> Option<Overlap> {
         let is_certain = match own.resource {
             // the API refuses an address twice, even with `--allow-shared`
@@ -256,7 +264,7 @@ impl<'a> Boundary<'a> {
             }
             _ => true,
         };
-        let text = self.unseparated(own, other);
+        let text = self.describe_unseparated(own, other);
         Some(
             if is_certain
                 && own.is_certain()
@@ -270,6 +278,8 @@ impl<'a> Boundary<'a> {
         )
     }
 
+    /// Classifies a harmful overlap: a clash if both units declare the resource and are certain to
+    /// collide, and otherwise only harm.
     fn harm(&self, own: Use<'_>, other: Use<'_>, text: String) -> Overlap {
         let is_clash = match own.resource {
             Resource::Port { .. } => self.must_share_machine(own.unit, other.unit),
@@ -317,6 +327,8 @@ impl<'a> Boundary<'a> {
             && !own.unit.selects_other_machines(other.unit)
     }
 
+    /// Judges a unit in a namespace that refers to a resource which a unit outside of it claims.
+    /// Joining a network, or writing the other namespace's prefix, counts as intended.
     fn judge_reference(&self, own: Use<'_>, other: Use<'_>) -> Option<Overlap> {
         let (name, namespace) = (own.unit.name, own.unit.namespace.as_ref()?);
         let is_explicit =
@@ -334,7 +346,7 @@ impl<'a> Boundary<'a> {
         let copy = namespace.prefixed(other.unit.written_name());
         let has_copy = self.units.keys().any(|name| name.as_str() == copy);
         let (what, remedy) = match other.resource {
-            // usually the name of its program or its database
+            // a unit that mentions its own host name usually means its program or its database
             Resource::Host { .. } if copy == name.as_str() => return None,
             Resource::Host { network, .. } if has_copy => (
                 format!("{} of {}", other.resource, other.unit.name),
@@ -353,7 +365,7 @@ impl<'a> Boundary<'a> {
         };
         Some(Overlap::Doubt(format!(
             "{name} {verb} {what}, which is not in the namespace {namespace}: {remedy}, {}",
-            self.way_out()
+            self.allow_shared_hint()
         )))
     }
 
@@ -372,16 +384,16 @@ impl<'a> Boundary<'a> {
         )
     }
 
-    fn unseparated(&self, own: Use<'_>, other: Use<'_>) -> String {
+    fn describe_unseparated(&self, own: Use<'_>, other: Use<'_>) -> String {
         format!(
             "{}, which a namespace does not separate: {}, {}",
             self.both(own, other),
             own.resource.remedy(),
-            self.way_out()
+            self.allow_shared_hint()
         )
     }
 
-    fn way_out(&self) -> &'static str {
+    fn allow_shared_hint(&self) -> &'static str {
         match self.set {
             Some(_) => "or accept this with --allow-shared",
             None => "or use \"fleetctl apply --allow-shared\"",
@@ -392,14 +404,14 @@ impl<'a> Boundary<'a> {
         let (own, machine) = (unit.requirements(), self.cluster.targets.get(other.name));
         let is_there =
             |id: &String| machine.is_some_and(|machine| machine.as_str().starts_with(id));
-        let is_anywhere = |requirements: &Requirements| {
+        let runs_everywhere = |requirements: &Requirements| {
             requirements.global
                 && requirements.selector.metadata.is_empty()
                 && requirements.selector.constraints.is_empty()
         };
         own.machine_id.as_ref().is_some_and(is_there)
-            || is_anywhere(&own)
-            || is_anywhere(&other.requirements())
+            || runs_everywhere(&own)
+            || runs_everywhere(&other.requirements())
             || (own.machine_id.is_none() && machine.is_some() && self.cluster.machines.len() == 1)
     }
 

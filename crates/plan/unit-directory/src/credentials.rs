@@ -1,4 +1,8 @@
 //! What a deployment does with the credentials of its set.
+//!
+//! A credential gets its value from a file in a set's directory, or from `fleetctl credential set`.
+//! Each value has a version, which the unit files name. A viewer may not compare values, so a
+//! viewer's plan takes a value of the same size for unchanged.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -44,8 +48,12 @@ impl KnownCredentials {
         self.latest.values().map(unchanged).collect()
     }
 
-    /// Leaves out the optional files of a directory that would replace a value from elsewhere. With
-    /// `keep`, no file replaces a value from `fleetctl credential set`. Returns the warnings.
+    /// Removes the directory's credentials that must not replace a stored value, and returns
+    /// warnings.
+    ///
+    /// An optional file (hidden, or in a sub-directory) replaces a value from another set or from
+    /// `fleetctl credential set` only with `--take-over`. With `keep`, no file at all replaces a
+    /// value from `fleetctl credential set`.
     pub(crate) fn protect_stored_values(
         &self,
         request: &mut Request,
@@ -138,7 +146,7 @@ impl KnownCredentials {
             let size = value.len() as u64;
             let version = match &self.versions {
                 Some(versions) => versions.get(name),
-                // The result must not depend on the value. Every user can list the sizes.
+                // compare only the sizes, which every user can list, so as not to reveal the value
                 None => {
                     let same_size = self
                         .latest
@@ -201,7 +209,7 @@ impl KnownCredentials {
             }
         }
         reasons.extend(self.check_sizes(request, cluster));
-        // one that is kept belongs to the deployment, too: an undo returns to it
+        // the deployment also lists the credentials that it keeps, so that an undo can restore them
         let action = if request.prune {
             CredentialAction::Delete
         } else {

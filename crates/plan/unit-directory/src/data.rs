@@ -16,11 +16,12 @@ use crate::DesiredUnit;
 
 type Desired = BTreeMap<UnitName, DesiredUnit>;
 
+/// The requirements of the version of a unit that the cluster has now.
 fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements> {
     cluster.units.get(unit)?.requirements.as_deref()
 }
 
-/// Names the data to which an undo returns, and that which it leaves as it is.
+/// Returns the lines that tell the operator which data an undo restores, and which it does not.
 pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning> {
     if request.restores.is_empty() {
         let has_backup = request.clone().with_data(cluster).is_ok();
@@ -113,7 +114,7 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
     for (name, unit, requirements) in units {
         wanted.extend(requirements.volume_names().iter().cloned());
         let service = name.template().unwrap_or_else(|| name.clone());
-        let is_known = present(cluster, name)
+        let had_same_volumes = present(cluster, name)
             .is_some_and(|stored| stored.local_volumes() == requirements.local_volumes());
         let can_move = !requirements.sticky
             && requirements.machine_id.is_none()
@@ -124,7 +125,7 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
                 .iter()
                 .filter(|name| !managed.contains(*name)),
         );
-        if can_move && !is_known && !local.is_empty() {
+        if can_move && !had_same_volumes && !local.is_empty() {
             let place = if service == *name {
                 format!(" in {}", volume::list(local))
             } else {
@@ -205,7 +206,8 @@ fn written_files(file: &UnitFile) -> impl Iterator<Item = String> {
     })
 }
 
-/// The volumes of a unit that no unit of the directory has any more, as after a new name.
+/// Warns of each volume of a stored unit that no unit of the directory uses any more, for example
+/// after a rename. `wanted` has the volumes of the directory's units.
 fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -> Vec<Warning> {
     let volumes = present(cluster, unit).and_then(|requirements| requirements.volumes.as_deref());
     let volumes = volumes
@@ -223,7 +225,8 @@ fn given_up(unit: &UnitName, wanted: &BTreeSet<VolumeName>, cluster: &Cluster) -
     unwanted.filter_map(warning).collect()
 }
 
-/// A volume as its unit's author knows it: for a Quadlet, by its relative directories.
+/// Describes a volume for a message: by the directories of a Quadlet's writable relative mounts if
+/// it holds those, and otherwise by its name.
 fn directories(name: &VolumeName, unit: &UnitName, cluster: &Cluster) -> String {
     let file = cluster
         .units

@@ -36,7 +36,8 @@ pub(crate) fn lost_dependencies(plan: &Plan, cluster: &Cluster) -> Vec<Warning> 
     launched.filter_map(warning).collect()
 }
 
-/// A network that a directory lacks may be another set's, but not one that its deployment removes.
+/// Returns an error message for each Quadlet that joins a network which this deployment removes. A
+/// network that is merely missing from the directory is accepted: it may belong to another set.
 pub(crate) fn removed_networks(plan: &Plan) -> impl Iterator<Item = String> {
     let is_removed = |name: &str| {
         plan.content

@@ -83,10 +83,11 @@ pub fn desired_units(
     Ok(units)
 }
 
-/// What an option counts in the size of its directory, apart from its text.
+/// The bytes that each option adds to the size of a directory, in addition to its text.
 pub(crate) const PER_OPTION: usize = 32;
 
-/// Adds a unit file to the size of its directory. Instances and drop-ins multiply the size of a request.
+/// Adds the size of a unit file to the total in `size`, and checks the limit of a directory. A
+/// small request can exceed it, because each instance repeats its template and drop-ins.
 pub(crate) fn count_size(
     size: &mut usize,
     name: &UnitName,

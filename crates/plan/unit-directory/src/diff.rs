@@ -25,19 +25,20 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
     let names: BTreeSet<&UnitName> = old.units.keys().chain(new.units.keys()).copied().collect();
     let units = names.into_iter().filter_map(|name| {
         let hashes = sides.each_ref().map(|side| side.units.get(name).copied());
-        let is_plain = sides.iter().all(|side| side.follows_template(name));
-        if hashes[0] == hashes[1] || (is_plain && hashes.iter().all(Option::is_some)) {
+        let has_no_own_file = sides.iter().all(|side| side.follows_template(name));
+        // an instance that changes only with its template is left out
+        if hashes[0] == hashes[1] || (has_no_own_file && hashes.iter().all(Option::is_some)) {
             return None;
         }
         let [from, to] = hashes.map(|side| side.map_or_else(String::new, |hash| hash.to_string()));
-        let lines = (!is_plain).then(|| hunks(&old.text(name), &new.text(name)));
+        let lines = (!has_no_own_file).then(|| hunks(&old.text(name), &new.text(name)));
         Some(Difference {
             name: name.to_string(),
             from,
             to,
             lines: lines.unwrap_or_default(),
-            from_files: old.files(name).filter(|_| !is_plain),
-            to_files: new.files(name).filter(|_| !is_plain),
+            from_files: old.files(name).filter(|_| !has_no_own_file),
+            to_files: new.files(name).filter(|_| !has_no_own_file),
         })
     });
     let (old, new) = (old.credentials(from), new.credentials(to));

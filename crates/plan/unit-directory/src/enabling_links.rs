@@ -31,6 +31,8 @@ pub fn resolve_enabling_links(files: &mut Vec<SourceFile>) {
     files.extend(added.into_values());
 }
 
+/// Returns the files that replace a link. `app.target.wants/web@1.service` can give two: the
+/// instance `web@1.service`, and a drop-in of `app.target` with `Wants=web@1.service`.
 fn meaning(link: &Path, units: &BTreeMap<&UnitName, &SourceFile>) -> Option<Vec<SourceFile>> {
     let (dependent, option) = dependent_unit(link.parent()?.file_name()?.to_str()?)?;
     let name = UnitName::parse(link.file_name()?.to_str()?).ok()?;

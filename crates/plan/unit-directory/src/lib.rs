@@ -1,5 +1,8 @@
 //! What a directory of unit files describes, and what applying it changes in a cluster.
 //!
+//! A *set* is the units that `fleetctl apply` creates from one directory. A *deployment* is one
+//! numbered change of a set.
+//!
 //! | file | content |
 //! |---|---|
 //! | `source_file` | tells unit files, drop-ins, credentials and other files apart |
@@ -15,10 +18,12 @@
 //! | `request_files` | the files in a request of the API |
 //! | `plan`, `refusal` | the deployment that a directory becomes, or why it is refused |
 //! | `credentials` | what the deployment does with credentials |
+//! | `passwords` | clients that a new password may lock out |
+//! | `data` | warnings about the data of units |
 //! | `describe` | the deployment as the API returns it, with the reason for each change |
 //! | `diff` | the differences between two deployments |
 //! | `unused_files` | files without effect, and files that were meant to become units |
-//! | `scale` | changes their number without a deployment |
+//! | `scale` | changes the number of instances without a deployment |
 //! | `undo` | returns one service to an earlier version, without a deployment |
 //! | `misspelt` | typing errors in the order of units, and in DNS names |
 //! | `dependents` | units that need one which a deployment removes |

@@ -126,9 +126,10 @@ impl Scope {
         let aliases = aliases.flat_map(str::split_whitespace);
         self.units.extend(aliases.map(str::to_owned));
         if file.is_enabled("Service", "DynamicUser") {
-            let named = ["User", "Group"].map(|option| file.values("Service", option).last());
-            let default = named[0].is_none().then(|| name.prefix());
-            let users = named.into_iter().chain([default]).flatten();
+            let [user, group] =
+                ["User", "Group"].map(|option| file.values("Service", option).last());
+            let default = user.is_none().then(|| name.prefix());
+            let users = [user, group, default].into_iter().flatten();
             self.users.extend(users.map(str::to_owned));
         }
         self.directories.add(&name, &file);
@@ -183,8 +184,8 @@ impl Scope {
         Ok(UnitFile::from_options(options)?)
     }
 
-    /// Refuses a credential with the path of a directory that has got the prefix: a credential reaches
-    /// its unit as it is written.
+    /// Returns an error message if a credential contains a path that the namespace renames, such as
+    /// `/var/lib/db` for `/var/lib/staging--db`. The values of credentials are never rewritten.
     pub(crate) fn refuse_credential(&self, name: &str, value: &[u8]) -> Option<String> {
         let (root, directory) = self.directories.first_in(&String::from_utf8_lossy(value))?;
         Some(format!(
@@ -213,6 +214,8 @@ impl Scope {
         }
     }
 
+    /// Adds the prefix to one `word` of an option such as `After=`, if it names units of the
+    /// namespace.
     fn reference(&self, unit: &UnitName, option: &str, word: &str) -> String {
         if let Some(pattern) = word.strip_prefix("all:") {
             return format!("all:{}", self.reference(unit, option, pattern));
@@ -241,7 +244,8 @@ impl Scope {
             || (is_pattern && self.units.iter().any(|unit| glob::matches(word, unit)))
     }
 
-    /// Adds the prefix to a name, unless the name begins with that of the unit, which has it.
+    /// Adds the namespace's prefix to a name. A name that begins with `%n`, `%N` or `%p` stays as
+    /// it is, because these expand to the unit's name, which has the prefix already.
     fn own(&self, name: &str) -> String {
         if name.is_empty()
             || ["%n", "%N", "%p"]
@@ -254,6 +258,7 @@ impl Scope {
         }
     }
 
+    /// Adds the prefix if the name belongs to the namespace (`is_own`).
     fn if_own(&self, is_own: bool, name: &str) -> String {
         if is_own {
             self.own(name)

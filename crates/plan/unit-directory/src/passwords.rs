@@ -1,4 +1,7 @@
 //! Warns of clients that a new password may lock out until their turn.
+//!
+//! For example, `web.service` has `After=db.service`, and both use a credential that changes. The
+//! deployment restarts `db` first, and `web` keeps the old password until its own restart.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +14,8 @@ use model::requirements::UpdatePolicy;
 use model::{Kind, Rollout, UnitSpec};
 use unitfile::UnitName;
 
-/// Names the services without `LogsInTo=` that restart for a new value after a single service does.
+/// Returns a warning for each such client without `LogsInTo=`. A service counts as its server if it
+/// starts earlier, also restarts with a changed credential, and is not an instance.
 pub(crate) fn locked_out_clients(plan: &Plan) -> Vec<Warning> {
     let content = &plan.content;
     let changed = content
@@ -33,7 +37,9 @@ pub(crate) fn locked_out_clients(plan: &Plan) -> Vec<Warning> {
         })
     }));
     let warnings = users.iter().filter_map(|&client| {
-        UpdatePolicy::servers(client, file_of(client)?).is_empty().then_some(())?;
+        if !UpdatePolicy::servers(client, file_of(client)?).is_empty() {
+            return None;
+        }
         let earlier = reachable([client], |name| {
             let after = file_of(name).into_iter().flat_map(|file| UnitSpec::new(name, file).after);
             after.filter_map(|earlier| Some(&content.unit(earlier.as_str())?.name))

@@ -28,7 +28,8 @@ pub struct Plan {
     pub deployment: deployment_plan::Plan,
     /// The unit that starts each unit which is only loaded.
     pub started_by: BTreeMap<UnitName, UnitName>,
-    /// What the guards of its files have found. It may be recorded only after a verdict on them.
+    /// What the checks of the files have found. The caller must get a verdict on them from the
+    /// warning policy before it records the deployment.
     pub findings: Vec<Finding>,
 }
 
@@ -75,7 +76,7 @@ impl Plan {
         }
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
-        let namesake = other_directory(&plan.deployment, cluster);
+        let other_directory_warning = other_directory(&plan.deployment, cluster);
         let boundary = Boundary {
             units: desired
                 .iter()
@@ -93,7 +94,7 @@ impl Plan {
             forbidden
                 .extend(values.filter_map(|(name, value)| scope.refuse_credential(name, value)));
         }
-        let first = namesake
+        let first = other_directory_warning
             .filter(|_| options.default_name)
             .into_iter()
             .chain(replaced);
@@ -168,7 +169,7 @@ impl Plan {
             is_directory: false,
         };
         let mut findings = Vec::from_iter(warnings.map(Finding::from));
-        // an undo repeats no doubts
+        // an undo reports only the sharing that affects another unit, and no mere doubts
         findings.extend(
             boundary
                 .check()
@@ -231,7 +232,8 @@ impl Plan {
     }
 }
 
-/// The instances that have drop-ins of their own. They get them if they exist.
+/// Returns the files of the instances that have drop-ins of their own, such as `web@7.service.d/`.
+/// They have no desired state, because a drop-in alone does not create an instance.
 fn optional_instances(
     directory: &UnitDirectory,
 ) -> Result<BTreeMap<UnitName, deployment_plan::DesiredUnit>, DesiredUnitError> {

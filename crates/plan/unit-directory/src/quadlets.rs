@@ -1,5 +1,8 @@
 //! Turns the Quadlets of a directory into the unit files of their services.
 //!
+//! Each Quadlet is read into a `Member`. The steps below then add *implied* options: options that
+//! the author has not written, such as `Port=8080` for `PublishPort=8080:80`.
+//!
 //! | file | content |
 //! |---|---|
 //! | `sources` | finds the Quadlets, and adds their drop-ins |
@@ -127,6 +130,8 @@ impl Member {
         });
     }
 
+    /// Returns the problems of one severity, each at the first line that contains its `about` text.
+    /// The line is 0 if there is none, or if it is in a drop-in.
     fn file_problems(&self, severity: Severity) -> impl Iterator<Item = FileProblem> {
         let lines = parse_source(self.text.as_bytes()).unwrap_or_default();
         let problems = self

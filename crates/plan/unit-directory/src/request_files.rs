@@ -39,7 +39,7 @@ impl UnitDirectory {
     /// Everything that is wrong with the files.
     pub fn from_request(files: &[DirectoryFile]) -> Result<Self, Refusal> {
         let files: Vec<SourceFile> = files.iter().map(source_file).collect::<Result<_, _>>()?;
-        // parsed options take many times the memory of their text
+        // check the limit before parsing: parsed options take many times the memory of their text
         let least_size = PER_OPTION.saturating_mul(files.iter().map(count_options).sum());
         DIRECTORY
             .check(least_size)

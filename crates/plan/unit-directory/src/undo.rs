@@ -102,7 +102,8 @@ impl ServiceHistory {
                 .ok_or_else(|| UndoError::NoEarlierVersion(name.clone()))?,
             to => self.undo_to(name, to, &histories)?,
         };
-        // `apply || undo` must not go back further than to the state before the apply
+        // In `apply || undo`, the failed apply may have been rolled back already. The undo must
+        // then change nothing, or it would also take back the last good version.
         let is_chosen = !request.to.is_empty() || !request.confirmed.is_empty();
         undo.described.withdrawn =
             !is_chosen && self.is_withdrawn(name, undo.described.present.time);
@@ -150,7 +151,8 @@ impl ServiceHistory {
         Ok(undo)
     }
 
-    /// `to` is the beginning of a hash, or the number of a deployment.
+    /// Plans the return to `to`, which is tried first as the beginning of a hash, and then as the
+    /// number of a deployment.
     fn undo_to(&self, name: &UnitName, to: &str, histories: &[History]) -> Result<Undo, UndoError> {
         if let Some(undo) = choice::version(histories, to).filter(|_| to.len() >= MIN_DIGITS) {
             return undo;

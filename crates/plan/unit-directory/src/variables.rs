@@ -21,8 +21,8 @@ use syntax::Position;
 pub use syntax::environment_warnings;
 pub use unset::Unset;
 
-/// How many times the limit of a unit file the values may add to a file. Comments do not count for that
-/// limit, and later checks name the exact one.
+/// Values may add up to this many times the size limit of a unit file. This is only a rough bound;
+/// later checks apply the exact limit, for which comments do not count.
 const MAX_GROWTH: usize = 4;
 
 /// The values of variables by name.
@@ -110,8 +110,9 @@ impl Variables {
         Ok(warnings)
     }
 
-    /// The lines of a file of variables whose values are in effect, and end at a comment: their numbers,
-    /// the names, and the values with the comments, as 1.2.0 has read them.
+    /// Finds the values in a file of variables that 1.2.0 reads differently: `a=1 # note` is `1`
+    /// now, and `1 # note` there. Returns the line number, the name and the longer value of each
+    /// that is still in effect.
     pub fn shortened<'a>(&self, text: &'a str) -> Vec<(usize, &'a str, &'a str)> {
         let shortened = |(number, line): (usize, &'a str)| {
             let (name, rest) = line.trim_start_matches('\u{feff}').trim().split_once('=')?;
@@ -198,7 +199,8 @@ pub fn placeholders(file: &SourceFile) -> Vec<Placeholder> {
         .collect()
 }
 
-/// A credential that is not UTF-8 is no text. Other checks report such a unit file.
+/// Decodes a file. `None` for a binary credential, and for a unit file with an invalid encoding,
+/// which other checks report.
 fn text_of(file: &SourceFile) -> Option<String> {
     match file.kind {
         FileKind::Credential(_) => String::from_utf8(file.content.clone()).ok(),
@@ -258,7 +260,8 @@ fn comment_starts(text: &str) -> impl Iterator<Item = usize> {
     starts.filter(|start| text[..*start].ends_with([' ', '\t']))
 }
 
-/// Returns the value in the text after `=`, and what its author may have meant otherwise.
+/// Returns the value in the text after `=`, and a warning if the text is ambiguous. Outside of
+/// quotes, `a # b` has the value `a`, but `a #b` has the value `a #b`.
 fn value_in_file(text: &str) -> (&str, Option<&'static str>) {
     let before_comment = |start: usize| unquote(text[..start].trim());
     let quoted = unquote(text.trim()).or_else(|| comment_starts(text).find_map(before_comment));
@@ -267,14 +270,14 @@ fn value_in_file(text: &str) -> (&str, Option<&'static str>) {
         let doubt = "the backslash is part of the value; single quotes confirm that";
         return (value, has_escape.then_some(doubt));
     }
-    let is_word = |start: &usize| {
+    let is_lone_hash = |start: &usize| {
         text[start + 1..]
             .chars()
             .next()
             .is_none_or(char::is_whitespace)
     };
     match (
-        comment_starts(text).find(is_word),
+        comment_starts(text).find(is_lone_hash),
         comment_starts(text).next(),
     ) {
         (Some(start), _) => (

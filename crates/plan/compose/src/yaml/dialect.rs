@@ -5,7 +5,7 @@
 
 use saphyr_parser::ScanError;
 
-/// Spaces at the beginning of a line mean nothing between brackets or quotes.
+/// Added to a line that is not indented enough. Between brackets or quotes, it changes no value.
 const INDENT: &str = "                ";
 
 const BLANKS: [char; 2] = [' ', '\t'];
@@ -72,7 +72,7 @@ fn indent_block_header(text: &str) -> Option<String> {
     let is_header = |line: &str| ["|", ">"].contains(&line.trim().trim_end_matches(['-', '+']));
     let key = lines
         .windows(2)
-        .rposition(|it| is_header(it[1]) && indent(it[0]) == indent(it[1]))?;
+        .rposition(|pair| is_header(pair[1]) && indent(pair[0]) == indent(pair[1]))?;
     lines.insert(key + 1, " ");
     Some(lines.concat())
 }

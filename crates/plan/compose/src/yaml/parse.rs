@@ -9,6 +9,8 @@ use crate::Problem;
 
 const MAX_DEPTH: usize = 32;
 const MAX_DOCUMENTS: usize = 100;
+/// The parser's anchor ID for a node without an `&anchor`.
+const NO_ANCHOR: usize = 0;
 
 /// The greatest size of the documents with their aliases expanded, and of all text that is parsed.
 const MAX_SIZE: usize = 16 << 20;
@@ -60,7 +62,7 @@ fn documents(events: Vec<(Event<'_>, Span)>) -> Result<Vec<Node>, Problem> {
                 let found = anchors.get(&anchor).cloned();
                 (
                     found.ok_or_else(|| problem("an alias refers to its own anchor"))?,
-                    0,
+                    NO_ANCHOR,
                 )
             }
             Event::SequenceStart(anchor, tag) | Event::MappingStart(anchor, tag) => {
@@ -75,19 +77,21 @@ fn documents(events: Vec<(Event<'_>, Span)>) -> Result<Vec<Node>, Problem> {
             }
             Event::SequenceEnd | Event::MappingEnd => {
                 let Some(ended) = open.pop() else { continue };
+                // the items are counted again below, as a part of the closed node
                 total -= ended.items.iter().map(|it| it.size).sum::<usize>();
                 let anchor = ended.anchor;
                 (ended.close(event == Event::MappingEnd)?, anchor)
             }
             _ => continue,
         };
-        total += complete.size * if anchor == 0 { 1 } else { 2 };
+        // a node with an anchor is stored twice: in its parent, and in `anchors`
+        total += complete.size * if anchor == NO_ANCHOR { 1 } else { 2 };
         if total > MAX_SIZE || open.len() + complete.depth > MAX_DEPTH {
             return Err(problem(
                 "the file is nested too deeply, or its aliases make it too large",
             ));
         }
-        if anchor != 0 {
+        if anchor != NO_ANCHOR {
             anchors.insert(anchor, complete.clone());
         }
         match open.last_mut() {
@@ -142,7 +146,8 @@ impl Open {
     }
 }
 
-/// A map's own keys override those of `<<`, and earlier maps of `<<` override later ones.
+/// Pairs alternating keys and values, and resolves `<<`. A map's own keys override those of `<<`,
+/// and earlier maps of `<<` override later ones.
 fn entries(mut items: impl Iterator<Item = Node>) -> Result<Vec<(String, Node)>, Problem> {
     let (mut entries, mut merged) = (Vec::new(), Vec::new());
     let mut keys = std::collections::BTreeSet::new();

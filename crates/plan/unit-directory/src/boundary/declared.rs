@@ -1,7 +1,7 @@
-//! The resources that a unit declares with an option of their own.
+//! Tells whether a unit declares a resource with a dedicated option, such as `ContainerName=`.
 //!
-//! Every release with namespaces has refused to share these. What only a command line or a synonym reveals,
-//! 1.3.0 has accepted, so that gets a warning.
+//! Sharing a resource can be forbidden only if both units declare it. Release 1.3.0 accepts other
+//! ways to share one, such as a mount in `PodmanArgs=`, so those get only a warning.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a finished unit takes from systemd and podman.
+//! Collects a unit's *footprint*: the paths, ports and names that it uses in systemd and podman.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,16 +13,17 @@ use crate::namespace::directory_root;
 /// The beginnings of the names of disks in `/dev`. Other devices may serve several programs.
 const DISKS: &str = "disk/ dm- loop mapper/ md mmcblk nbd nvme rbd sd vd xvd zvol/";
 
-/// How a unit uses a resource.
+/// How a unit uses a resource, from the weakest use to the strongest. A footprint keeps the
+/// strongest use of each resource.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Usage {
-    /// Its image may have the name built in.
+    /// The unit's file does not mention the name, but its image may have it built in.
     MayName,
-    /// It reads it, or refers to it.
+    /// The unit reads the resource, or refers to it.
     Names,
-    /// Its program gets it, and may write to it.
+    /// The unit's program is given the resource, and may write to it.
     MayWrite,
-    /// It creates it, writes to it, or answers on it.
+    /// The unit creates the resource, writes to it, or answers on it.
     Claims,
 }
 
@@ -77,7 +78,8 @@ impl Footprint {
         self.add(Usage::Claims, resources);
     }
 
-    /// Adds what `find` finds, as doubtful unless the unit has it for certain.
+    /// Runs `find` on an empty footprint, and adds its resources as doubtful. A resource that the
+    /// unit already uses at least as strongly stays as it is.
     fn add_doubtful(&mut self, find: impl FnOnce(&mut Footprint)) {
         let mut found = Footprint::default();
         find(&mut found);
@@ -199,7 +201,8 @@ impl Footprint {
         self.add_backing(podman);
     }
 
-    /// Joins a network with `options` such as `alias=db`, and with the names for all networks.
+    /// Joins a network, and claims the container's names in it: those in `options`, such as
+    /// `alias=db`, and the `hosts` that it has in every network.
     fn join(&mut self, network: &str, options: &str, hosts: &[&str]) {
         if NETWORK_MODES.contains(&network) {
             return;

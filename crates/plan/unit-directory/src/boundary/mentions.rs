@@ -1,11 +1,14 @@
-//! What the words of a unit and of its credentials may refer to, whichever option has them.
+//! Guesses which resources a unit refers to, from the words in its options and credentials.
+//!
+//! For example, `Environment=URL=http://localhost:8080` mentions port 8080. A mention is never a
+//! claim: it counts as `Usage::Names`, or as `Usage::MayWrite` for a path that may hold data.
 
 use unitfile::{UnitFile, UnitName, UnitOption};
 
 use super::footprint::{Footprint, Usage};
 use super::resource::{Resource, is_below};
 
-/// The beginnings of the options whose words lead nowhere: they describe, order, test or hide.
+/// The prefixes of the options that are not searched. They only describe, order, test or hide.
 const INERT: &str = "After Annotation Assert AvoidUnits Before Condition Description Documentation \
     Inaccessible Quadlet RequiresMountsFor SyslogIdentifier X-";
 
@@ -131,9 +134,11 @@ impl Footprint {
                     let kinds = [Resource::Container, Resource::Pod, Resource::Volume];
                     self.add(Usage::Names, kinds.map(|kind| kind(word.to_owned())));
                 }
-                // after `run`, or after a container of the namespace, the words are for a container
-                let is_end = is_engine(program) && (word == "run" || word.contains("--"));
-                if is_end || word.ends_with("systemctl") || is_engine(word) {
+                // The words after `run`, or after a prefixed name such as `staging--db`, are not
+                // for the engine. Replacing `program` stops reading them as podman's names.
+                let ends_engine_arguments =
+                    is_engine(program) && (word == "run" || word.contains("--"));
+                if ends_engine_arguments || word.ends_with("systemctl") || is_engine(word) {
                     program = word;
                 }
             }

@@ -4,7 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::path::{Component, Path, PathBuf};
 
-/// Other names of directories. A path may need several of these, in this order.
+/// Other spellings of directories, each with its standard spelling. They are applied in order:
+/// `%S/private/db` becomes `/var/lib/private/db`, and then `/var/lib/db`.
 const SYNONYMS: [(&str, &str); 11] = [
     ("%S", "/var/lib"),
     ("%C", "/var/cache"),
@@ -135,7 +136,7 @@ impl Resource {
         }
     }
 
-    /// How two namespaces each get their own.
+    /// Returns advice on how to give each namespace its own resource of this kind.
     pub(super) fn remedy(&self) -> &'static str {
         match self {
             Resource::Container(_) | Resource::Pod(_) => "name it %N",

@@ -1,4 +1,7 @@
-//! A unit with the resources that it uses.
+//! A *tenant* is a unit together with the resources that it uses.
+//!
+//! Units whose names differ only in the namespace, such as `db.service` and `staging--db.service`,
+//! are *copies* of each other.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -36,7 +39,8 @@ impl Use<'_> {
         paths.any(|path| path == *self.resource)
     }
 
-    /// A template may never get an instance, and only the machine knows a variable or its own name.
+    /// Whether the unit is sure to use exactly this resource. It is not if the use is doubtful, if
+    /// the unit is a template, or if the name has a variable or specifier that the machine expands.
     pub(super) fn is_certain(self) -> bool {
         let name = self.resource.to_string().to_lowercase();
         !self.unit.name.is_template()
@@ -68,7 +72,7 @@ impl<'a> Tenant<'a> {
             })
     }
 
-    /// Copies of one unit in several namespaces have the same.
+    /// The unit's name without the prefix of its namespace. All copies of a unit share it.
     pub(super) fn written_name(&self) -> &str {
         written_name(self.name, self.file)
     }
@@ -126,8 +130,10 @@ pub(super) fn share_networks(units: &mut [Tenant<'_>]) {
     }
 }
 
-/// Adds the names by which units would look for each other, and which their copies have in a network
-/// that they join.
+/// Notes the host names with which `units` might reach a copy in another namespace by mistake.
+///
+/// For example, `db` has the alias `db` in a network that `staging--web` joins too. If the image of
+/// `web` has that name built in, it reaches `db` instead of `staging--db`.
 pub(super) fn add_names_of_copies(units: &mut [Tenant<'_>], others: &[Tenant<'_>]) {
     let written = BTreeSet::from_iter(
         units

@@ -1,4 +1,5 @@
-//! The units, containers and volumes that a command line names.
+//! Adds the prefix of a namespace to the units, containers and volumes in a command line. In
+//! `staging`, `systemctl reload web` becomes `systemctl reload staging--web` if it has that unit.
 
 use super::{Scope, map_words};
 
@@ -43,7 +44,8 @@ impl Scope {
                 }
                 _ => expected,
             };
-            if name.len() < word.len() {
+            let ends_command = name.len() < word.len();
+            if ends_command {
                 expected = Expected::Other;
             }
             translated + &word[name.len()..]

@@ -1,4 +1,5 @@
-//! The names of containers, pods, volumes, networks and built images.
+//! Adds the prefix of a namespace to the names of containers, pods, volumes, networks and built
+//! images.
 
 use std::collections::BTreeSet;
 
@@ -89,7 +90,8 @@ impl Scope {
         format!("{} {} {name}", self.own(file), self.own(service))
     }
 
-    /// A name that podman derives has the prefix where the name of its Quadlet begins.
+    /// Adds the prefix to a name in podman. `db` becomes `staging--db`, but `systemd-db` becomes
+    /// `systemd-staging--db`, as podman would derive it from the renamed Quadlet.
     pub(super) fn podman_name(&self, name: &str) -> String {
         match name.strip_prefix(DERIVED) {
             Some(stem) => format!("{DERIVED}{}", self.own(stem)),

@@ -1,4 +1,7 @@
 //! The directories that systemd and fleetd create for a unit, and the paths that lead into them.
+//!
+//! In the namespace `staging`, `StateDirectory=db` becomes `StateDirectory=staging--db`. A path
+//! such as `/var/lib/db/log` must then become `/var/lib/staging--db/log`.
 
 use std::collections::BTreeSet;
 
@@ -71,7 +74,8 @@ impl Directories {
         first.map(|(_, root, name)| (root, name))
     }
 
-    /// Returns the places in a text at which the name of a directory begins, in their order.
+    /// Finds the directories in a text, in order. Returns the offset of each one's name, its root
+    /// and its name. `/var/lib/db` matches neither `/var/lib/db2` nor `/mnt/var/lib/db`.
     fn find(&self, text: &str) -> Vec<(usize, &str, &str)> {
         let is_in_name = |c: char| c.is_ascii_alphanumeric() || "._".contains(c);
         let mut found = Vec::new();
@@ -94,7 +98,7 @@ impl Directories {
 }
 
 impl Scope {
-    /// Translates `NAME[:LINK[:FLAGS]]`.
+    /// Adds the prefix to the name and the link in `NAME[:LINK[:FLAGS]]`.
     pub(super) fn directory(&self, word: &str) -> String {
         let fields = word.splitn(3, ':').enumerate();
         Vec::from_iter(fields.map(|(index, field)| self.if_own(index < 2, field))).join(":")
@@ -110,8 +114,9 @@ impl Scope {
     }
 }
 
-/// The values of `InaccessiblePaths=` for the directories that a service would have in no namespace. A
-/// program with a built-in path then fails, and does not write to the data of another copy.
+/// Returns values of `InaccessiblePaths=` that hide a service's directories without the prefix. If
+/// the program of `staging--db` has `/var/lib/db` built in, it then fails instead of writing to the
+/// data of `db`.
 pub(super) fn to_hide(file: &UnitFile) -> Vec<String> {
     if needs_machine_mounts(file) || QuadletName::of(file).is_some() {
         return Vec::new();

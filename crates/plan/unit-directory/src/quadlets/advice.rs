@@ -7,7 +7,7 @@ use quadlet::{MountSource, Quadlet, QuadletKind, Used};
 
 use super::{Member, Surroundings};
 
-/// Texts in a Quadlet that runs as it is, each with what an operator should know about it.
+/// Texts to look for in the options of a Quadlet, each with the advice that it causes.
 const TEXTS: [(&str, &str); 5] = [
     (
         "AutoUpdate=",
@@ -88,7 +88,8 @@ fn check_ports(member: &mut Member) {
     }
 }
 
-/// A user's systemd has the variables of `environment.d`; that of the machine has none.
+/// Warns of each `${NAME}` that the service does not define. The Quadlet may come from a user's
+/// systemd, which has the variables of `environment.d`; the machine's systemd does not.
 fn check_variables(member: &mut Member) {
     let file = member.quadlet.file.clone();
     let mut service = file.section("Service");
@@ -142,7 +143,8 @@ fn check_name_servers(member: &mut Member) {
     }
 }
 
-/// podman does not create the source of a bind mount. Names the mounts that the unit does not have yet.
+/// Advises to create the source of each new writable bind mount, because podman does not. `present`
+/// is the version in the cluster.
 fn check_bind_mounts(member: &mut Member, present: Option<Quadlet>) {
     let quadlet = member.quadlet.clone();
     let known = present.map(|present| present.mounts()).unwrap_or_default();
@@ -165,7 +167,8 @@ fn check_bind_mounts(member: &mut Member, present: Option<Quadlet>) {
     }
 }
 
-/// A container replaces another one with its name.
+/// Reports containers or pods with the same name in podman, which would replace each other. `names`
+/// has the names seen so far, each with its file.
 fn check_name(member: &mut Member, names: &mut BTreeMap<(QuadletKind, String), String>) {
     let (kind, file) = (member.quadlet.kind(), member.quadlet.name.to_string());
     if !matches!(kind, QuadletKind::Container | QuadletKind::Pod) {
@@ -189,7 +192,8 @@ fn check_name(member: &mut Member, names: &mut BTreeMap<(QuadletKind, String), S
     }
 }
 
-/// podman creates a volume or a network only if it has none of that name.
+/// Explains what a changed `.volume` or `.network` does. podman creates one only if the name is
+/// new, and never changes an existing one.
 fn check_change(member: &mut Member, present: &Quadlet) {
     let (quadlet, kind) = (&member.quadlet, member.quadlet.kind());
     let options = |quadlet: &Quadlet| Vec::from_iter(quadlet.file.section(kind.section()).cloned());

@@ -104,7 +104,8 @@ fn spread_global(members: &mut [Member]) {
     }
 }
 
-/// Returns a note unless the unit is sticky already.
+/// Adds `Sticky=yes` to a Quadlet that keeps data on its machine, unless it is global or its
+/// options say what becomes of the data. Returns a note if the stored unit is not sticky yet.
 fn make_sticky(member: &mut Member, around: &Surroundings<'_>) -> Option<String> {
     if member.data.is_empty() || is_global(member) || member.quadlet.has_fleet_option("Sticky") {
         return None;
@@ -189,7 +190,11 @@ fn needed(member: &Member, written: &[String]) -> Vec<Shared> {
         .collect()
 }
 
-/// The groups of several Quadlets, as indices. Global ones are everywhere, and tie nothing.
+/// Returns the groups with at least two members, as indices into `members`. Global Quadlets run
+/// everywhere, so they belong to no group.
+///
+/// Each member starts in its own group, which is merged with that of the first user of each thing
+/// that the member provides or needs.
 fn groups(members: &[Member]) -> Vec<Vec<usize>> {
     let written = members
         .iter()
@@ -282,7 +287,7 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
     true
 }
 
-/// The anchor chooses the machine, which must suit all members.
+/// Copies a follower's demands on its machine to the anchor, which chooses the machine for all.
 fn choose_for(anchor: &mut Member, follower: &Quadlet, is_sticky: bool, group: &[UnitName]) {
     let choices = OPTIONS.iter().filter(|option| option.is(Property::Selects));
     let choices = choices

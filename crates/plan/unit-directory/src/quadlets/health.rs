@@ -13,8 +13,8 @@ use super::Member;
 const PODMAN_INTERVAL: u64 = 30;
 const TIMEOUT: u64 = 30;
 const RETRIES: u64 = 3;
-/// podman's interval would be slow to notice a failure, and each check costs a tenth of a second of
-/// processor time.
+/// fleetd's default interval, in seconds. podman's 30 seconds would be slow to notice a failure,
+/// but each check costs a tenth of a second of processor time.
 const INTERVAL: u64 = 10;
 /// The default of `HealthCheckStartSec=`.
 const START: u64 = 90;
@@ -81,6 +81,8 @@ fn run_by_fleetd(quadlet: &Quadlet) -> Check {
     }
 }
 
+/// Returns a check that only reads podman's verdict. One failure is enough, because podman has
+/// counted the retries. The start period covers podman's startup check and all its retries.
 fn run_by_podman(quadlet: &Quadlet) -> Check {
     let interval = |option| seconds(quadlet, option).unwrap_or(PODMAN_INTERVAL);
     let startup = match count(quadlet, "HealthStartupRetries") {
@@ -106,7 +108,8 @@ fn run_by_podman(quadlet: &Quadlet) -> Check {
     }
 }
 
-/// Returns a command for the container, which `GlobalArgs=` may have put into another storage.
+/// Returns the command `podman VERB CONTAINER`. It repeats `GlobalArgs=`, which may select another
+/// storage.
 fn podman(quadlet: &Quadlet, verb: &str) -> String {
     let quoted = |word: &String| format!("\"{}\" ", word.replace('"', "\\\""));
     let global = String::from_iter(quadlet.words("GlobalArgs").iter().map(quoted));

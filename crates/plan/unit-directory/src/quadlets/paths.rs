@@ -18,6 +18,8 @@ const ELSEWHERE: [&str; 6] = ["ceph", "cifs", "glusterfs", "nfs", "nfs4", "tmpfs
 /// How deep a mounted directory is searched for the cluster's names.
 const SEARCH_DEPTH: usize = 2;
 
+/// Adds `Files=` for the relative paths that each Quadlet reads, and notes where it keeps data.
+/// Adds `ResolveNames=yes` to those that mention the cluster's DNS names.
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
     let without_data = members.iter().filter(|member| !holds_data(&member.quadlet));
     let without_data = BTreeSet::from_iter(without_data.map(|member| member.quadlet.name.clone()));
@@ -25,7 +27,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     let mut with_names = BTreeSet::new();
     for member in members.iter_mut() {
         let mut paths = member.quadlet.relative_paths();
-        paths.extend(sort_mounts(member, around, &without_data, &mut writers));
+        paths.extend(classify_mounts(member, around, &without_data, &mut writers));
         paths.extend(host_paths(member, around));
         let paths = Vec::from_iter(paths.iter().flat_map(|path| expand(member, path, around)));
         let named = named_paths(&member.quadlet.file);
@@ -46,6 +48,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     for member in members.iter_mut() {
         warn_of_unseen_writes(member, &writers);
     }
+    // a container uses the resolv.conf of the pod or container whose network it joins
     let mut open = Vec::from_iter(with_names.iter().cloned());
     while let Some(name) = open.pop() {
         let owner = network_owner(&name, members);
@@ -110,7 +113,7 @@ fn host_paths(member: &mut Member, around: &Surroundings<'_>) -> Vec<String> {
     paths
 }
 
-/// Whether the machine keeps something for a volume or an image that cannot be made again.
+/// Whether a Quadlet is a `.volume` that keeps data on the machine's disks, and is not a cache.
 fn holds_data(quadlet: &Quadlet) -> bool {
     let is_cache =
         quadlet.has_fleet_option("Sticky") && !quadlet.file.is_enabled(SECTION, "Sticky");
@@ -124,7 +127,7 @@ fn holds_data(quadlet: &Quadlet) -> bool {
 /// Notes the mounts that hold data, and returns those that are files of the unit.
 ///
 /// `writers` has the Quadlet that writes to each relative directory.
-fn sort_mounts(
+fn classify_mounts(
     member: &mut Member,
     around: &Surroundings<'_>,
     without_data: &BTreeSet<QuadletName>,
@@ -172,7 +175,8 @@ fn sort_mounts(
     paths
 }
 
-/// On one machine, a container that reads a directory sees what another one writes there.
+/// Warns if a container reads a relative directory that another container writes to. That works
+/// with plain podman, but in the cluster each unit has its own directory.
 fn warn_of_unseen_writes(member: &mut Member, writers: &BTreeMap<PathBuf, UnitName>) {
     let service = member.service.template().unwrap_or(member.service.clone());
     for mount in member
@@ -200,7 +204,8 @@ fn beside(member: &Member, path: &str) -> PathBuf {
     member.path.parent().unwrap_or(Path::new("")).join(path)
 }
 
-/// What travels of a relative path. An empty directory only says where the data goes.
+/// Returns what is at a relative path. A directory without visible files counts as missing: it only
+/// marks where the container's data goes.
 fn content_of(member: &Member, path: &str, around: &Surroundings<'_>) -> Found {
     let paths = if path == "." {
         vec![String::new()]
@@ -240,7 +245,8 @@ fn keep_data(member: &mut Member, path: &str, writers: &mut BTreeMap<PathBuf, Un
         .push(format!("{DATA_DIRECTORY}/{}/{path}", member.service.stem()));
 }
 
-/// The paths that `Files=` needs for a relative one: it knows neither specifiers nor `.`.
+/// Expands a relative path for `Files=`, which accepts neither `.` nor specifiers. `.` becomes the
+/// entries to ship, and `conf/%i` becomes `conf/1` and `conf/2` with `Instances=2`.
 fn expand(member: &Member, path: &str, around: &Surroundings<'_>) -> Vec<String> {
     if path == "." {
         let Found::Directory(mut names) = (around.look)(&beside(member, "")) else {

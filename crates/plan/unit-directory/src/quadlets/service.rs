@@ -11,7 +11,8 @@ use quadlet::{DEPENDENCIES, Quadlet, QuadletKind, QuadletName, REGISTRY_LOGIN, U
 use super::{Member, Surroundings, health};
 use crate::{FileKind, SourceFile};
 
-/// `TimeoutStopSec=` of a fenced container. It may run for twice as long after its machine's lease.
+/// The default `TimeoutStopSec=` of a fenced container. The container may keep running for twice
+/// this time after its machine's lease has ended.
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
@@ -48,7 +49,8 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
                 member.implied.add_fleet("UpdateSettleSec", 1);
             }
             QuadletKind::Pod | QuadletKind::Kube => {}
-            // these prepare a machine, and do so again on the next one
+            // volumes, networks, images and builds prepare a machine, so they run again after a
+            // move
             _ => {
                 for (option, value) in [("Type", "oneshot"), ("RemainAfterExit", "yes")] {
                     if member
@@ -124,7 +126,8 @@ fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     }
 }
 
-/// podman cannot replace a container while another one is in its network (`Network=container:NAME`).
+/// Makes a container with `Network=container:NAME` require the container `NAME`. podman cannot
+/// replace a container while another one is in its network.
 fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     let networks = member.quadlet.networks();
     let names = Vec::from_iter(
@@ -162,7 +165,8 @@ fn credentials(member: &mut Member, has_login: bool) {
     }
 }
 
-/// The single ports that other machines can reach, unless the Quadlet lists fixed ones itself.
+/// Adds `Port=` for each `PublishPort=` that names a single port and is not on loopback. Adds
+/// nothing if the author has written a fixed `Port=`.
 fn ports(member: &mut Member) {
     let quadlet = &member.quadlet;
     let is_automatic = |port: &str| {
@@ -187,7 +191,8 @@ fn ports(member: &mut Member) {
     }
 }
 
-/// Other machines wait for the stop timeout of a fenced unit, which is 90 seconds by default.
+/// Gives a fenced container a short `TimeoutStopSec=` if it has none. Other machines wait for that
+/// timeout before they take over, and systemd's default is 90 seconds.
 fn stop_timeout(member: &mut Member) {
     let quadlet = &member.quadlet;
     let mut options = quadlet.file.section("Service");

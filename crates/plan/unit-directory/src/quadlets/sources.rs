@@ -30,7 +30,8 @@ fn drop_in_of(path: &Path) -> Option<(&str, &str)> {
     name.ends_with(".conf").then_some((target, name))
 }
 
-/// Other programs use these suffixes too: `meson.build`, Perl's `.pod`, systemd-networkd's `.network`.
+/// Whether a file's content looks like a Quadlet. The suffix is not enough: consider `meson.build`,
+/// Perl's `.pod` and systemd-networkd's `.network`.
 fn is_quadlet(file: &SourceFile, kind: QuadletKind) -> bool {
     let text = decode_lossy(&file.content);
     let has_section = |name: &str| text.lines().any(|line| line.trim() == format!("[{name}]"));
@@ -48,8 +49,8 @@ fn is_quadlet(file: &SourceFile, kind: QuadletKind) -> bool {
 /// The files by the name of their directory without `.d`, and by their own.
 type DropIns<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a SourceFile>>;
 
-/// Takes the Quadlets and their drop-ins out of `files`. What remains of other files with such names
-/// loses its content.
+/// Takes the Quadlets and their drop-ins out of `files`. Files that have such a name but are not
+/// taken stay in the list, with their content cleared.
 pub(super) fn take(files: &mut Vec<SourceFile>, problems: &mut Vec<FileProblem>) -> Vec<Member> {
     let mut reader = Reader::new(files, problems);
     let members = reader.read(files);
@@ -117,7 +118,7 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             .next()
             .is_some()
     };
-    // `MachineOf=` says that the author has seen to it
+    // a unit with its own `MachineOf=` is not tied automatically
     let needs = |one: &Member, other: &Member| {
         !places_itself(one)
             && !places_itself(other)
@@ -316,7 +317,8 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// podman searches the directories that systemd would, with the Quadlet's suffix.
+/// Returns the names, without `.d`, of a Quadlet's drop-in directories, such as `web.container` and
+/// `container`. podman follows systemd's rules, with the Quadlet's suffix.
 fn targets(name: &QuadletName) -> Vec<String> {
     let as_service = UnitName::parse(&format!("{}.service", name.stem()));
     let targets = as_service.iter().flat_map(drop_in_targets);

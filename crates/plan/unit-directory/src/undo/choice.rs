@@ -73,7 +73,8 @@ impl History {
         })
     }
 
-    /// The unit with a version, which may be that of another unit of its service.
+    /// Returns the unit's name and the file of `version`, with the present `Instances=`. The
+    /// version may come from another unit of the service.
     fn returning_to(&self, version: &Version) -> (String, UnitFile) {
         let file = with_instances(&version.file, instances(&self.present().file));
         (self.name.clone(), file)
@@ -93,11 +94,15 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
         .iter()
         .filter_map(|(unit, change)| Some((*unit, change.as_ref()?)));
     let latest = changed.clone().max_by_key(|(_, change)| change.time)?;
-    let is_part =
-        |change: &Change<'_>| change.time == latest.1.time || change.lines == latest.1.lines;
+    let (_, latest_change) = latest;
+    let is_part = |change: &Change<'_>| {
+        change.time == latest_change.time || change.lines == latest_change.lines
+    };
     let template = changed
         .clone()
         .find(|(unit, change)| unit.is_template() && is_part(change));
+    // the `model` stands for the service in the result, and lends its previous version to units
+    // that have the same file but have not had the change themselves
     let (model, model_change) = template.unwrap_or(latest);
     let has_template = histories.iter().any(History::is_template);
     let files = changes.iter().map(|(unit, change)| {

@@ -1,4 +1,5 @@
-//! Finds the values of variables again in a unit file that has got them. The cluster keeps only their names.
+//! Recovers the values of variables by comparing a unit file with its stored, filled-in version.
+//! The cluster records only the names of variables.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -26,6 +27,7 @@ pub fn fill_from_stored(
     file
 }
 
+/// Fills each placeholder for which the stored options of the same name yield exactly one value.
 fn fill_once(file: &UnitFile, stored: &UnitFile, is_known: &impl Fn(&str) -> bool) -> UnitFile {
     let mut candidates: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for option in file.options() {
@@ -100,6 +102,7 @@ impl<'a> Context<'a> {
         }
     }
 
+    /// Returns the text that a stored `line` has between this context's `before` and `after`.
     fn value_in<'l>(&self, line: &'l str) -> Option<&'l str> {
         let rest = if self.begins_line {
             line.strip_prefix(self.before)?
@@ -116,12 +119,13 @@ impl<'a> Context<'a> {
                 .filter(|_| !self.after.is_empty())
                 .map(|(value, _)| value)
         };
-        // the new line may have further words, or lack an argument that the value seems to include
+        // the new line may have gained words, so that the value is the last word of the stored one
         let last_word = || {
             let rest_of_word = self.after.split_once(' ')?.0;
             rest.strip_suffix(rest_of_word)
                 .filter(|value| !value.contains(' '))
         };
+        // a value such as `secret --verbose` includes an argument that the new line has dropped
         up_to_context
             .or_else(last_word)
             .filter(|value| !(self.before.contains(' ') && value.contains(" -")))

@@ -1,4 +1,7 @@
-//! Where systemd does not take a text as it is: in unit files, and in environment files.
+//! Finds the values of variables that systemd would alter, in unit files and environment files.
+//!
+//! That depends on where the placeholder is. The value `a b` is cut at the space in
+//! `Environment=X={{x}}`, but not in `Environment="X={{x}}"`.
 
 use super::{comment_starts, is_comment, without_export};
 use crate::FileKind;
@@ -11,7 +14,7 @@ const SPACE: &str = "white space ends it; put the assignment in quotes";
 const NEEDS_QUOTES: &str =
     "an environment file loses backslashes and outer spaces; put the placeholder in single quotes";
 
-/// A place in a file, as systemd's parser reaches it.
+/// The state of systemd's parser at one place in a file.
 #[derive(Default)]
 pub(super) struct Position {
     is_environment_file: bool,

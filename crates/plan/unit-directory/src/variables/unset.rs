@@ -25,12 +25,13 @@ impl Unset {
         (is_name || (name.starts_with('{') && name.ends_with('}'))).then_some(Unset::Variable)
     }
 
-    /// Finds them, each with its line: the whole credential, or values such as that of `PASSWORD=`.
+    /// Finds the unset secrets in a credential, each with its line number. Checks the credential as
+    /// a whole, and assignments such as `PASSWORD=`.
     pub fn in_credential(value: &[u8]) -> Vec<(usize, Unset)> {
         let text = String::from_utf8_lossy(value);
         let assigned = (1..).zip(text.lines()).filter_map(|(number, line)| {
             let (name, value) = line.trim_start_matches("export ").split_once('=')?;
-            // Base64 ends in `=` too, and has both cases
+            // a name in mixed case is probably a line of Base64, which may end in `=` too
             let is_variable = super::is_name(name.trim())
                 && (name == name.to_uppercase() || name == name.to_lowercase());
             Some((

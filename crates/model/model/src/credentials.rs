@@ -27,12 +27,12 @@ pub struct UsedCredential {
 
 /// The cluster's name of the credential that a unit file calls `id`.
 pub fn credential_name(file: &UnitFile, id: &str) -> String {
-    Namespace::of(file).map_or_else(|| id.to_owned(), |it| it.prefixed(id))
+    Namespace::of(file).map_or_else(|| id.to_owned(), |namespace| namespace.prefixed(id))
 }
 
 /// What a unit file calls a credential of the cluster.
 pub fn credential_id<'a>(file: &UnitFile, name: &'a str) -> &'a str {
-    Namespace::of(file).map_or(name, |it| it.plain(name))
+    Namespace::of(file).map_or(name, |namespace| namespace.plain(name))
 }
 
 /// Whether a credential may have this name: letters, digits, `.`, `_` and `-`, but not only dots.
@@ -101,7 +101,10 @@ pub fn environment_files(file: &UnitFile, used: &[UsedCredential]) -> Vec<Enviro
     let mut files = Vec::new();
     for value in file.values("Service", "EnvironmentFile").map(str::trim) {
         let name = value.trim_start_matches('-').strip_prefix("%d/");
-        match name.filter(|name| used.iter().any(|it| credential_id(file, &it.name) == *name)) {
+        match name.filter(|name| {
+            used.iter()
+                .any(|credential| credential_id(file, &credential.name) == *name)
+        }) {
             Some(name) => files.push(EnvironmentFile::Credential(name.to_owned())),
             None if value.is_empty() => files.clear(),
             None => files.push(EnvironmentFile::Other(value.to_owned())),

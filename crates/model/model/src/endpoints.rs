@@ -108,7 +108,7 @@ impl Cluster {
         }
         let ready = copies
             .iter()
-            .filter(|it| it.availability == Availability::Ready);
+            .filter(|copy| copy.availability == Availability::Ready);
         let served: BTreeSet<_> = ready.map(|copy| service(copy.unit)).collect();
         for copy in &mut copies {
             if matches!(
@@ -130,11 +130,11 @@ impl Cluster {
             self.unit_states.get(kind.activated_unit()?)?.get(id)
         };
         unit.unit_type() == UnitType::Socket
-            && service_state().is_some_and(|it| it.activity() == Activity::Unhealthy)
+            && service_state().is_some_and(|state| state.activity() == Activity::Unhealthy)
     }
 
     fn running_version(&self, name: &UnitName, state: &UnitState) -> Option<Arc<Requirements>> {
-        if let Some(unit) = self.units.get(name).filter(|it| it.hash == state.hash) {
+        if let Some(unit) = self.units.get(name).filter(|unit| unit.hash == state.hash) {
             return unit.requirements.clone();
         }
         let file = &self.files.get(&state.hash)?.file;
@@ -152,9 +152,9 @@ impl UnitCopy<'_> {
     pub fn endpoints(&self) -> Vec<Endpoint> {
         let own_address = self.requirements.addresses.first();
         let own_address = own_address
-            .map(|it| it.ip())
+            .map(|address| address.ip())
             .or(self.machine.network_address());
-        let own_address = own_address.map(|it| it.to_string());
+        let own_address = own_address.map(|ip| ip.to_string());
         let address = own_address.as_ref().unwrap_or(&self.machine.address);
         // a machine may register any text, and clients copy endpoints into configuration files
         let is_plain = |c: char| c.is_ascii_alphanumeric() || ".:-_".contains(c);

@@ -34,7 +34,7 @@ pub fn handover_state(cluster: &Cluster, unit: &str, old_machine: &MachineId) ->
     if record
         .requirements
         .as_ref()
-        .is_some_and(|it| !it.start_first)
+        .is_some_and(|requirements| !requirements.start_first)
     {
         // a new version without the option waits until the old machine has stopped the unit
         return HandoverState::Complete;
@@ -53,18 +53,26 @@ pub fn awaits_fetch(cluster: &Cluster, unit: &str, old_machine: &MachineId) -> b
     let (Some(record), Some(target)) = (cluster.units.get(unit), cluster.targets.get(unit)) else {
         return false;
     };
-    let needs_fetch = record.requirements.iter().any(|it| it.needs_fetch());
-    let state = cluster.unit_states.get(unit).and_then(|it| it.get(target));
-    let has_fetched = state
-        .is_some_and(|it| it.hash == record.hash && it.current_state != DesiredState::Inactive);
+    let needs_fetch = record
+        .requirements
+        .iter()
+        .any(|requirements| requirements.needs_fetch());
+    let state = cluster
+        .unit_states
+        .get(unit)
+        .and_then(|states| states.get(target));
+    let has_fetched = state.is_some_and(|state| {
+        state.hash == record.hash && state.current_state != DesiredState::Inactive
+    });
     let managed = record
         .requirements
         .iter()
-        .filter_map(|it| it.managed_volumes());
-    let mut volumes = managed.flat_map(|it| &it.names);
+        .filter_map(|requirements| requirements.managed_volumes());
+    let mut volumes = managed.flat_map(|volumes| &volumes.names);
     let awaits_copy = volumes.any(|name| {
         let record = cluster.volumes.managed(name);
-        record.is_some_and(|it| it.machine == *old_machine && !it.is_prepared_on(target))
+        record
+            .is_some_and(|record| record.machine == *old_machine && !record.is_prepared_on(target))
     });
     let is_launched = record.desired == DesiredState::Launched;
     target != old_machine && ((needs_fetch && !has_fetched) || (awaits_copy && is_launched))

@@ -130,7 +130,7 @@ impl Kind {
 impl Operation {
     /// A new operation without a number. It has succeeded if nothing is left to do.
     pub fn new(kind: Kind, subject: &str, author: &str, steps: Vec<Step>, now: Duration) -> Self {
-        let is_done = steps.iter().all(|it| it.progress == Progress::Done);
+        let is_done = steps.iter().all(|step| step.progress == Progress::Done);
         Operation {
             kind,
             subject: subject.to_owned(),
@@ -173,15 +173,15 @@ impl Operation {
         let step = self
             .steps
             .iter_mut()
-            .find(|it| it.progress != Progress::Done)?;
+            .find(|step| step.progress != Progress::Done)?;
         let is_own = step.action.is_task() && step.machine.as_ref() == Some(machine);
         (is_running && is_own && step.progress.is_open()).then_some(step)
     }
 
     /// The step that replaces the data of a unit, once it has begun. It cannot be taken back.
     pub fn begun_replacement(&self) -> Option<&Step> {
-        let mut steps = self.steps.iter().take_while(|it| it.action.is_task());
-        steps.find(|it| it.action == Action::Replace && it.progress != Progress::Waiting)
+        let mut steps = self.steps.iter().take_while(|step| step.action.is_task());
+        steps.find(|step| step.action == Action::Replace && step.progress != Progress::Waiting)
     }
 
     /// Says who has asked to cancel the operation.
@@ -204,7 +204,9 @@ impl Operation {
 
     /// Drops the reasons that the record has no room for.
     pub fn limit_reasons(&mut self) {
-        let explained = self.steps.iter_mut().filter(|it| !it.reason.is_empty());
-        explained.skip(MAX_REASONS).for_each(|it| it.reason.clear());
+        let explained = self.steps.iter_mut().filter(|step| !step.reason.is_empty());
+        explained
+            .skip(MAX_REASONS)
+            .for_each(|step| step.reason.clear());
     }
 }

@@ -168,16 +168,16 @@ impl Requirements {
 
     /// Whether two units on one machine may listen at the same address. One without `Address=` may use all.
     pub fn may_share_address(&self, other: &Requirements) -> bool {
-        let is_common = |ip| other.addresses.iter().any(|it| it.ip() == ip);
+        let is_common = |ip| other.addresses.iter().any(|address| address.ip() == ip);
         self.addresses.is_empty()
             || other.addresses.is_empty()
-            || self.addresses.iter().any(|it| is_common(it.ip()))
+            || self.addresses.iter().any(|address| is_common(address.ip()))
     }
 
     /// The value of `MachineID=`, if it names another machine.
     pub fn other_machine_id(&self, machine: &MachineId) -> Option<&String> {
         let required = self.machine_id.as_ref();
-        required.filter(|it| *it != machine.as_str() && *it != machine.short())
+        required.filter(|id| *id != machine.as_str() && *id != machine.short())
     }
 
     /// The names of the unit's volumes.
@@ -187,7 +187,9 @@ impl Requirements {
 
     /// The unit's volumes, if they follow it or are replicated.
     pub fn managed_volumes(&self) -> Option<&Volumes> {
-        self.volumes.as_deref().filter(|it| it.mode.is_managed())
+        self.volumes
+            .as_deref()
+            .filter(|volumes| volumes.mode.is_managed())
     }
 
     /// Whether the unit lets a volume follow it, or has it replicated. That holds for all units of the

@@ -30,7 +30,7 @@ impl Converter<'_> {
             .flatten();
         let labels = Vec::from_iter(
             places
-                .filter_map(|it| it.get("labels").cloned())
+                .filter_map(|place| place.get("labels").cloned())
                 .flat_map(Node::into_entries),
         );
         let is_off = labels
@@ -51,7 +51,7 @@ impl Converter<'_> {
         let (mut domains, mut ports) = (BTreeSet::new(), BTreeSet::new());
         for (key, value) in &labels {
             match read(&key.to_lowercase(), value.text()) {
-                Some(Label::Domains(named)) if named.iter().all(|it| Domain::parse(it).is_some()) => domains.extend(named),
+                Some(Label::Domains(named)) if named.iter().all(|domain| Domain::parse(domain).is_some()) => domains.extend(named),
                 Some(Label::Port(port)) if port.parse::<u16>().is_ok() => drop(ports.insert(port)),
                 Some(Label::Nothing) => {}
                 _ => return self.report(value, format!("the label {key} is not converted, so {name} has no Domain=; remove it, and give the host name directives with \"fleetctl cluster front set\"")),
@@ -87,9 +87,9 @@ _ => return self.report(first, format!("{name} has no Domain=, as its network_mo
 fn remove_labels(place: &mut Node) {
     let stays =
         |key: &str| !["caddy", "traefik"].contains(&words(key.split('=').next().unwrap_or(key))[0]);
-    match place.get_mut("labels").map(|it| &mut it.value) {
+    match place.get_mut("labels").map(|labels| &mut labels.value) {
         Some(Value::Map(entries)) => entries.retain(|(key, _)| stays(key)),
-        Some(Value::List(items)) => items.retain(|it| stays(it.text())),
+        Some(Value::List(items)) => items.retain(|label| stays(label.text())),
         _ => {}
     }
 }
@@ -124,7 +124,7 @@ fn read<'a>(key: &str, value: &'a str) -> Option<Label<'a>> {
         ["traefik", "http", "routers", _, "entrypoints"]
             if value
                 .split(',')
-                .all(|it| PUBLIC_ENTRIES.contains(&it.trim())) =>
+                .all(|entry| PUBLIC_ENTRIES.contains(&entry.trim())) =>
         {
             Label::Nothing
         }
@@ -160,7 +160,7 @@ fn rule(text: &str) -> Option<Vec<String>> {
     for alternative in text.replace([' ', '\n', '`', '"'], "").split("||") {
         let bare = alternative
             .strip_prefix('(')
-            .and_then(|it| it.strip_suffix(')'))
+            .and_then(|rest| rest.strip_suffix(')'))
             .unwrap_or(alternative);
         let arguments = bare.strip_prefix("Host(")?.strip_suffix(')')?;
         let (hosts, path) = arguments

@@ -50,11 +50,11 @@ impl Converter<'_> {
     /// The number of instances.
     pub(crate) fn replicas(&self, name: &str) -> u32 {
         let service = self.services.get(name);
-        let number = service.and_then(|it| it.get("deploy")?.get("replicas"));
-        let scale = service.and_then(|it| it.get("scale"));
+        let number = service.and_then(|service| service.get("deploy")?.get("replicas"));
+        let scale = service.and_then(|service| service.get("scale"));
         scale
             .or(number)
-            .and_then(|it| it.text().parse().ok())
+            .and_then(|count| count.text().parse().ok())
             .unwrap_or(1)
     }
 
@@ -62,8 +62,8 @@ impl Converter<'_> {
     pub(crate) fn is_awaited(&self, name: &str, condition: &str) -> bool {
         let services = self.services.values();
         let mut conditions =
-            services.filter_map(|it| it.get("depends_on")?.get(name)?.get("condition"));
-        conditions.any(|it| it.text() == condition)
+            services.filter_map(|service| service.get("depends_on")?.get(name)?.get("condition"));
+        conditions.any(|awaited| awaited.text() == condition)
     }
 
     /// Converts one entry of `depends_on` to `After=` and usually `Wants=`. `Requires=` would
@@ -94,11 +94,13 @@ impl Converter<'_> {
             self.report(condition, message);
         }
         let (own_name, replicas) = (self.own_name(needed), self.replicas(needed));
-        let is_optional = details.get("required").is_some_and(|it| !it.is_true());
+        let is_optional = details
+            .get("required")
+            .is_some_and(|required| !required.is_true());
         let follows_restarts = details.get("restart").is_some_and(Node::is_true);
         let awaits_job = details
             .get("condition")
-            .is_some_and(|it| it.text() == COMPLETED);
+            .is_some_and(|condition| condition.text() == COMPLETED);
         let is_required = !is_optional && (awaits_job || follows_restarts);
         let instance = if replicas > 1 { "@1" } else { "" };
         let service = format!("{own_name}{instance}.service");
@@ -149,7 +151,10 @@ impl Converter<'_> {
         }
         for (key, option) in HEALTH_OPTIONS {
             // Docker takes 0 for the default, and podman refuses it
-            if let Some(value) = check.take_text(key).filter(|it| it != "0" && it != "0s") {
+            if let Some(value) = check
+                .take_text(key)
+                .filter(|value| value != "0" && value != "0s")
+            {
                 unit.add(option, &value);
             }
         }
@@ -197,11 +202,14 @@ impl Converter<'_> {
         }
         if updates
             .get("failure_action")
-            .is_some_and(|it| it.text() == "rollback")
+            .is_some_and(|action| action.text() == "rollback")
         {
             updates.take("failure_action");
         }
-        if let Some(order) = updates.take("order").filter(|it| it.text() != "stop-first") {
+        if let Some(order) = updates
+            .take("order")
+            .filter(|order| order.text() != "stop-first")
+        {
             self.note(
                 &order,
                 "an update stops each instance before it starts its new version, unless you add UpdateOrder=start-first in [X-Fleet]",

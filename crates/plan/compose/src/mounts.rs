@@ -36,10 +36,11 @@ impl Mount {
         } else if matches!(parts[..], [_] | [_, "ro" | "rw"]) {
             parts.insert(0, "");
         }
-        let options = parts.get(2).into_iter().flat_map(|it| it.split(','));
-        let options = options.filter(|it| !it.is_empty() && !WITHOUT_EFFECT.contains(it));
+        let options = parts.get(2).into_iter().flat_map(|list| list.split(','));
+        let options =
+            options.filter(|option| !option.is_empty() && !WITHOUT_EFFECT.contains(option));
         let mut source = parts[0].to_owned();
-        if item.get("type").is_some_and(|it| it.text() == "bind")
+        if item.get("type").is_some_and(|kind| kind.text() == "bind")
             && !source.starts_with(['/', '.', '~'])
         {
             source.insert_str(0, "./");
@@ -47,10 +48,12 @@ impl Mount {
         if source.len() > 1 {
             source.truncate(source.trim_end_matches('/').len());
         }
-        let creates = item.get("bind").and_then(|it| it.get("create_host_path"));
+        let creates = item
+            .get("bind")
+            .and_then(|bind| bind.get("create_host_path"));
         let target = parts[1]
             .strip_suffix('/')
-            .filter(|it| !it.is_empty())
+            .filter(|path| !path.is_empty())
             .unwrap_or(parts[1]);
         Mount {
             source,
@@ -67,12 +70,15 @@ impl Mount {
     }
 
     pub(crate) fn is_writable(&self) -> bool {
-        !self.options.iter().any(|it| it == "ro")
+        !self.options.iter().any(|option| option == "ro")
     }
 }
 
 pub(crate) fn looks_like_file(path: &str) -> bool {
-    Path::new(path).extension().is_some_and(|it| it != "d") || path.ends_with(".env")
+    Path::new(path)
+        .extension()
+        .is_some_and(|extension| extension != "d")
+        || path.ends_with(".env")
 }
 
 /// Whether a path belongs to the kernel or the operating system of a machine.
@@ -88,13 +94,16 @@ pub(crate) fn is_of_system(path: &str) -> bool {
         "/usr",
         "/var/run",
     ];
-    path == "/" || of_system.iter().any(|it| Path::new(path).starts_with(it))
+    path == "/"
+        || of_system
+            .iter()
+            .any(|directory| Path::new(path).starts_with(directory))
 }
 
 /// Adds a `Tmpfs=` that starts empty by default, as with Docker. podman would fill it with the
 /// files of the image.
 fn add_tmpfs(target: &str, mut options: Vec<String>, unit: &mut Unit) {
-    if !options.iter().any(|it| it.ends_with("tmpcopyup")) {
+    if !options.iter().any(|option| option.ends_with("tmpcopyup")) {
         options.push("notmpcopyup".to_owned());
     }
     unit.add("Tmpfs", &format!("{target}:{}", options.join(",")));
@@ -211,11 +220,14 @@ impl Converter<'_> {
     /// Writes a `.volume` for data that has no volume in the file, and returns the name for `Volume=`.
     pub(crate) fn implied_volume(&mut self, user: &Node, purpose: &str, header: &str) -> String {
         let mut name = self.own_name(purpose);
-        while self.volumes.keys().any(|it| self.own_name(it) == name)
+        while self
+            .volumes
+            .keys()
+            .any(|defined| self.own_name(defined) == name)
             || self
                 .implied_volumes
                 .get(&name)
-                .is_some_and(|it| it != purpose)
+                .is_some_and(|existing| existing != purpose)
         {
             name += "-2";
         }
@@ -244,13 +256,16 @@ impl Converter<'_> {
         if let Some(name) = volume.take_text("name") {
             unit.add("VolumeName", &name);
         }
-        if let Some(driver) = volume.take_text("driver").filter(|it| it != "local") {
+        if let Some(driver) = volume
+            .take_text("driver")
+            .filter(|driver| driver != "local")
+        {
             unit.add("Driver", &driver);
         }
         let mut options = volume.take("driver_opts").unwrap_or_default();
         if let Some(device) = options
             .get("device")
-            .filter(|it| it.text().starts_with('.'))
+            .filter(|device| device.text().starts_with('.'))
         {
             self.note(
                 device,

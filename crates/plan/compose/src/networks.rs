@@ -17,7 +17,7 @@ impl Converter<'_> {
         let mut line = None;
         let has_own_ports = service
             .get("network_mode")
-            .is_none_or(|it| ["", "bridge", "default"].contains(&it.text()));
+            .is_none_or(|mode| ["", "bridge", "default"].contains(&mode.text()));
         for port in service.take_items("ports") {
             let Some(text) = self.convert_port(name, port.clone()) else {
                 continue;
@@ -75,7 +75,7 @@ impl Converter<'_> {
                 details
                     .take_items("aliases")
                     .iter()
-                    .map(|it| it.text().to_owned()),
+                    .map(|alias| alias.text().to_owned()),
             );
             let mut options = Vec::from_iter(aliases.iter().map(|it| format!("alias={it}")));
             for (key, option) in [
@@ -83,7 +83,11 @@ impl Converter<'_> {
                 ("ipv6_address", "ip6"),
                 ("mac_address", "mac"),
             ] {
-                options.extend(details.take_text(key).map(|it| format!("{option}={it}")));
+                options.extend(
+                    details
+                        .take_text(key)
+                        .map(|value| format!("{option}={value}")),
+                );
             }
             let joined = self.network(&network, &details);
             unit.add("Network", &format!("{joined}:{}", options.join(",")));
@@ -131,10 +135,13 @@ impl Converter<'_> {
 
     /// The name of a service, and those that the `links` of others give it.
     fn link_aliases(&self, name: &str) -> Vec<String> {
-        let links = self.services.values().filter_map(|it| it.get("links"));
+        let links = self
+            .services
+            .values()
+            .filter_map(|service| service.get("links"));
         let links = links
             .flat_map(Node::descendants)
-            .filter_map(|it| it.text().split_once(':'));
+            .filter_map(|link| link.text().split_once(':'));
         let aliases = links
             .filter(|(linked, alias)| *linked == name && *alias != name)
             .map(|(_, alias)| alias);
@@ -184,7 +191,10 @@ impl Converter<'_> {
             }
         }
         let mut addresses = network.take("ipam").unwrap_or_default();
-        if let Some(driver) = addresses.take_text("driver").filter(|it| it != "default") {
+        if let Some(driver) = addresses
+            .take_text("driver")
+            .filter(|driver| driver != "default")
+        {
             unit.add("IPAMDriver", &driver);
         }
         for mut range in addresses.take_items("config") {
@@ -218,7 +228,10 @@ impl Converter<'_> {
             let [address, published, target] = ["host_ip", "published", "target"]
                 .map(|key| port.take_text(key).unwrap_or_default());
             text = format!("{address}:{published}:{target}");
-            text.extend(port.take_text("protocol").map(|it| format!("/{it}")));
+            text.extend(
+                port.take_text("protocol")
+                    .map(|protocol| format!("/{protocol}")),
+            );
             // descriptions, and the choice of a routing mesh, which the cluster does not have
             for key in ["name", "app_protocol", "mode"] {
                 port.take(key);
@@ -267,7 +280,7 @@ fn without_published_port(text: &str) -> Option<(&str, &str)> {
 pub(crate) fn external_name(key: &str, definition: &Node) -> Option<String> {
     let external = definition
         .get("external")
-        .filter(|it| it.is_true() || it.is_map())?;
+        .filter(|external| external.is_true() || external.is_map())?;
     let name = external.get("name").or(definition.get("name"));
     Some(name.map_or(key, Node::text).to_owned())
 }

@@ -29,7 +29,9 @@ pub(crate) fn restore(
         .unwrap_or_default();
     let Some(name) = document
         .get("name")
-        .filter(|_| services.iter().all(|it| is_printed(it)) && has_derived_name(document))
+        .filter(|_| {
+            services.iter().all(|service| is_printed(service)) && has_derived_name(document)
+        })
         .cloned()
     else {
         return;
@@ -40,7 +42,7 @@ pub(crate) fn restore(
     let images = String::from_iter(
         services
             .iter()
-            .filter_map(|it| Some(it.get("image")?.text())),
+            .filter_map(|service| Some(service.get("image")?.text())),
     );
     // skip secrets that occur in the name of an image: `postgres` in a command may be the program
     let mut secrets = variables.secrets();
@@ -51,7 +53,7 @@ pub(crate) fn restore(
         for (key, definition) in document.entries_mut(kind) {
             let is_default = definition
                 .get("name")
-                .is_some_and(|it| it.text() == format!("{}_{key}", name.text()));
+                .is_some_and(|given| given.text() == format!("{}_{key}", name.text()));
             if is_default && definition.get("external").is_none() {
                 definition.take("name");
             }
@@ -80,8 +82,8 @@ fn has_derived_name(document: &Node) -> bool {
     let project = document.get("name").map(Node::text).unwrap_or_default();
     document.get("networks").is_some_and(|networks| {
         networks.keys().into_iter().any(|key| {
-            let name = networks.get(key).and_then(|it| it.get("name"));
-            name.is_some_and(|it| it.text() == format!("{project}_{key}"))
+            let name = networks.get(key).and_then(|network| network.get("name"));
+            name.is_some_and(|given| given.text() == format!("{project}_{key}"))
         })
     })
 }
@@ -103,25 +105,25 @@ fn is_printed(service: &Node) -> bool {
         "volumes",
     ];
     // a value with a variable may stay as it was written
-    let is_long = |it: &Node| it.is_map() || it.text().contains('$');
+    let is_long = |value: &Node| value.is_map() || value.text().contains('$');
     let lists = ["ports", "volumes", "secrets"]
         .iter()
         .filter_map(|key| service.get(key));
     (service.get("networks").is_some_and(Node::is_map) || keys.contains(&"network_mode"))
-        && keys.iter().filter(|it| sorted.contains(it)).is_sorted()
+        && keys.iter().filter(|key| sorted.contains(key)).is_sorted()
         && lists.flat_map(Node::children).all(is_long)
 }
 
 fn restore_paths(service: &mut Node, directory: &str, notes: &mut BTreeSet<Problem>) {
     let restore = |path: &mut Node| {
         let below = path.text().strip_prefix(directory);
-        if let Some(below) = below.filter(|it| it.is_empty() || it.starts_with('/')) {
+        if let Some(below) = below.filter(|rest| rest.is_empty() || rest.starts_with('/')) {
             path.value = Value::Text(format!(".{below}"));
         }
     };
     if let Some(context) = service
         .get_mut("build")
-        .and_then(|it| it.get_mut("context"))
+        .and_then(|build| build.get_mut("context"))
     {
         restore(context);
     }
@@ -129,7 +131,7 @@ fn restore_paths(service: &mut Node, directory: &str, notes: &mut BTreeSet<Probl
         .get_mut("volumes")
         .into_iter()
         .flat_map(Node::children_mut);
-    for source in mounts.filter_map(|it| it.get_mut("source")) {
+    for source in mounts.filter_map(|mount| mount.get_mut("source")) {
         restore(source);
         let path = source.text();
         if path.starts_with('/') && !crate::mounts::is_of_system(path) {

@@ -35,7 +35,7 @@ impl Converter<'_> {
         let target = target.strip_prefix("/run/secrets/").unwrap_or(&target);
         let mut value = format!("{credential},target={target}");
         for key in ["uid", "gid"] {
-            value.extend(item.take_text(key).map(|it| format!(",{key}={it}")));
+            value.extend(item.take_text(key).map(|id| format!(",{key}={id}")));
         }
         value.extend(self.take_mode(&mut item).map(|it| format!(",mode={it}")));
         unit.add("Secret", &value);
@@ -51,10 +51,12 @@ impl Converter<'_> {
         let definition = self.configs.get(&name).cloned().unwrap_or_default();
         let path = format!("configs/{}", safe_name(&name));
         self.note_ignored(&definition, &format!("configs.{name}"), &SOURCES);
-        if definition.get("content").is_some_and(|it| it.has_secret)
+        if definition
+            .get("content")
+            .is_some_and(|content| content.has_secret)
             || definition
                 .get("environment")
-                .is_some_and(|it| is_secret(it.text()))
+                .is_some_and(|variable| is_secret(variable.text()))
         {
             self.note(&definition, format!("{path} has a secret, and every viewer of the cluster can read it; use \"secrets\""));
         }
@@ -70,11 +72,11 @@ impl Converter<'_> {
     /// Writes the value of a secret or a config.
     fn write_content(&mut self, user: &Node, definition: &Node, path: String) {
         let text = |key| definition.get(key).map(Node::text);
-        let file = text("file").filter(|it| self.project.entry(it) == Entry::File);
-        let variable = text("environment").and_then(|it| self.variables.get(it));
+        let file = text("file").filter(|path| self.project.entry(path) == Entry::File);
+        let variable = text("environment").and_then(|variable| self.variables.get(variable));
         let content = text("content").map(str::to_owned).or(variable);
         match file
-            .map(|it| Output::Copy(it.to_owned()))
+            .map(|path| Output::Copy(path.to_owned()))
             .or(content.map(Output::Text))
         {
             Some(output) => self.write(user.line, path, output),

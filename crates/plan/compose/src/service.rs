@@ -13,7 +13,7 @@ impl Converter<'_> {
         let is_active = |profile: &Node| {
             active
                 .split(',')
-                .any(|it| ["*", profile.text()].contains(&it.trim()))
+                .any(|enabled| ["*", profile.text()].contains(&enabled.trim()))
         };
         for (name, mut service) in std::mem::take(&mut self.services) {
             let profiles = service.take_items("profiles");
@@ -36,7 +36,11 @@ impl Converter<'_> {
         self.note_podman_defaults(&service);
         self.convert_image(name, &mut service, &mut unit);
         self.convert_environment(name, &mut service, &mut unit);
-        for node in service.descendants().into_iter().filter(|it| it.has_secret) {
+        for node in service
+            .descendants()
+            .into_iter()
+            .filter(|node| node.has_secret)
+        {
             let message = "this secret appears in the Quadlet, which every viewer of the cluster can read; pass it in \"environment\"";
             self.report(node, message);
         }
@@ -64,7 +68,7 @@ impl Converter<'_> {
     /// Notes where podman differs from Docker and has no option for that. `ReadOnlyTmpfs=false` would
     /// also close `/dev` and `/dev/shm`.
     fn note_podman_defaults(&mut self, service: &Node) {
-        if let Some(key) = service.get("read_only").filter(|it| it.is_true()) {
+        if let Some(key) = service.get("read_only").filter(|flag| flag.is_true()) {
             self.note(
                 key,
                 "podman keeps /run, /tmp and /var/tmp writable, in memory",
@@ -76,7 +80,7 @@ impl Converter<'_> {
             .flat_map(Node::children)
             .map(Mount::of);
         if let Some(key) = service.get("working_dir")
-            && !mounts.any(|it| Path::new(key.text()).starts_with(it.target))
+            && !mounts.any(|mount| Path::new(key.text()).starts_with(mount.target))
         {
             self.note(
                 key,
@@ -184,7 +188,7 @@ impl Converter<'_> {
     fn convert_command(&mut self, service: &mut Node, unit: &mut Unit) {
         let mut words = Vec::new();
         let entrypoint = service.take("entrypoint");
-        if let Some(entrypoint) = entrypoint.filter(|it| !matches!(it.value, Value::Null)) {
+        if let Some(entrypoint) = entrypoint.filter(|node| !matches!(node.value, Value::Null)) {
             words = self.words(&entrypoint);
             match (!words.is_empty()).then(|| words.remove(0)) {
                 Some(program) if !program.is_empty() => unit.add("Entrypoint", &program),
@@ -203,7 +207,7 @@ impl Converter<'_> {
     /// comments or operators.
     fn words(&mut self, command: &Node) -> Vec<String> {
         if let Value::List(items) = &command.value {
-            return Vec::from_iter(items.iter().map(|it| it.text().to_owned()));
+            return Vec::from_iter(items.iter().map(|item| item.text().to_owned()));
         }
         let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
         let mut chars = command.text().chars();

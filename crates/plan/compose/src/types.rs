@@ -54,14 +54,16 @@ pub(crate) fn check(node: &mut Node) -> Vec<Problem> {
 
 fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
     let expected = |node: &Node, what: &str| node.problem(format!("{key} must be {what}"));
-    let is_nested = |it: &&Node| matches!(it.value, Value::List(_) | Value::Map(_));
+    let is_nested = |value: &&Node| matches!(value.value, Value::List(_) | Value::Map(_));
     // a service may be called `init` or `args`
     let is_service = node.get("image").is_some() || node.get("build").is_some();
     match &node.value {
         Value::Null => Vec::new(),
         Value::List(_) | Value::Map(_) if PAIRS.contains(&key) && !is_service => {
             let nested = node.descendants().into_iter().skip(1).filter(is_nested);
-            Vec::from_iter(nested.map(|it| expected(it, "names with plain values; add quotes")))
+            Vec::from_iter(
+                nested.map(|value| expected(value, "names with plain values; add quotes")),
+            )
         }
         Value::Map(_) => check(node),
         _ if BOOLEANS.contains(&key) => {
@@ -91,7 +93,7 @@ pub(crate) fn resolved(node: &Node) -> Option<String> {
         number.to_string()
     } else {
         // beyond these, Compose loses digits or prints an exponent, which no author intends
-        let is_usual = |it: &f64| *it == 0.0 || (1e-4..1e6).contains(&it.abs());
+        let is_usual = |number: &f64| *number == 0.0 || (1e-4..1e6).contains(&number.abs());
         text.parse().ok().filter(is_usual)?.to_string()
     };
     (value != text).then_some(value)
@@ -108,7 +110,7 @@ fn integer(text: &str) -> Option<i64> {
 impl Converter<'_> {
     /// Removes the key `mode`, and returns it in octal. A number without a leading zero is decimal.
     pub(crate) fn take_mode(&mut self, parent: &mut Node) -> Option<String> {
-        let mode = parent.take("mode").filter(|it| !it.text().is_empty())?;
+        let mode = parent.take("mode").filter(|mode| !mode.text().is_empty())?;
         let text = mode.text();
         let Some(number) = integer(text).filter(|_| mode.is_plain) else {
             return Some(text.replace("0o", "0"));

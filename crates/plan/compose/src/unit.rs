@@ -47,7 +47,7 @@ impl Unit {
             self.add_to("Service", "Environment", &format!("{variable}={text}"));
             format!("${{{variable}}}")
         };
-        let words = Vec::from_iter(words.iter().map(|it| write(it.as_ref())));
+        let words = Vec::from_iter(words.iter().map(|text| write(text.as_ref())));
         self.add_to(self.section, option, &words.join(" "));
     }
 
@@ -59,7 +59,7 @@ impl Unit {
     /// Adds a command to `[Service]` with the prefix `-`, so that systemd ignores its failure. The
     /// start of the container reports the resulting error.
     pub(crate) fn add_command(&mut self, option: &str, words: &[&str]) {
-        let words = Vec::from_iter(words.iter().map(|it| word(it)));
+        let words = Vec::from_iter(words.iter().map(|text| word(text)));
         self.add_to("Service", option, &format!("-{}", words.join(" ")));
     }
 
@@ -95,7 +95,7 @@ fn literal(text: &str) -> String {
 }
 
 fn word(text: &str) -> String {
-    let is_special = |it: char| it.is_whitespace() || it.is_control() || "\"'\\".contains(it);
+    let is_special = |c: char| c.is_whitespace() || c.is_control() || "\"'\\".contains(c);
     if text.contains(is_special) {
         unitfile::quote_argument(text)
     } else {
@@ -105,7 +105,7 @@ fn word(text: &str) -> String {
 
 /// Reduces a name to the characters that a file, a unit and a credential can have.
 pub(crate) fn safe_name(name: &str) -> String {
-    let is_safe = |it: char| it.is_ascii_alphanumeric() || it == '_';
-    let parts = name.split(|it| !is_safe(it)).filter(|it| !it.is_empty());
+    let is_safe = |c: char| c.is_ascii_alphanumeric() || c == '_';
+    let parts = name.split(|c| !is_safe(c)).filter(|part| !part.is_empty());
     Vec::from_iter(parts).join("-").to_lowercase()
 }

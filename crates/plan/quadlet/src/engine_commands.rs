@@ -65,7 +65,7 @@ pub fn containers_of(unit: &UnitName, file: &UnitFile) -> Vec<Container> {
 pub fn engine_commands(unit: &UnitName, file: &UnitFile) -> Vec<EngineCommand> {
     let mut found = Vec::new();
     for line in start_commands(file) {
-        if PROGRAMS.iter().any(|it| line.contains(it)) && Quadlet::of(file).is_none() {
+        if PROGRAMS.iter().any(|program| line.contains(program)) && Quadlet::of(file).is_none() {
             let is_local = !may_be_remote(line, file);
             for words in commands(line, file) {
                 let words = Vec::from_iter(words.iter().map(|word| expand_specifiers(word, unit)));
@@ -162,7 +162,7 @@ pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
                 .any(|words| may_hide_options(words))
             || invocations
                 .iter()
-                .any(|it| it.options().any(conflicts_with_dns));
+                .any(|invocation| invocation.options().any(conflicts_with_dns));
         let (mut adapted, mut follows_docker) = (String::new(), false);
         for piece in line.split_inclusive(char::is_whitespace) {
             adapted += piece;
@@ -200,7 +200,10 @@ fn with_variables(line: &str, file: &UnitFile) -> String {
     let all = file.values("Service", "Environment").flat_map(assignments);
     let mut all = Vec::from_iter(all);
     all.sort_by_key(|assignment| assignment.find('='));
-    let variables = all.iter().rev().filter_map(|it| it.split_once('='));
+    let variables = all
+        .iter()
+        .rev()
+        .filter_map(|assignment| assignment.split_once('='));
     variables.fold(line.to_owned(), |line, (name, value)| {
         line.replace(&format!("${{{name}}}"), value)
             .replace(&format!("${name}"), value)
@@ -211,14 +214,19 @@ fn find_program(words: &[String]) -> Option<(usize, &'static str)> {
     words.iter().enumerate().find_map(|(position, word)| {
         let name = word.rsplit('/').next()?;
         let name = name.trim_start_matches(['-', '+', '!', '@', ':']);
-        Some((position, PROGRAMS.into_iter().find(|it| *it == name)?))
+        Some((
+            position,
+            PROGRAMS.into_iter().find(|program| *program == name)?,
+        ))
     })
 }
 
 fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
     let (position, program) = find_program(words)?;
     let arguments = &words[position + 1..];
-    let command = arguments.iter().position(|it| COMMANDS.contains(&&**it))?;
+    let command = arguments
+        .iter()
+        .position(|word| COMMANDS.contains(&&**word))?;
     let rest = &arguments[command + 1..];
     let options = Invocation::parse(rest);
     if options.values("--cgroups").any(|mode| mode == "split") {
@@ -232,7 +240,7 @@ fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
         "start" if rest.iter().any(is_attached) => rest
             .iter()
             .map(String::as_str)
-            .find(|it| !it.starts_with('-')),
+            .find(|word| !word.starts_with('-')),
         _ => None,
     };
     let container = Engine::named(program).zip(name);

@@ -61,7 +61,7 @@ impl Quadlet {
             Some(quadlet) => {
                 self.uses()
                     .into_iter()
-                    .find(|it| it.name == quadlet)?
+                    .find(|used| used.name == quadlet)?
                     .podman_name
             }
             None => name.strip_prefix("docker://").unwrap_or(name).to_owned(),
@@ -105,7 +105,7 @@ impl Quadlet {
     pub fn local_image(&self, unit: &UnitName) -> Option<Image> {
         let name = self
             .value("Image")
-            .filter(|it| it.starts_with("localhost/"))?;
+            .filter(|image| image.starts_with("localhost/"))?;
         let spec = UnitSpec::new(unit, &self.file);
         let mut storage = self.uses();
         storage.retain(|used| {
@@ -136,7 +136,7 @@ impl Quadlet {
     fn image_named(&self, reference: &str, unit: &UnitName) -> Option<Image> {
         // units run as root, so `%h`, `%t` and `%E` stand for the system's directories
         let expand = |text: &str| {
-            let parts = text.split("%%").map(|it| expand_specifiers(it, unit));
+            let parts = text.split("%%").map(|part| expand_specifiers(part, unit));
             let parts = parts.map(|part| {
                 part.replace("%h", "/root")
                     .replace("%t", "/run")
@@ -146,19 +146,23 @@ impl Quadlet {
         };
         let values = |option| {
             let mut values = Vec::from_iter(self.file.values("Service", option));
-            let reset = values.iter().rposition(|it| it.is_empty());
+            let reset = values.iter().rposition(|value| value.is_empty());
             values
                 .split_off(reset.map_or(0, |index| index + 1))
                 .into_iter()
         };
         let image = Image {
             reference: expand(reference),
-            options: self.pull_options().iter().map(|it| expand(it)).collect(),
+            options: self
+                .pull_options()
+                .iter()
+                .map(|option| expand(option))
+                .collect(),
             environment: values("Environment")
-                .flat_map(|it| assignments(&expand(it)))
+                .flat_map(|value| assignments(&expand(value)))
                 .collect(),
             environment_files: values("EnvironmentFile")
-                .map(|it| expand(it.trim_start_matches('-')))
+                .map(|path| expand(path.trim_start_matches('-')))
                 .collect(),
         };
         (!image.reference.contains(['%', '$'])).then_some(image)

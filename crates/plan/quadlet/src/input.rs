@@ -47,13 +47,15 @@ impl GeneratorInput {
     pub fn new(unit: &UnitName, quadlet: &Quadlet, has_resolver: bool) -> GeneratorInput {
         let instance = unit
             .instance()
-            .and_then(|it| quadlet.name.with_instance(it));
+            .and_then(|instance| quadlet.name.with_instance(instance));
         let name = instance.unwrap_or_else(|| quadlet.name.clone());
         let mut uses = quadlet.uses();
         let source = Source::new(unit, quadlet, &mut uses, has_resolver);
         let references = quadlet.references();
         uses.retain(|used| references.contains(&used.name));
-        let stand_ins = uses.iter().map(|it| (it.name.to_string(), it.stand_in()));
+        let stand_ins = uses
+            .iter()
+            .map(|used| (used.name.to_string(), used.stand_in()));
         let mut files = BTreeMap::from_iter(stand_ins);
         files.insert(name.to_string(), source.to_text());
         GeneratorInput {
@@ -72,14 +74,14 @@ impl GeneratorInput {
     pub fn service(&self, output: &str, directory: &str) -> Result<String, String> {
         let (messages, lines): (Vec<&str>, Vec<&str>) = output
             .lines()
-            .partition(|it| it.starts_with("quadlet-generator["));
+            .partition(|line| line.starts_with("quadlet-generator["));
         let header = format!("---{}---", self.service);
         let Some(start) = lines.iter().position(|line| *line == header) else {
             return Err(self.error(&messages, &lines, directory));
         };
         let service = lines[start + 1..].iter();
         let service =
-            service.take_while(|it| !(it.starts_with("---") && it.ends_with(".service---")));
+            service.take_while(|line| !(line.starts_with("---") && line.ends_with(".service---")));
         let kept = service.filter(|line| !line.starts_with("SourcePath="));
         let adapted = kept.map(|line| match line.strip_prefix("ExecStart=") {
             // a second pull would need the registry and its login at every start
@@ -96,7 +98,7 @@ impl GeneratorInput {
     fn error(&self, messages: &[&str], lines: &[&str], directory: &str) -> String {
         let texts = messages
             .iter()
-            .filter_map(|it| Some(it.split_once("]: ")?.1));
+            .filter_map(|message| Some(message.split_once("]: ")?.1));
         let is_note = |text: &&str| text.starts_with("Loading ") || text.starts_with("Warning: ");
         let errors = Vec::from_iter(texts.filter(|text| !is_note(text)));
         let own = errors.iter().find(|text| text.contains(&self.source));
@@ -135,7 +137,7 @@ impl<'a> Source<'a> {
         source.remove("ServiceName");
         source
             .options
-            .retain(|it| it.name != MARK && it.section != SECTION);
+            .retain(|option| option.name != MARK && option.section != SECTION);
         source.rename_dependencies(uses);
         source.use_pinned_image(uses);
         source.move_relative_mounts(unit);
@@ -168,7 +170,7 @@ impl<'a> Source<'a> {
     fn remove(&mut self, name: &str) {
         let section = self.quadlet.kind().section();
         self.options
-            .retain(|it| it.section != section || it.name != name);
+            .retain(|option| option.section != section || option.name != name);
     }
 
     fn replace(&mut self, name: &str, values: impl IntoIterator<Item = String>) {
@@ -179,8 +181,9 @@ impl<'a> Source<'a> {
     /// Rewrites `Requires=db.container` to `Requires=db.service`, which podman does itself only
     /// from 5.5 on.
     fn rename_dependencies(&mut self, uses: &[Used]) {
-        let is_dependency =
-            |it: &&mut UnitOption| it.section == "Unit" && DEPENDENCIES.contains(&&*it.name);
+        let is_dependency = |option: &&mut UnitOption| {
+            option.section == "Unit" && DEPENDENCIES.contains(&&*option.name)
+        };
         for option in self.options.iter_mut().filter(is_dependency) {
             let names = option.value.split_whitespace().map(|name| {
                 let used = uses.iter().find(|used| used.name.to_string() == name);
@@ -242,8 +245,9 @@ impl<'a> Source<'a> {
         };
         let name = expand_specifiers(&quadlet.podman_name(), unit);
         let alias = name.replacen(&namespace.prefixed(""), "", 1);
-        let is_network =
-            |it: &&mut UnitOption| it.section == quadlet.kind().section() && it.name == "Network";
+        let is_network = |option: &&mut UnitOption| {
+            option.section == quadlet.kind().section() && option.name == "Network"
+        };
         for option in self.options.iter_mut().filter(is_network) {
             let value = option.value.trim_matches('"');
             let is_own = namespace.contains(value.strip_prefix("systemd-").unwrap_or(value));
@@ -257,14 +261,15 @@ impl<'a> Source<'a> {
     fn move_relative_mounts(&mut self, unit: &UnitName) {
         let mut moved = MovedMounts::new(unit, self.quadlet);
         let volumes = self.quadlet.values("Volume").into_iter().map(|value| {
-            let adapted = Mount::of_volume(value).and_then(|it| moved.adapt(it));
+            let adapted = Mount::of_volume(value).and_then(|mount| moved.adapt(mount));
             adapted.unwrap_or_else(|| value.to_owned())
         });
         self.replace("Volume", Vec::from_iter(volumes));
-        let is_mount = |it: &&mut UnitOption| it.section == "Container" && it.name == "Mount";
+        let is_mount =
+            |option: &&mut UnitOption| option.section == "Container" && option.name == "Mount";
         for option in self.options.iter_mut().filter(is_mount) {
             if let [value] = words(&option.value).as_slice()
-                && let Some(adapted) = Mount::of_mount(value).and_then(|it| moved.adapt(it))
+                && let Some(adapted) = Mount::of_mount(value).and_then(|mount| moved.adapt(mount))
             {
                 option.value = format!("\"{adapted}\"");
             }
@@ -307,7 +312,11 @@ impl<'a> Source<'a> {
             self.add_to("Service", "ExecStop", FAIL_IF_KILLED);
         }
         let requirements = Requirements::from_unit_file(unit, &quadlet.file);
-        for variable in requirements.auto_ports.iter().map(|it| port_variable(it)) {
+        for variable in requirements
+            .auto_ports
+            .iter()
+            .map(|port| port_variable(port))
+        {
             self.add("Environment", format!("{variable}=${{{variable}}}"));
         }
         if requirements.fence {

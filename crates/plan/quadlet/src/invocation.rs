@@ -44,8 +44,8 @@ impl Invocation {
         let (adapted, uses) = (input::adapted(unit, quadlet), quadlet.uses());
         let resolve = |field: &str| {
             let name = field.trim_end_matches([':', ',']);
-            let used = uses.iter().find(|it| it.name.to_string() == name);
-            used.map_or(name, |it| &it.podman_name).to_owned() + &field[name.len()..]
+            let used = uses.iter().find(|used| used.name.to_string() == name);
+            used.map_or(name, |used| &used.podman_name).to_owned() + &field[name.len()..]
         };
         let mut arguments = vec![format!("--name={}", adapted.podman_name())];
         for (option, _, key) in OPTIONS {
@@ -68,10 +68,16 @@ impl Invocation {
                 .value("Device")
                 .map(|it| format!("--opt=device={it}")),
         );
-        arguments.extend(adapted.value("Options").map(|it| format!("--opt=o={it}")));
+        arguments.extend(
+            adapted
+                .value("Options")
+                .map(|options| format!("--opt=o={options}")),
+        );
         arguments.extend(adapted.words("PodmanArgs"));
         Invocation::parse(&Vec::from_iter(
-            arguments.iter().map(|it| expand_specifiers(it, unit)),
+            arguments
+                .iter()
+                .map(|argument| expand_specifiers(argument, unit)),
         ))
     }
 
@@ -83,12 +89,12 @@ impl Invocation {
         let outer = words(line);
         let scripts = outer
             .iter()
-            .filter(|it| it.contains(' '))
-            .map(|it| words(it));
+            .filter(|word| word.contains(' '))
+            .map(|script| words(script));
         let mut found = Vec::new();
         for command in scripts.chain([outer.clone()]) {
             let mut rest = command.iter();
-            while rest.any(is_engine) && rest.any(|it| it == "run" || it == "create") {
+            while rest.any(is_engine) && rest.any(|word| word == "run" || word == "create") {
                 found.push(Invocation::parse(&mut rest));
             }
         }
@@ -99,17 +105,17 @@ impl Invocation {
     pub(crate) fn parse<'a>(arguments: impl IntoIterator<Item = &'a String>) -> Invocation {
         let (mut arguments, mut options) = (arguments.into_iter().peekable(), Vec::new());
         // a variable may stand for further options
-        while let Some(word) = arguments.next_if(|it| it.starts_with(['-', '$', '\\'])) {
+        while let Some(word) = arguments.next_if(|word| word.starts_with(['-', '$', '\\'])) {
             let Some((name, attached)) = split_option(word) else {
                 continue;
             };
-            let value =
-                attached.or_else(|| Some(arguments.next_if(|it| !it.starts_with('-'))?.as_str()));
+            let value = attached
+                .or_else(|| Some(arguments.next_if(|next| !next.starts_with('-'))?.as_str()));
             let long = OPTIONS
                 .iter()
                 .find(|(_, short, ..)| *short == name)
                 .map(|(long, ..)| (*long).to_owned());
-            options.extend(value.map(|it| (long.unwrap_or(name), it.to_owned())));
+            options.extend(value.map(|value| (long.unwrap_or(name), value.to_owned())));
         }
         Invocation(options)
     }
@@ -137,7 +143,7 @@ fn split_option(word: &str) -> Option<(String, Option<&str>)> {
             .map_or((word, None), |(name, value)| (name, Some(value)));
         return SWITCHES
             .split(' ')
-            .all(|it| it != name)
+            .all(|switch| switch != name)
             .then(|| (name.to_owned(), value));
     }
     let (letter, value) = word
@@ -146,6 +152,6 @@ fn split_option(word: &str) -> Option<(String, Option<&str>)> {
         .split_at_checked(1)?;
     Some((
         format!("-{letter}"),
-        Some(value.trim_start_matches('=')).filter(|it| !it.is_empty()),
+        Some(value.trim_start_matches('=')).filter(|value| !value.is_empty()),
     ))
 }

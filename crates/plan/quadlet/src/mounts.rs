@@ -24,9 +24,10 @@ impl Quadlet {
         let temporary = self
             .values("Tmpfs")
             .into_iter()
-            .filter_map(|it| it.split(':').next());
+            .filter_map(|value| value.split(':').next());
         let mut targets = mounts.iter().filter_map(Mount::target).chain(temporary);
-        self.value("ImageVolume").is_some() || targets.any(|it| Path::new(it).starts_with(volume))
+        self.value("ImageVolume").is_some()
+            || targets.any(|target| Path::new(target).starts_with(volume))
     }
 
     /// Whether a relative path is among the files that travel with the unit, or has some of them.
@@ -36,12 +37,12 @@ impl Quadlet {
         let files = named_paths(&self.file);
         files
             .iter()
-            .any(|it| is_below(path, it) || is_below(it, path))
+            .any(|shipped| is_below(path, shipped) || is_below(shipped, path))
     }
 
     /// Whether `Files=` names a relative path as a directory, with a slash at its end.
     pub(crate) fn has_directory(&self, path: &str) -> bool {
         let mut files = self.file.values(SECTION, FILES).flat_map(words);
-        files.any(|it| it.ends_with('/') && normalize(&it) == path)
+        files.any(|shipped| shipped.ends_with('/') && normalize(&shipped) == path)
     }
 }

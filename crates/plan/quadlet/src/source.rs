@@ -158,7 +158,7 @@ impl Quadlet {
     /// The networks that it names as podman does, and not by their Quadlets.
     pub fn named_networks(&self) -> Vec<&str> {
         let mut names = self.networks();
-        names.retain(|it| !NETWORK_MODES.contains(it) && QuadletName::parse(it).is_none());
+        names.retain(|name| !NETWORK_MODES.contains(name) && QuadletName::parse(name).is_none());
         names
     }
 
@@ -251,7 +251,8 @@ impl Quadlet {
             _ if self.value("Notify") == Some("healthy") => PodmanVersion(5, 0),
             _ => PodmanVersion::EARLIEST,
         };
-        let is_used = |options: &[&'static str]| options.iter().any(|it| self.value(it).is_some());
+        let is_used =
+            |options: &[&'static str]| options.iter().any(|option| self.value(option).is_some());
         let later = LATER_OPTIONS.iter().filter(|(_, options)| is_used(options));
         later.map(|(version, _)| *version).fold(of_kind, Ord::max)
     }

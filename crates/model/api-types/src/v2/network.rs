@@ -61,7 +61,7 @@ pub struct NetworkMachine {
 impl NetworkStatus {
     /// Names the machine without which all others would be cut off, whatever their votes.
     pub fn describe_only_relay(&self, name: impl Fn(&str) -> String) -> Option<String> {
-        match Vec::from_iter(self.machines.iter().filter(|it| !it.behind_nat))[..] {
+        match Vec::from_iter(self.machines.iter().filter(|machine| !machine.behind_nat))[..] {
             [relay] if self.machines.len() > 1 => Some(format!(
                 "{} is the only machine that is not behind NAT, so the cluster does not survive its failure. \
                  Add another one with open ports.",
@@ -74,18 +74,25 @@ impl NetworkStatus {
     /// Describes the broken machines, and the broken paths between the others. With `only`, those that
     /// concern one of these machines.
     pub fn problems(&self, only: Option<&[&str]>, name: impl Fn(&str) -> String) -> Vec<String> {
-        let is_asked =
-            |it: &NetworkMachine| only.is_none_or(|ids| ids.contains(&it.machine_id.as_str()));
-        let (sound, broken): (Vec<_>, Vec<_>) =
-            self.machines.iter().partition(|it| it.problem.is_empty());
-        let mut problems =
-            Vec::from_iter(broken.into_iter().filter(|it| is_asked(it)).map(|machine| {
-                format!(
-                    "The network does not work on {}: {}.",
-                    name(&machine.machine_id),
-                    machine.problem
-                )
-            }));
+        let is_asked = |machine: &NetworkMachine| {
+            only.is_none_or(|ids| ids.contains(&machine.machine_id.as_str()))
+        };
+        let (sound, broken): (Vec<_>, Vec<_>) = self
+            .machines
+            .iter()
+            .partition(|machine| machine.problem.is_empty());
+        let mut problems = Vec::from_iter(
+            broken
+                .into_iter()
+                .filter(|machine| is_asked(machine))
+                .map(|machine| {
+                    format!(
+                        "The network does not work on {}: {}.",
+                        name(&machine.machine_id),
+                        machine.problem
+                    )
+                }),
+        );
         for (index, a) in sound.iter().enumerate() {
             for b in &sound[index + 1..] {
                 let is_broken =

@@ -13,8 +13,8 @@ impl Cluster {
         let placed = self
             .units
             .values()
-            .filter(|it| it.desired != DesiredState::Inactive);
-        let recorded = placed.filter_map(|it| Some((&it.name, it.requirements.clone()?)));
+            .filter(|unit| unit.desired != DesiredState::Inactive);
+        let recorded = placed.filter_map(|unit| Some((&unit.name, unit.requirements.clone()?)));
         // further domains can come only from units that are inactive or destroyed, or that still
         // run another version than the recorded one
         let changing = self.unit_states.iter().filter(|(name, states)| {
@@ -28,9 +28,11 @@ impl Cluster {
         let running = self
             .copies_of(&|unit| services.contains(unit.prefix()))
             .into_iter()
-            .filter(|it| it.availability.is_listed());
+            .filter(|copy| copy.availability.is_listed());
         let mut domains: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
-        for (unit, requirements) in recorded.chain(running.map(|it| (it.unit, it.requirements))) {
+        for (unit, requirements) in
+            recorded.chain(running.map(|copy| (copy.unit, copy.requirements)))
+        {
             for domain in &requirements.domains {
                 domains.entry(domain.clone()).or_default().insert(unit);
             }

@@ -15,8 +15,8 @@ impl Cluster {
     /// Whether `machine` itself is the cause of its broken tunnels: `unreachable` has all other
     /// registered machines, and two of those reach each other.
     pub fn is_cut_off(&self, machine: &MachineId, unreachable: &BTreeSet<MachineId>) -> bool {
-        let others = || self.machines.values().filter(|it| it.id != *machine);
-        others().all(|it| unreachable.contains(&it.id))
+        let others = || self.machines.values().filter(|other| other.id != *machine);
+        others().all(|other| unreachable.contains(&other.id))
             && others().any(|a| others().any(|b| a.id != b.id && a.reaches(b) && b.reaches(a)))
     }
 
@@ -25,10 +25,10 @@ impl Cluster {
         let requirements = self
             .units
             .values()
-            .filter_map(|it| it.requirements.as_ref());
+            .filter_map(|unit| unit.requirements.as_ref());
         requirements
-            .flat_map(|it| &it.addresses)
-            .map(|it| it.ip())
+            .flat_map(|requirements| &requirements.addresses)
+            .map(|address| address.ip())
             .collect()
     }
 }

@@ -9,7 +9,11 @@ use crate::protocol::NUMBERED_OPERATIONS;
 impl Cluster {
     /// The number of the next operation; none while an earlier release may become the leader.
     pub fn next_operation_number(&self) -> Option<u64> {
-        let latest = self.operations.values().map(|it| it.number).max();
+        let latest = self
+            .operations
+            .values()
+            .map(|operation| operation.number)
+            .max();
         let is_supported = self.machine_without(NUMBERED_OPERATIONS).is_none();
         is_supported.then(|| latest.unwrap_or(0).saturating_add(1))
     }
@@ -17,17 +21,22 @@ impl Cluster {
     /// Finds an operation by its number, or the latest `scale` or `rebalance` by its subject.
     pub fn operation(&self, name: &str) -> Option<&Operation> {
         let all = self.operations.values();
-        let named = all.filter(|it| it.kind.is_named_by_subject() && it.subject == name);
-        let latest = named.max_by_key(|it| (it.is_running(), it.revision, it.number));
+        let named = all
+            .filter(|operation| operation.kind.is_named_by_subject() && operation.subject == name);
+        let latest = named
+            .max_by_key(|operation| (operation.is_running(), operation.revision, operation.number));
         latest.or_else(|| self.operations.get(name))
     }
 
     /// Whether a machine may stop a unit at any moment to replace its data, or has just done so.
     pub fn is_data_being_replaced(&self, unit: &UnitName) -> bool {
-        let running = self.operations.values().filter(|it| it.is_running());
+        let running = self
+            .operations
+            .values()
+            .filter(|operation| operation.is_running());
         running
             .filter_map(Operation::begun_replacement)
-            .any(|it| it.unit == *unit)
+            .any(|step| step.unit == *unit)
     }
 
     /// The number of the latest deployment of a unit's set; 0 if there is none.

@@ -18,7 +18,7 @@ pub fn explain(cluster: &Cluster, text: &str) -> Resolution {
 
 /// Like [`explain`], for the units of a namespace.
 pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) -> Resolution {
-    let unit = namespace.map_or_else(|| text.to_owned(), |it| it.qualify(text));
+    let unit = namespace.map_or_else(|| text.to_owned(), |namespace| namespace.qualify(text));
     let naming = UnitNaming::of(cluster);
     let name = match find_unit(cluster, &unit) {
         Some(unit) => match naming
@@ -39,7 +39,7 @@ pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) 
     let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
     // for `any.web`, which includes the copies that are not ready, this is `web`; otherwise none
     let ready_name = node.split_once('.').map(|(_, rest)| rest);
-    let ready_name = ready_name.filter(|it| naming.any(it).as_deref() == Some(node));
+    let ready_name = ready_name.filter(|rest| naming.any(rest).as_deref() == Some(node));
     let units = named_units(
         cluster,
         &naming,
@@ -56,7 +56,9 @@ pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) 
     Resolution {
         name: format!("{name}.{DOMAIN}"),
         addresses,
-        ports: Vec::from_iter(targets.map(|it| format!("{}.{DOMAIN}:{}", it.host, it.port))),
+        ports: Vec::from_iter(
+            targets.map(|target| format!("{}.{DOMAIN}:{}", target.host, target.port)),
+        ),
         reason,
         units,
     }
@@ -71,12 +73,12 @@ fn without_domain(text: &str) -> String {
     let name = text.trim_end_matches('.').to_ascii_lowercase();
     let relative = name
         .strip_suffix(DOMAIN)
-        .and_then(|it| it.strip_suffix('.'));
+        .and_then(|rest| rest.strip_suffix('.'));
     relative.unwrap_or(&name).to_owned()
 }
 
 fn reason(records: &Records<'_>, selector: &Selector, node: &str, units: &[NamedUnit]) -> String {
-    let (listed, count) = (units.iter().filter(|it| it.listed).count(), units.len());
+    let (listed, count) = (units.iter().filter(|unit| unit.listed).count(), units.len());
     match selector {
         _ if node == MEMBER => "the addresses of all machines".to_owned(),
         _ if node.rsplit('.').next() == Some(MEMBER) => "the address of a machine".to_owned(),
@@ -100,7 +102,7 @@ fn named_units(
             .instance(unit)
             .into_iter()
             .chain([naming.service(unit)]);
-        !unit.is_template() && names.any(|it| it.as_deref() == Ok(name))
+        !unit.is_template() && names.any(|own| own.as_deref() == Ok(name))
     };
     let mut copies = cluster.copies();
     let checked = Vec::from_iter(copies.iter().filter_map(|copy| describe_check(copy, name)));
@@ -108,10 +110,10 @@ fn named_units(
         return checked;
     }
     copies.retain(|copy| has_name(copy.unit));
-    let mut units = Vec::from_iter(copies.iter().map(|it| describe(it, lists_unready)));
+    let mut units = Vec::from_iter(copies.iter().map(|copy| describe(copy, lists_unready)));
     let with_copy: BTreeSet<&UnitName> = copies.iter().map(|copy| copy.unit).collect();
     let others = cluster.units.values();
-    for unit in others.filter(|it| has_name(&it.name) && !with_copy.contains(&it.name)) {
+    for unit in others.filter(|unit| has_name(&unit.name) && !with_copy.contains(&unit.name)) {
         let reason = match unit.desired {
             DesiredState::Launched => "not on any machine",
             DesiredState::Loaded | DesiredState::Inactive => "not started",
@@ -147,9 +149,9 @@ fn describe(copy: &UnitCopy<'_>, lists_unready: bool) -> NamedUnit {
         Availability::LastResort => "about to stop, but no other copy is ready".to_owned(),
         Availability::Down if state.is_ready() => "its service is unhealthy".to_owned(),
         Availability::Down => {
-            let check = state.health.iter().map(|it| &it.output);
+            let check = state.health.iter().map(|health| &health.output);
             let mut details = check.chain([&state.problem, &state.crash]);
-            match details.find(|it| !it.is_empty()) {
+            match details.find(|detail| !detail.is_empty()) {
                 Some(detail) => format!("{}: {detail}", state.activity()),
                 None => state.activity().to_string(),
             }

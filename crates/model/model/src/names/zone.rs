@@ -82,7 +82,7 @@ impl Zone {
             if copy.state.occupies_machine()
                 && let Some(service) = naming.any(&service)
             {
-                let instance = instance.and_then(|it| naming.any(&it));
+                let instance = instance.and_then(|instance| naming.any(&instance));
                 zone.add(copy, &service, instance.as_deref());
             }
         }
@@ -108,12 +108,14 @@ impl Zone {
                 let targets = node.targets.iter();
                 records
                     .targets
-                    .extend(targets.filter(|it| it.port_name == name));
+                    .extend(targets.filter(|target| target.port_name == name));
             }
             Selector::Protocol => {}
         }
         // two names of one port are one record
-        records.targets.dedup_by_key(|it| (&it.host, it.port));
+        records
+            .targets
+            .dedup_by_key(|target| (&target.host, target.port));
         Some(records)
     }
 
@@ -135,7 +137,8 @@ impl Zone {
     fn add(&mut self, copy: &UnitCopy<'_>, service: &str, instance: Option<&str>) {
         let requirements = &copy.requirements;
         let machine = machine_names(copy.machine).next().unwrap_or_default();
-        let mut addresses = Vec::from_iter(requirements.addresses.iter().map(|it| it.ip()));
+        let mut addresses =
+            Vec::from_iter(requirements.addresses.iter().map(|address| address.ip()));
         // An SRV record names a host and a port. Other copies may have other ports, so the host
         // should resolve to this copy alone: `1.web` or the machine, rather than `web`.
         let host = match instance {
@@ -176,7 +179,7 @@ pub(super) fn split_selector(name: &str) -> (Selector, &str) {
     let after_protocol = |name| {
         ["_tcp.", "_udp."]
             .iter()
-            .find_map(|it| str::strip_prefix(name, it))
+            .find_map(|protocol| str::strip_prefix(name, protocol))
     };
     if let Some(rest) = after_protocol(name) {
         return (Selector::Protocol, rest);
@@ -195,7 +198,12 @@ pub fn machine_addresses(cluster: &Cluster, machine: &Machine) -> Vec<IpAddr> {
     if let Some(address) = machine.network_address().or(machine.address.parse().ok()) {
         return vec![address];
     }
-    let others = || cluster.machines.values().filter(|it| it.id != machine.id);
+    let others = || {
+        cluster
+            .machines
+            .values()
+            .filter(|other| other.id != machine.id)
+    };
     let own = machine.own_addresses.iter().copied();
     own.filter(|ip| !others().any(|other| other.own_addresses.contains(ip)))
         .collect()

@@ -56,7 +56,7 @@ impl Mount {
     pub fn of_volume(value: &str) -> Option<Mount> {
         let fields = Vec::from_iter(value.splitn(3, ':').map(str::to_owned));
         fields.get(1)?;
-        let mut options = fields.get(2).into_iter().flat_map(|it| it.split(','));
+        let mut options = fields.get(2).into_iter().flat_map(|list| list.split(','));
         Some(Mount {
             source: MountSource::parse(&fields[0]),
             // `O` keeps the changes in a layer that ends with the container
@@ -119,7 +119,7 @@ impl Mount {
 
     /// Whether podman gives the source to the container's user.
     pub fn changes_owner(&self) -> bool {
-        let is_owner = |it: &str| ["U", "chown"].contains(&it.trim_end_matches("=true"));
+        let is_owner = |option: &str| ["U", "chown"].contains(&option.trim_end_matches("=true"));
         self.options().into_iter().any(is_owner)
     }
 
@@ -172,7 +172,7 @@ impl Mount {
             MountOption::Mount => 0,
         };
         let fields = self.fields.iter().skip(skipped);
-        fields.flat_map(|it| it.split(',')).collect()
+        fields.flat_map(|field| field.split(',')).collect()
     }
 }
 
@@ -180,7 +180,8 @@ impl MountSource {
     fn parse(source: &str) -> MountSource {
         // these specifiers expand to names, as in the volume `%N-data`; others, such as `%h`, are
         // taken for directories
-        let is_name = ["%i", "%j", "%n", "%N", "%p", "%H"].map(|it| source.starts_with(it));
+        let is_name =
+            ["%i", "%j", "%n", "%N", "%p", "%H"].map(|specifier| source.starts_with(specifier));
         let is_path =
             source.contains('/') || (source.starts_with(['%', '$']) && !is_name.contains(&true));
         if source.starts_with('.') {

@@ -34,19 +34,25 @@ impl Exposure {
             file,
             unit: Some(unit),
         };
-        let mut ports = Vec::from_iter(section.values(PORT).filter_map(|it| Port::parse(&it)));
+        let mut ports =
+            Vec::from_iter(section.values(PORT).filter_map(|value| Port::parse(&value)));
         ports.extend(chosen.iter().map(|(name, &number)| Port {
             number,
             name: auto_name(name).to_owned(),
         }));
         let mut exposure = Exposure::default();
-        exposure.declared.extend(ports.iter().map(|it| it.number));
+        exposure
+            .declared
+            .extend(ports.iter().map(|port| port.number));
         for kind in ["Container", "Pod", "Kube"] {
             if file.has_section(kind) {
                 let mappings = mappings(&crate::expanded(unit, file), kind);
-                exposure
-                    .declared
-                    .extend(mappings.iter().filter_map(|it| published(it)).flatten());
+                exposure.declared.extend(
+                    mappings
+                        .iter()
+                        .filter_map(|mapping| published(mapping))
+                        .flatten(),
+                );
             }
         }
         for (port, networks) in public_words(&section)
@@ -55,8 +61,8 @@ impl Exposure {
         {
             let named = ports
                 .iter()
-                .filter(|it| it.name == port)
-                .map(|it| it.number);
+                .filter(|declared| declared.name == port)
+                .map(|declared| declared.number);
             let numbers = Vec::from_iter(named.chain(PortRange::parse(port).into_iter().flatten()));
             if networks.is_empty() {
                 exposure.public.extend(&numbers);
@@ -147,9 +153,9 @@ fn auto_name(name: &str) -> &str {
 /// Returns the words of `PublicPort=`. An empty line discards the earlier ones.
 fn public_words(section: &Section<'_>) -> Vec<String> {
     let lines = Vec::from_iter(section.values(PUBLIC_PORT));
-    let valid = lines.iter().rev().take_while(|it| !it.is_empty());
+    let valid = lines.iter().rev().take_while(|line| !line.is_empty());
     valid
-        .flat_map(|it| it.split_whitespace())
+        .flat_map(|line| line.split_whitespace())
         .map(str::to_owned)
         .collect()
 }
@@ -163,7 +169,7 @@ fn mappings(file: &UnitFile, kind: &str) -> Vec<String> {
     while let Some(word) = arguments.next() {
         match word.strip_prefix("--publish").or(word.strip_prefix("-p")) {
             Some("") => all.extend(arguments.next()),
-            value => all.extend(value.map(|it| it.trim_start_matches('=').to_owned())),
+            value => all.extend(value.map(|value| value.trim_start_matches('=').to_owned())),
         }
     }
     all
@@ -175,6 +181,6 @@ fn published(value: &str) -> Option<PortRange> {
     let ports = PortRange::parse(fields.next()?)?;
     let is_local = fields
         .next()
-        .is_some_and(|it| it.starts_with("127.") || it == "[::1]");
+        .is_some_and(|address| address.starts_with("127.") || address == "[::1]");
     (!is_local).then_some(ports)
 }

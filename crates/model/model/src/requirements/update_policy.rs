@@ -47,7 +47,7 @@ impl UpdatePolicy {
             settle_time: section.get(typed::UPDATE_SETTLE).unwrap_or_default(),
             timeout: section.get(typed::UPDATE_TIMEOUT).map_or_else(
                 || default_timeout(unit, file),
-                |it| (!it.is_zero()).then_some(it),
+                |limit| (!limit.is_zero()).then_some(limit),
             ),
         }
     }
@@ -61,7 +61,7 @@ fn default_timeout(unit: &UnitName, file: &UnitFile) -> Option<Duration> {
         let last = options
             .filter(|it| it.name == option || it.name == "TimeoutSec")
             .last();
-        last.and_then(|it| parse_limit(&it.value))
+        last.and_then(|option| parse_limit(&option.value))
             .unwrap_or_default()
     };
     // systemd applies `TimeoutStartSec=` to each command
@@ -71,7 +71,9 @@ fn default_timeout(unit: &UnitName, file: &UnitFile) -> Option<Duration> {
         "ExecStart",
         "ExecStartPost",
     ];
-    let commands = commands.iter().flat_map(|it| file.values("Service", it));
+    let commands = commands
+        .iter()
+        .flat_map(|option| file.values("Service", option));
     let commands = u32::try_from(commands.count()).unwrap_or(u32::MAX).max(1);
     let check = Requirements::from_unit_file(unit, file).health_check;
     let own_limits = [

@@ -85,7 +85,7 @@ fn check_needs(
 ) -> Result<(), RequirementsError> {
     let has_port = section
         .values(PORT)
-        .any(|it| it.split(':').next() == Some(domain::PORT_NAME));
+        .any(|port| port.split(':').next() == Some(domain::PORT_NAME));
     if !requirements.domains.is_empty() && !has_port {
         return Err(RequirementsError::Needs(
             DOMAIN,
@@ -98,8 +98,8 @@ fn check_needs(
         let engine = "ImageFrom=podman or ImageFrom=docker, which builds the image";
         return Err(RequirementsError::Needs(super::PROJECT, engine));
     }
-    let is_sendable =
-        image.is_some_and(|it| !it.contains(['%', '$']) && QuadletName::parse(it).is_none());
+    let is_sendable = image
+        .is_some_and(|image| !image.contains(['%', '$']) && QuadletName::parse(image).is_none());
     if section.written(typed::IMAGE_FROM).is_some() && !is_sendable {
         return Err(RequirementsError::Needs(
             IMAGE_FROM,
@@ -296,12 +296,13 @@ pub fn required_releases(file: &UnitFile) -> Vec<(String, Release)> {
     let is_used = |name| {
         file.values(SECTION, name)
             .last()
-            .is_some_and(|it| !it.is_empty())
+            .is_some_and(|value| !value.is_empty())
     };
     let used = OPTIONS
         .iter()
-        .filter(|it| it.is(Property::AllMachines) && is_used(it.name));
-    let mut required = Vec::from_iter(used.map(|it| (format!("{}=", it.name), it.since)));
+        .filter(|option| option.is(Property::AllMachines) && is_used(option.name));
+    let mut required =
+        Vec::from_iter(used.map(|option| (format!("{}=", option.name), option.since)));
     let respelt = file
         .section(SECTION)
         .filter(|line| standard_spelling(&line.name, &line.value) != line.value.trim());

@@ -21,7 +21,10 @@ pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
     let mut all = Vec::from_iter(expanded.filter_map(|name| name.parse::<VolumeName>().ok()));
     all.sort();
     all.dedup();
-    let is_outermost = |name: &&VolumeName| !all.iter().any(|it| it != *name && name.is_within(it));
+    let is_outermost = |name: &&VolumeName| {
+        !all.iter()
+            .any(|other| other != *name && name.is_within(other))
+    };
     let names = Vec::from_iter(all.iter().filter(is_outermost).cloned());
     if names.is_empty() {
         return None;
@@ -44,7 +47,9 @@ pub(super) fn from_section(section: &Section<'_>) -> Option<Box<Volumes>> {
         keep_replaced: section
             .get(typed::VOLUME_KEEP_REPLACED)
             .map(Duration::from_secs),
-        dump: section.last_value(VOLUME_DUMP).filter(|it| !it.is_empty()),
+        dump: section
+            .last_value(VOLUME_DUMP)
+            .filter(|command| !command.is_empty()),
     }))
 }
 
@@ -54,7 +59,9 @@ pub(crate) fn is_replicated(file: &UnitFile) -> bool {
 }
 
 fn names_instance(name: &str) -> bool {
-    ["%i", "%I", "%n", "%N"].iter().any(|it| name.contains(it))
+    ["%i", "%I", "%n", "%N"]
+        .iter()
+        .any(|specifier| name.contains(specifier))
 }
 
 fn backups<'a>(section: &'a Section<'a>) -> impl Iterator<Item = String> + 'a {
@@ -100,7 +107,7 @@ fn written_names(section: &Section<'_>) -> Vec<String> {
 fn state_directories(file: &UnitFile) -> impl Iterator<Item = String> {
     let states = since_reset(file, "Service", "StateDirectory").flat_map(words);
     // a link to the directory may follow a colon
-    states.filter_map(|it| Some(format!("{STATE_DIRECTORY}/{}", it.split(':').next()?)))
+    states.filter_map(|value| Some(format!("{STATE_DIRECTORY}/{}", value.split(':').next()?)))
 }
 
 fn mounted_names(file: &UnitFile) -> Vec<String> {
@@ -108,14 +115,14 @@ fn mounted_names(file: &UnitFile) -> Vec<String> {
         return Vec::new();
     };
     let volumes = since_reset(file, kind, "Volume");
-    let volumes = volumes.filter_map(|it| Mount::of_volume(it.trim_matches('"')));
+    let volumes = volumes.filter_map(|value| Mount::of_volume(value.trim_matches('"')));
     let mounts = since_reset(file, kind, "Mount").flat_map(words);
     let name = |mount: Mount| match &mount.source {
         MountSource::Volume(name) => Some(format!("podman:{name}")),
         MountSource::Quadlet(used) if used.kind.suffix() == "volume" => {
             // `QuadletUses=FILE SERVICE NAME` has the volume's name in podman
             let mut uses = file.values(SECTION, QUADLET_USES).map(words);
-            let found = uses.find(|it| it.first() == Some(&used.to_string()))?;
+            let found = uses.find(|fields| fields.first() == Some(&used.to_string()))?;
             Some(format!("podman:{}", found.get(2)?))
         }
         MountSource::Relative(path) if mount.is_writable && !is_shipped_file(file, path) => {
@@ -123,7 +130,7 @@ fn mounted_names(file: &UnitFile) -> Vec<String> {
         }
         _ => None,
     };
-    let mounts = volumes.chain(mounts.filter_map(|it| Mount::of_mount(&it)));
+    let mounts = volumes.chain(mounts.filter_map(|value| Mount::of_mount(&value)));
     mounts.filter_map(name).collect()
 }
 
@@ -131,7 +138,7 @@ fn mounted_names(file: &UnitFile) -> Vec<String> {
 /// writes does not match, because `Files=` lists it with a final slash.
 fn is_shipped_file(file: &UnitFile, path: &str) -> bool {
     let mut files = file.values(SECTION, super::FILES).flat_map(words);
-    path == "." || files.any(|it| it == path)
+    path == "." || files.any(|shipped| shipped == path)
 }
 
 pub(super) fn validate(
@@ -139,14 +146,20 @@ pub(super) fn validate(
     section: &Section<'_>,
     requirements: &Requirements,
 ) -> Result<(), RequirementsError> {
-    let has = |option| section.last_value(option).is_some_and(|it| !it.is_empty());
+    let has = |option| {
+        section
+            .last_value(option)
+            .is_some_and(|value| !value.is_empty())
+    };
     let (mode, written) = (mode(section), written_names(section));
     let is_replicated = mode.is_replicated();
-    let needs =
-        |options: &[&'static str], is_met: bool, other| match options.iter().find(|it| has(**it)) {
-            Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
-            _ => Ok(()),
-        };
+    let needs = |options: &[&'static str], is_met: bool, other| match options
+        .iter()
+        .find(|option| has(**option))
+    {
+        Some(option) if !is_met => Err(VolumeError::Needs(option, other)),
+        _ => Ok(()),
+    };
     let of_managed = [
         VOLUME_BACKUP,
         VOLUME_DUMP,
@@ -165,7 +178,7 @@ pub(super) fn validate(
     }
     let count = match &requirements.volumes {
         _ if unit.is_template() => written.len(),
-        volumes => volumes.as_ref().map_or(0, |it| it.names.len()),
+        volumes => volumes.as_ref().map_or(0, |volumes| volumes.names.len()),
     };
     let error = if count == 0 {
         let option = if has(VOLUME_MODE) {

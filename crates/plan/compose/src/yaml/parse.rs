@@ -78,7 +78,7 @@ fn documents(events: Vec<(Event<'_>, Span)>) -> Result<Vec<Node>, Problem> {
             Event::SequenceEnd | Event::MappingEnd => {
                 let Some(ended) = open.pop() else { continue };
                 // the items are counted again below, as a part of the closed node
-                total -= ended.items.iter().map(|it| it.size).sum::<usize>();
+                total -= ended.items.iter().map(|item| item.size).sum::<usize>();
                 let anchor = ended.anchor;
                 (ended.close(event == Event::MappingEnd)?, anchor)
             }
@@ -104,7 +104,7 @@ fn documents(events: Vec<(Event<'_>, Span)>) -> Result<Vec<Node>, Problem> {
 }
 
 fn merge(tag: Option<&Tag>) -> Merge {
-    match tag.map(|it| it.suffix.as_str()) {
+    match tag.map(|tag| tag.suffix.as_str()) {
         Some("reset") => Merge::Reset,
         Some("override") => Merge::Override,
         _ => Merge::Extend,
@@ -112,7 +112,7 @@ fn merge(tag: Option<&Tag>) -> Merge {
 }
 
 fn scalar(line: usize, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Measured {
-    let is_plain = style == ScalarStyle::Plain && tag.is_none_or(|it| it.suffix != "str");
+    let is_plain = style == ScalarStyle::Plain && tag.is_none_or(|tag| tag.suffix != "str");
     let value = match text {
         "" | "~" | "null" | "Null" | "NULL" if is_plain => Value::Null,
         _ => Value::Text(text.to_owned()),
@@ -130,9 +130,9 @@ fn scalar(line: usize, text: &str, style: ScalarStyle, tag: Option<&Tag>) -> Mea
 
 impl Open {
     fn close(self, is_map: bool) -> Result<Measured, Problem> {
-        let size = size_of::<Node>() + self.items.iter().map(|it| it.size).sum::<usize>();
-        let depth = 1 + self.items.iter().map(|it| it.depth).max().unwrap_or(0);
-        let items = self.items.into_iter().map(|it| it.node);
+        let size = size_of::<Node>() + self.items.iter().map(|item| item.size).sum::<usize>();
+        let depth = 1 + self.items.iter().map(|item| item.depth).max().unwrap_or(0);
+        let items = self.items.into_iter().map(|item| item.node);
         let value = if is_map {
             Value::Map(entries(items)?)
         } else {

@@ -36,10 +36,13 @@ impl Volume {
 
     /// Whether no other machine has the latest data of a unit of the cluster.
     pub fn is_only_copy(&self) -> bool {
-        let is_replicated = self.replicas.iter().any(|it| it.age_seconds == Some(0));
+        let is_replicated = self
+            .replicas
+            .iter()
+            .any(|replica| replica.age_seconds == Some(0));
         !self.units.is_empty()
             && !is_replicated
-            && self.level().is_some_and(|it| it < Level::Failover)
+            && self.level().is_some_and(|level| level < Level::Failover)
     }
 
     /// Says what remains of the data without these machines. None if they do not matter, or if the
@@ -47,10 +50,13 @@ impl Volume {
     pub fn describe_loss(&self, machines: &[&str]) -> Option<String> {
         let level = self.level().filter(|_| !self.units.is_empty())?;
         let is_lost = |id: &String| machines.contains(&id.as_str());
-        let replicas = self.replicas.iter().filter(|it| it.age_seconds.is_some());
+        let replicas = self
+            .replicas
+            .iter()
+            .filter(|replica| replica.age_seconds.is_some());
         let (lost, kept): (Vec<_>, Vec<_>) = replicas
-            .map(|it| &it.machine_id)
-            .partition(|it| is_lost(it));
+            .map(|replica| &replica.machine_id)
+            .partition(|id| is_lost(id));
         let (name, units, machine) = (&self.name, self.units.join(", "), &self.machine_id);
         if !is_lost(machine) {
             let last = lost.first().filter(|_| kept.is_empty())?;

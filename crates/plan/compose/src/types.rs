@@ -55,11 +55,16 @@ pub(crate) fn check(node: &mut Node) -> Vec<Problem> {
 fn check_entry(key: &str, node: &mut Node) -> Vec<Problem> {
     let expected = |node: &Node, what: &str| node.problem(format!("{key} must be {what}"));
     let is_nested = |value: &&Node| matches!(value.value, Value::List(_) | Value::Map(_));
-    // a service may be called `init` or `args`
-    let is_service = node.get("image").is_some() || node.get("build").is_some();
+    if let ("services", Value::Map(services)) = (key, &mut node.value) {
+        // a service may be called `init` or `args`
+        return services
+            .iter_mut()
+            .flat_map(|(_, service)| check(service))
+            .collect();
+    }
     match &node.value {
         Value::Null => Vec::new(),
-        Value::List(_) | Value::Map(_) if PAIRS.contains(&key) && !is_service => {
+        Value::List(_) | Value::Map(_) if PAIRS.contains(&key) => {
             let nested = node.descendants().into_iter().skip(1).filter(is_nested);
             Vec::from_iter(
                 nested.map(|value| expected(value, "names with plain values; add quotes")),

@@ -84,8 +84,8 @@ impl View<'_> {
     /// Moves for a preference come first: they often even out the load as well.
     fn find_improvement(self, moved_units: &BTreeSet<UnitKey>) -> Option<Improvement> {
         let is_preferred = |improvement: &Improvement| {
-            let first = improvement.group.first();
-            first.is_some_and(|&unit| {
+            let leading = self.leading_unit(&improvement.group);
+            leading.is_some_and(|unit| {
                 self.penalty(unit, improvement.to) < self.penalty_in_place(unit, improvement.from)
             })
         };
@@ -109,7 +109,7 @@ impl View<'_> {
         })
     }
 
-    /// A machine that the group's first unit prefers, or that is less loaded even with the group.
+    /// A machine that the group's leading unit prefers, or that is less loaded even with the group.
     fn better_machine(self, group: &[UnitKey], from: MachineKey) -> Option<MachineKey> {
         let units = &self.snapshot.units;
         let must_stay = |&unit: &UnitKey| {
@@ -122,7 +122,7 @@ impl View<'_> {
         }
         let best = self.best_machine_for_group(group, None);
         let to = best.filter(|&machine| !self.snapshot.is_unstable(machine))?;
-        let first = *group.first()?;
+        let leading = self.leading_unit(group)?;
         let arriving = group
             .iter()
             .copied()
@@ -131,11 +131,15 @@ impl View<'_> {
             .map(|unit| i64::from(load_of(self.snapshot, unit, to)))
             .sum();
         let load = |machine: MachineKey| i64::from(self.placements.load(machine));
-        let gathers_site = self.site_instances(first, to) > self.site_instances(first, from);
+        let gathers_site = self.site_instances(leading, to) > self.site_instances(leading, from);
         // Compare the preferences first. Among equals, the move must not bring more instances of a
         // site together, and must leave `to` with less load than `from` has now.
-        let current = (self.penalty_in_place(first, from), false, load(from));
-        let proposed = (self.penalty(first, to), gathers_site, load(to) + added_load);
+        let current = (self.penalty_in_place(leading, from), false, load(from));
+        let proposed = (
+            self.penalty(leading, to),
+            gathers_site,
+            load(to) + added_load,
+        );
         (proposed < current).then_some(to)
     }
 

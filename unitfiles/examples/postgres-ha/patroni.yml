@@ -30,7 +30,8 @@ postgresql:
   parameters:
     # Standbys keep the log until it is in the archive; see bin/pgbackrest-push.
     archive_mode: always
-    # The loss of all machines costs at most this much.
+    # The loss of all machines costs at most this much. Each time, PostgreSQL fills up its file of
+    # 16 MB, and commits wait until the standbys have received that. On a slow link, raise this.
     archive_timeout: 60s
     ssl: "on"
     # Commits wait for a standby that has failed until the primary disconnects it.

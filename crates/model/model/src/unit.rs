@@ -49,6 +49,13 @@ impl Unit {
             None => !has_target,
         }
     }
+
+    /// Whether the unit is global, or its unit file is missing.
+    pub fn may_be_global(&self) -> bool {
+        self.requirements
+            .as_ref()
+            .is_none_or(|requirements| requirements.global)
+    }
 }
 
 /// The state of a unit in the cluster, which fleet 1.0 calls its job state.

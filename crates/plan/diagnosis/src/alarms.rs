@@ -26,8 +26,9 @@ pub struct Lists<'a> {
     pub load: &'a Load,
 }
 
-/// Returns the text of each problem, after a key that stays the same while it lasts. `now` is in seconds since
-/// the Unix epoch.
+/// Returns each problem as a key and a text. The key, such as `Unit web.service`, stays the same
+/// while the problem lasts, even if the details in the text change. `now` is in seconds since the
+/// Unix epoch.
 pub fn problems(lists: Lists<'_>, now: u64) -> Vec<(String, String)> {
     let Lists {
         status,
@@ -82,7 +83,7 @@ pub fn problems(lists: Lists<'_>, now: u64) -> Vec<(String, String)> {
         units
             .iter()
             .filter(|it| it.name != REBOOT_JOB)
-            .flat_map(|it| troubles(it, name, now)),
+            .flat_map(|it| unit_problems(it, name, now)),
     );
     found.extend(failed_runs(units, runs).into_iter().map(|job| {
         (
@@ -99,8 +100,13 @@ fn about(unit: &str) -> String {
     format!("Unit {unit}")
 }
 
-/// Each machine of a global unit has a problem of its own.
-fn troubles(unit: &UnitStatus, name: impl Fn(&str) -> String, now: u64) -> Vec<(String, String)> {
+/// Returns the subject and the detail of each problem of a unit. For a global unit, the subject
+/// includes the machine, so that each machine gets an alarm of its own.
+fn unit_problems(
+    unit: &UnitStatus,
+    name: impl Fn(&str) -> String,
+    now: u64,
+) -> Vec<(String, String)> {
     if !unit.pending_reason.is_empty() && !unit.skipped {
         return vec![(about(&unit.name), joined("pending", &unit.pending_reason))];
     }

@@ -1,4 +1,7 @@
 //! Whether the front reaches each instance of a site.
+//!
+//! A backend is an instance that serves a domain. Its own machine and up to two other machines with
+//! a front check its port, and publish the result as a condition.
 
 use std::collections::BTreeMap;
 
@@ -68,7 +71,11 @@ impl Backends {
     }
 }
 
-/// One front is enough: the fault of a single front says nothing about the instance.
+/// Decides whether the front reaches an instance. Returns `None` if the port is not checked as a
+/// site, or if the instance's own machine cannot tell.
+///
+/// One successful front is enough: if m2 reaches the instance and m3 does not, the instance is not
+/// to blame.
 fn judge(cluster: &Cluster, probe: &EndpointProbe<'_>) -> Option<Reach> {
     if !matches!(probe.subject, Subject::Site(_)) || probe.would_activate {
         return None;

@@ -1,6 +1,9 @@
 //! Whether each unit would work again after the failure of its machine.
 //!
 //! The protection of a volume says whether its data would be there; see [`model::volume::Protection`].
+//!
+//! A copy is a unit on one machine: an instance, or a global unit on one of its machines. The
+//! parameter `failures` is the number of machines that may fail at the same time.
 
 use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +19,8 @@ use crate::probes::{PathProbe, Probes};
 use crate::units::{FIREWALL_REMEDY, describe_lack};
 use crate::{listed, machine};
 
-/// The working units that would stay down, or of which the cluster cannot tell.
+/// Reports the working units that would stay down after the failure of their machine, and those
+/// whose next machine may lack something that they need.
 pub(crate) fn stranded_units(
     cluster: &Cluster,
     explainer: &mut Explainer,
@@ -48,7 +52,8 @@ pub(crate) fn stranded_units(
         let Some((severity, text)) = judge(cluster, &failover, failures) else {
             continue;
         };
-        // one instance on each machine is a normal set-up, and the others serve meanwhile
+        // A service with one instance on each machine has no machine to move to. That is normal,
+        // and is not reported if enough other instances keep serving.
         let units = Vec::from_iter(failover.units.iter().filter(|unit| {
             works(cluster, unit, &failover.from)
                 && (severity == Severity::Fault || !has_spare_copies(unit))
@@ -69,7 +74,9 @@ pub(crate) fn stranded_units(
     problems
 }
 
-/// The services that keep their `MinReady=`, or one copy, when any `failures` of machines take theirs along.
+/// Returns the services that keep `MinReady=` working copies (by default one), even if the
+/// `failures` machines with the most copies fail. With two copies on m1 and one on m2, one failure
+/// may leave only one copy.
 fn services_with_spare_copies(cluster: &Cluster, failures: usize) -> BTreeSet<UnitName> {
     let mut services: BTreeMap<UnitName, (usize, BTreeMap<&MachineId, usize>)> = BTreeMap::new();
     for (unit, states) in &cluster.unit_states {
@@ -107,6 +114,7 @@ fn min_ready(cluster: &Cluster, unit: &UnitName) -> Option<usize> {
         .ok()
 }
 
+/// Reports if `disable_engine` leaves so few machines that can lead that all of them may fail.
 /// Without a leader, no unit fails over.
 pub(crate) fn missing_engines(cluster: &Cluster, failures: usize) -> Option<Problem> {
     let (disabled, able): (Vec<_>, Vec<_>) = cluster.machines.keys().partition(|id| {
@@ -127,6 +135,9 @@ fn works(cluster: &Cluster, unit: &UnitName, id: &MachineId) -> bool {
     state.is_some_and(|state| state.readiness() >= Readiness::Starting)
 }
 
+/// Returns the severity of a forecast, and the end of the sentence "If m1 fails, web.service ...".
+/// Returns `None` if the units would continue, or if a volume lacks a replica, which the volume's
+/// protection reports.
 fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Severity, String)> {
     match &failover.outcome {
         FailoverOutcome::NoReplica(_) => None,
@@ -186,8 +197,8 @@ fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Sev
     }
 }
 
-/// A need that the next machine has not found. An optional one counts only if the present machine
-/// has it.
+/// Returns a need of the units, such as a program, that the machine `next` is not known to have. An
+/// uncertain need is ignored if the present machine lacks it too.
 fn unconfirmed_need<'a>(
     cluster: &'a Cluster,
     failover: &Failover,
@@ -256,7 +267,8 @@ pub(crate) fn blocked_ports(cluster: &Cluster, probes: &[PathProbe<'_>]) -> Vec<
     problems
 }
 
-/// Whether the unit's present machine has found that a TCP connection says nothing about the port.
+/// Whether the unit's machine has checked the port with the result "unknown", as it does for a UDP
+/// port. A failed TCP connection then says nothing.
 fn uses_udp(cluster: &Cluster, unit: &UnitName, port: u16) -> bool {
     let conditions = cluster
         .targets

@@ -97,7 +97,8 @@ pub fn problems(
     problems
 }
 
-/// Clients replace an ID after the word "machine" by the machine's name.
+/// Names a machine in a message, as in `machine 1f8dd964`. Clients look for this form, and replace
+/// the ID by the machine's name.
 fn machine(id: &MachineId) -> String {
     format!("machine {}", id.short())
 }

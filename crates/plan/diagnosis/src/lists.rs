@@ -1,4 +1,6 @@
 //! Which machine checks what.
+//!
+//! A subject is one thing to check: a port, or a need of a unit, such as a program or a user.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ use unitfile::UnitName;
 
 use crate::probes::Probes;
 
-/// The length of one list. Further subjects stay unknown.
+/// The maximum length of one list. Further subjects are not checked.
 const MAX_SUBJECTS: usize = 1000;
 
 /// What every machine checks: the needs of all units. `None` while a machine has an earlier release.
@@ -47,8 +49,8 @@ pub fn needs_of(cluster: &Cluster, is_selected: &dyn Fn(&UnitName) -> bool) -> C
     checks
 }
 
-/// What single machines check for the selected units: their ports, and once more the needs of a unit that
-/// is down there.
+/// Returns the list of each machine for the selected units: the ports that the machine tries, and
+/// the needs of the units that are down on it.
 pub fn machine_checks(
     cluster: &Cluster,
     is_selected: &dyn Fn(&UnitName) -> bool,

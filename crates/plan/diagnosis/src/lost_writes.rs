@@ -32,8 +32,9 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
     problems
 }
 
-/// Says where an earlier holder has its data. The clocks of two machines cannot tell which directory
-/// belongs to which failover, so this names all.
+/// Says where `holder`, the machine that had the volume before a failover, keeps its old data. It
+/// names all directories that were set aside there: matching one to a failover would mean comparing
+/// the clocks of two machines.
 fn whereabouts(cluster: &Cluster, name: &VolumeName, holder: &MachineId) -> String {
     let inventory = cluster.volumes.inventories.get(holder);
     let entry = inventory.and_then(|inventory| inventory.volumes.get(name));

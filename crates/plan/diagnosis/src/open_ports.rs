@@ -1,4 +1,4 @@
-//! The ports on which units listen in public without having said so.
+//! Reports the ports on which units accept public connections without `PublicPort=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +13,7 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
     if !cluster.machines.values().any(may_expose) {
         return Vec::new();
     }
+    // the machines, by unit and list of open ports, so that equal findings share one message
     let mut open: BTreeMap<(String, String), Vec<String>> = BTreeMap::new();
     for (id, ports) in cluster.private_ports() {
         let closed = match &cluster.machines[id] {
@@ -32,7 +33,7 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
              run \"fleetctl cluster network enable --closed\", or name the port in PublicPort=.",
             listed(machines)
         );
-        // an engine of containers is no unit of the cluster
+        // the listener may be a container engine, which is not a unit of the cluster
         let affected = cluster.units.contains_key(unit.as_str()).then_some(unit);
         ProblemKind::Cluster
             .with(Severity::Risk, message)
@@ -41,7 +42,8 @@ pub(crate) fn problems(cluster: &Cluster) -> Vec<Problem> {
     open.into_iter().map(describe).collect()
 }
 
-/// A machine without a network and without a public address has no outside that Flotilla knows of.
+/// Whether strangers may reach the ports of a machine: it has a public address or is in the private
+/// network, and that network does not close all ports.
 fn may_expose(machine: &Machine) -> bool {
     let mut addresses = machine
         .own_addresses

@@ -6,11 +6,11 @@ use api_types::v2::{Deployment, Rollout, UnitRun, UnitStatus};
 use model::{Activity, DesiredState};
 use unitfile::UnitName;
 
-/// For how many seconds a failed rollout or deployment is news.
+/// For how many seconds a failed rollout or deployment is reported.
 const RECENT_FAILURE: u64 = 86_400;
 
-/// The last runs that have failed, of the jobs that have a machine. The state of a job no longer shows its
-/// failure after a move or a reboot.
+/// Returns the failed runs among `last_runs`, for the jobs that are on a machine. It uses runs
+/// because a job's state no longer shows the failure after a move or a reboot.
 pub fn failed_runs<'a>(units: &[UnitStatus], last_runs: &'a [UnitRun]) -> Vec<&'a UnitRun> {
     let placed = units.iter().filter(|unit| !unit.states.is_empty());
     let placed = BTreeSet::from_iter(placed.map(|unit| &unit.name));
@@ -25,7 +25,8 @@ pub fn failed_rollouts(rollouts: &[Rollout], now: u64) -> impl Iterator<Item = &
     })
 }
 
-/// The deployments that have failed lately, for a reason that no rollout tells.
+/// Returns the deployments that have failed lately. It leaves out a deployment if failed rollouts
+/// already report all of its failed units.
 pub fn failed_deployments<'a>(
     deployments: &'a [Deployment],
     rollouts: &[Rollout],

@@ -2,6 +2,9 @@
 //!
 //! The machines form a ring in the order of their IDs, and the next two try the ports of each. The work of
 //! one machine is therefore the same in a cluster of any size.
+//!
+//! A copy is a unit on one machine. Its port is an endpoint. A path is the same port on another
+//! machine, where the unit may run after a failover.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
@@ -63,8 +66,8 @@ impl<'a> Probes<'a> {
         Probes::around(cluster, &|_| true)
     }
 
-    /// Has at least the probes of the selected units. These depend on the other instances of their services, and
-    /// on the units with fixed ports.
+    /// Prepares the probes of the selected units. It includes the other instances of their services
+    /// and the units with fixed ports, because the result depends on the ports that these occupy.
     pub(crate) fn around(cluster: &'a Cluster, is_selected: &dyn Fn(&UnitName) -> bool) -> Self {
         let with_ports = cluster.units.values().filter(|unit| {
             unit.requirements
@@ -165,8 +168,10 @@ impl<'a> Probes<'a> {
         }
     }
 
+    /// Returns a probe for each port that a service would use after a failover, on each machine
+    /// that could take the service and has no unit on that port.
     pub(crate) fn paths(&self) -> Vec<PathProbe<'_>> {
-        // one instance stands for its service
+        // one instance of each service, by port number and by whether the front uses that port
         let mut users: BTreeMap<(u16, bool), BTreeMap<&str, &UnitCopy<'_>>> = BTreeMap::new();
         for copy in self
             .serving()
@@ -239,7 +244,8 @@ impl<'a> Probes<'a> {
         answers && knows_listeners && listeners.all(stays)
     }
 
-    /// Includes both versions of a blue-green update, so that the rollout can compare them.
+    /// Returns the copies with ports that should answer. It includes both versions of a blue-green
+    /// update, so that the rollout can compare them.
     fn serving(&self) -> impl Iterator<Item = &UnitCopy<'a>> {
         self.copies
             .iter()
@@ -255,6 +261,8 @@ impl<'a> Probes<'a> {
             .copied()
     }
 
+    /// Returns the machines that try the ports of `machine`: in the ring m1 to m4, those of m3 are
+    /// tried by m4 and m1. For a backend, the ring has only the fronts, if there are any.
     fn clients_of(&self, machine: &MachineId, is_backend: bool) -> Vec<&'a MachineId> {
         let ring = if is_backend && !self.fronts.is_empty() {
             &self.fronts
@@ -290,8 +298,9 @@ fn is_backend(unit: &Requirements, port_name: &str) -> bool {
     !unit.domains.is_empty() && port_name == PORT_NAME
 }
 
-/// Whether the unit may move, and then gets its requests through the other machine's firewall as it is now.
-/// A container engine adds rules of its own, and rules for an `Address=` cannot be tried without it.
+/// Whether the unit may move, and its port can be tried on other machines in advance. That excludes
+/// containers, whose engine adds firewall rules of its own, and units with `Address=`, because the
+/// other machines do not have that address yet.
 fn takes_its_port_along(unit: &Requirements) -> bool {
     let is_engine = |subject: &Subject| matches!(subject, Subject::Program(name) if name.ends_with("docker") || name.ends_with("podman"));
     let is_container = unit.is_quadlet || unit.needs.iter().any(|need| is_engine(&need.subject));
@@ -302,8 +311,8 @@ fn stays_on_its_machine(unit: &Requirements) -> bool {
     unit.global || unit.sticky || unit.machine_id.is_some()
 }
 
-/// Whether a machine already has a unit that this one follows. A listener there may be that unit, whose
-/// port this one only announces.
+/// Whether a machine already has a unit that this unit names in `MachineOf=`. The port may then
+/// belong to that unit, so a listener there is not a conflict.
 fn follows_unit_on(cluster: &Cluster, unit: &Requirements, machine: &MachineId) -> bool {
     unit.peers.iter().any(|peer| {
         let pattern = peer.pattern();

@@ -42,7 +42,8 @@ pub(crate) fn problems(cluster: &Cluster, probes: &Probes<'_>, now: Duration) ->
     problems
 }
 
-/// A port that has never answered may be closed only between the machines, so that is no fault.
+/// Reports a port of a front if all machines that try it fail to connect. That is a fault only if
+/// the port has answered before: otherwise, a firewall may admit visitors but not the machines.
 fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Option<Problem> {
     let subject = Subject::Endpoint(probe.address);
     let has_failed = |result: &&Condition| {
@@ -68,7 +69,8 @@ fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Opt
     Some(ProblemKind::Front.with(severity, message))
 }
 
-/// A site that was stopped is no problem, and neither is one that is starting.
+/// Describes a domain that no instance serves. Returns `None` if none of its units is launched, or
+/// if one is still starting.
 fn without_instance(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
     let is_starting = |unit: &&Unit| {
         let states = cluster.unit_states.get(&unit.name);
@@ -99,6 +101,7 @@ fn without_instance(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> O
     )
 }
 
+/// Reports a domain with several instances that are all on the same machine.
 fn on_one_machine(cluster: &Cluster, domain: &Domain, launched: &[&Unit]) -> Option<Problem> {
     let shares_volume = |unit: &Unit| {
         unit.requirements

@@ -1,4 +1,7 @@
 //! Lists the volumes, each with what the failure of its machine would leave of it.
+//!
+//! The holder of a volume is the machine with its valid data. Each machine lists the directories
+//! that it has in its inventory. A gap is a reason why a volume is less protected than it could be.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -76,7 +79,7 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             ..common.clone()
         }));
         if is_volume(directory, entry) {
-            all.push(present(common, directory, users, &outcomes, now));
+            all.push(describe_directory(common, directory, users, &outcomes, now));
         }
     }
     all.sort();
@@ -98,8 +101,8 @@ pub(crate) fn outside_links(cluster: &Cluster) -> impl Iterator<Item = Problem> 
     })
 }
 
-/// The machines on which the units of a directory would continue, or why they would not. The volume goes
-/// with any unit that names its mode.
+/// Returns the machines on which the units of a directory would continue after a failure of its
+/// machine, or why they would not. One unit that manages the volume and can move is enough.
 fn forecast(
     directory: Directory<'_>,
     outcomes: &Outcomes<'_>,
@@ -173,7 +176,8 @@ fn units_on<'a>(
     users.iter().copied().filter(is_here).collect()
 }
 
-/// False for a directory that merely lies beside volumes, such as `/var/lib/dpkg`.
+/// Whether a directory is listed as a volume. An inventory also has directories that merely lie
+/// beside volumes, such as `/var/lib/dpkg`.
 fn is_volume(directory: Directory<'_>, entry: &InventoryEntry) -> bool {
     let is_known = entry.unit.is_some()
         || !directory.units.is_empty()
@@ -182,7 +186,8 @@ fn is_volume(directory: Directory<'_>, entry: &InventoryEntry) -> bool {
     directory.record().is_some() || (is_known && !entry.absent)
 }
 
-fn present(
+/// Adds the state, the replicas and the protection of a directory to `volume`.
+fn describe_directory(
     mut volume: Volume,
     directory: Directory<'_>,
     users: &[&Unit],

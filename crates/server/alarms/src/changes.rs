@@ -1,4 +1,5 @@
-//! When a message is due. It counts observations, and has no clock.
+//! Decides when a message is due. It has no clock, and counts observations: each search for
+//! problems is one observation.
 
 use std::collections::BTreeMap;
 
@@ -6,9 +7,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::problems::Problems;
 
-/// For how many observations in a row a problem must be present, and then absent. An end takes longer, so
-/// that a unit which keeps crashing is one problem.
+/// For how many observations in a row a problem must be present before it is reported.
 const TO_BEGIN: u32 = 2;
+/// For how many observations in a row it must be absent before its end is reported. This takes
+/// longer, so that a unit which keeps crashing is one problem.
 const TO_END: u32 = 6;
 
 /// For how many observations a message waits while further problems begin or end.
@@ -23,27 +25,42 @@ pub struct Message {
 
 /// For how many observations each problem has differed from what was sent.
 #[derive(Default)]
-pub(crate) struct Changes(BTreeMap<(bool, String), u32>);
+pub(crate) struct Changes(BTreeMap<(Transition, String), u32>);
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Transition {
+    Begin,
+    End,
+}
 
 impl Changes {
     /// Returns the message that is due. It stays due until it is noted in `sent`.
+    ///
+    /// The message waits while another change would become due with the next observation. So a
+    /// machine that fails and its units, which follow one observation later, share one message.
     pub(crate) fn observe(&mut self, sent: &Problems, present: &Problems) -> Option<Message> {
         let (earlier, mut message) = (std::mem::take(&mut self.0), Message::default());
         let (mut is_overdue, mut is_growing) = (false, false);
-        for (begins, needed, own, other, due) in [
-            (true, TO_BEGIN, present, sent, &mut message.begun),
-            (false, TO_END, sent, present, &mut message.ended),
+        for (transition, needed, own, other, due) in [
+            (
+                Transition::Begin,
+                TO_BEGIN,
+                present,
+                sent,
+                &mut message.begun,
+            ),
+            (Transition::End, TO_END, sent, present, &mut message.ended),
         ] {
             for (key, text) in own.iter().filter(|(key, _)| !other.contains_key(*key)) {
-                let count = earlier.get(&(begins, key.clone())).unwrap_or(&0) + 1;
-                self.0.insert((begins, key.clone()), count);
+                let count = earlier.get(&(transition, key.clone())).unwrap_or(&0) + 1;
+                self.0.insert((transition, key.clone()), count);
                 due.extend((count >= needed).then(|| (key.clone(), text.clone())));
                 is_overdue |= count >= needed + PATIENCE;
                 is_growing |= count + 1 == needed;
             }
         }
-        (message.begun.len() + message.ended.len() > 0 && (is_overdue || !is_growing))
-            .then_some(message)
+        let has_news = message.begun.len() + message.ended.len() > 0;
+        (has_news && (is_overdue || !is_growing)).then_some(message)
     }
 
     pub(crate) fn is_quiet(&self) -> bool {

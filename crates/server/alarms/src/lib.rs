@@ -4,6 +4,9 @@
 //! the encrypted part of the records. If the leader fails in between, the message is sent twice.
 //! The heartbeat is sent only by a leader for which the store works.
 //!
+//! The target is the webhook's URL and an optional heartbeat URL. The server behind the heartbeat
+//! URL expects regular requests, and alerts the operator when they stop.
+//!
 //! | file | content |
 //! |---|---|
 //! | `problems` | what counts as a problem, and when two are the same |
@@ -52,7 +55,8 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// The longest pause for a webhook that keeps failing. Public services ban those who do not slow down.
 const MAX_INTERVALS: u32 = 30;
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(50);
-/// Lists wait for watches, so a stuck watch would keep the leader from reporting it.
+/// Maximum time for a search for problems. The API's lists wait for watches, so without a limit, a
+/// stuck watch would block the alarm about it.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(Clone, Default)]
@@ -63,10 +67,13 @@ struct Records {
     is_from_file: bool,
 }
 
+/// The record of what the webhook has been told.
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 struct Sent {
+    /// The problems whose beginning was sent, and whose end was not.
     open: Problems,
+    /// Why the latest message has not arrived; empty if it has.
     failure: String,
 }
 
@@ -190,7 +197,7 @@ pub async fn run(
 #[derive(Default)]
 struct Watcher {
     problems: Changes,
-    /// What was sent, while the store refuses the note.
+    /// What was sent but is not in the vault yet, so that a failed write does not repeat a message.
     unrecorded: Option<Sent>,
     outage: Outage,
     /// The pause after a search that has found nothing new.
@@ -213,6 +220,8 @@ impl Watcher {
         self.rest = None;
     }
 
+    /// Runs one round of the leader: searches for problems, sends the changes, records what was
+    /// sent, and sends the heartbeat if it is due.
     async fn report_problems(
         &mut self,
         client: &Client,
@@ -221,7 +230,7 @@ impl Watcher {
         recorded: Sent,
     ) -> Result<()> {
         let vault = Vault(cluster.records.clone());
-        // the search for an outage has just asked the store
+        // this revision is current, because `outage::find` has just asked the store
         let revision = cluster.records.registry.revision();
         let is_heartbeat_due = self
             .last_heartbeat

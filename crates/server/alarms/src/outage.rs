@@ -110,10 +110,15 @@ impl Outage {
                 .iter()
                 .filter(|report| report.machine_id != status.machine_id)
         };
-        let is_local =
+        let store_works_elsewhere =
             matches!(cause, Cause::Store(_)) && others().any(|report| has_store(&status, report));
-        // The leader reports the fault of another machine. Its own fault stops the whole cluster.
-        let is_responsible = if is_local { leads } else { has_turn };
+        // If the store fails only for this machine, the leader reports that as an ordinary problem.
+        // It is an outage only if this machine is the leader.
+        let is_responsible = if store_works_elsewhere {
+            leads
+        } else {
+            has_turn
+        };
         let is_reported = !has_sent && others().any(|report| report.outage_reported);
         if is_responsible && !is_reported && status.removed_by.is_empty() {
             return Ok(Problems::from([(
@@ -122,7 +127,7 @@ impl Outage {
             )]));
         }
         if has_turn {
-            // a diagnosis is work for all machines
+            // postpone the next attempt, because each diagnosis makes all machines run tests
             self.first_turn = Some(Instant::now() + TURN / 2);
         }
         Ok(Problems::new())

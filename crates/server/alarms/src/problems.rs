@@ -6,10 +6,10 @@ use api_types::v2::{ClusterStatus, Problem};
 use client::{Client, ClientError, MachineNames};
 use diagnosis::alarms::{Lists, name};
 
-/// The texts of problems, by what stays the same while each lasts.
+/// The text of each problem, by a key that stays the same while the problem lasts.
 pub(crate) type Problems = BTreeMap<String, String>;
 
-/// The note of what was sent must fit into a record.
+/// Limits on the number and the length of problems, which must all fit into one record.
 const MAX_PROBLEMS: usize = 200;
 const MAX_CHARACTERS: usize = 400;
 
@@ -56,7 +56,8 @@ pub(crate) async fn find(
         all.next()
             .map(|_| (String::new(), format!("More than {MAX_PROBLEMS} problems"))),
     );
-    // a warning about a failover is not resolved by the failure that it was about
+    // Keep warnings about failovers open while a machine is offline. Otherwise "If m1 fails,
+    // db.service would stay down" would be reported as resolved when m1 fails.
     if machines.iter().any(|machine| !machine.live) {
         problems.extend(
             open.clone()

@@ -17,12 +17,14 @@ pub(crate) struct Rest {
 }
 
 impl Rest {
-    /// A search that has not got the `reports` of the machines in time allows no rest.
+    /// Begins a pause that grows with `reports`, the number of machines that have answered the
+    /// search. If none has answered in time, there is no pause.
     pub(crate) fn after_search(revision: i64, reports: usize, now: Instant) -> Rest {
         let until = now + PAUSE_PER_MACHINE * u32::try_from(reports).unwrap_or_default();
         Rest { revision, until }
     }
 
+    /// Whether the pause still lasts. Any change of a record ends it.
     pub(crate) fn lasts(self, revision: i64, now: Instant) -> bool {
         revision == self.revision && now < self.until
     }

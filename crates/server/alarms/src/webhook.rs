@@ -14,7 +14,8 @@ use tokio::time::Instant;
 
 use crate::changes::Message;
 
-/// Slack allows 3,000 characters in a block, and ntfy makes a file of more than 4,096 bytes.
+/// Maximum size of the list of problems in a message. Slack allows 3,000 characters in a block, and
+/// ntfy turns a message of more than 4,096 bytes into an attachment.
 const MAX_BYTES: usize = 2_500;
 
 /// The longest `Retry-After` that is followed: a wrong one must not end all alarms.

@@ -1,4 +1,5 @@
-//! The exceptions to the sentence that any machine may fail.
+//! Names the units that would not survive a failure, as in "Any 1 of 3 machines may fail, except
+//! that db.service has its data on one machine, and would wait for it".
 
 use std::collections::BTreeSet;
 
@@ -13,7 +14,8 @@ pub fn exceptions(status: &ClusterStatus) -> String {
     let (mut waiting, emptied) = units_that_need_their_machine(status);
     // a unit is named once, with the cause that an operator can remove first
     let mut stranded = units_without_failover(status, Severity::Fault);
-    // the data of a unit that would fail on its next machine goes there, so its other units do not wait
+    // A unit that would fail on its next machine still takes its volume along. So no user of that
+    // volume counts as waiting for the old machine.
     let volumes = status.volumes_at_risk.iter();
     let moving = volumes.filter(|volume| {
         volume

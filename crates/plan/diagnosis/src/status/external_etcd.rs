@@ -5,7 +5,7 @@ use super::outage::consequences;
 use api_types::v2::naming::{Naming, list};
 use api_types::v2::{ClusterStatus, Member};
 
-/// The member that runs the only server which this machine knows.
+/// If this machine knows only one etcd server, returns the member on which that server runs.
 fn host_of_only_server(status: &ClusterStatus) -> Option<&Member> {
     let [server] = &status.etcd_servers[..] else {
         return None;

@@ -1,4 +1,7 @@
 //! Describes what the next failure of a machine would cost.
+//!
+//! The embedded store is writable while a majority of its voters is online. Other members have a
+//! copy without a vote (standbys), or no copy at all (store clients).
 
 use api_types::v2::naming::{Naming, list};
 use api_types::v2::{ClusterStatus, Member};
@@ -83,7 +86,8 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
     }
 }
 
-/// The missing members that may be switched off. The diagnosis explains the others.
+/// Selects the missing members that may be switched off. The others are known to run or to lack a
+/// valid certificate, and are reported as problems of their own.
 fn maybe_off<'a>(status: &ClusterStatus, missing: &[&'a Member]) -> Vec<&'a Member> {
     let is_silent = |member: &&Member| {
         let id = &member.machine_id;

@@ -16,28 +16,29 @@ const MAX_CLOCK_DIFFERENCE_MILLIS: u64 = 2_000;
 /// Adds the reports, and what follows from them.
 pub fn add_reports(status: &mut ClusterStatus, reports: Vec<MemberReport>) {
     status.reports = reports;
-    let is_left_out = !writable_elsewhere(status).is_empty();
+    let is_cut_off = !writable_elsewhere(status).is_empty();
     for member in &mut status.members {
         let mut reports = status.reports.iter();
         let report = reports.find(|report| report.machine_id == member.machine_id);
         if let Some(DiskState::Failed { .. }) = report.and_then(|it| it.disk.as_ref()) {
             (member.online, member.behind) = (Some(false), true);
         }
-        if is_left_out && member.machine_id == status.machine_id {
+        if is_cut_off && member.machine_id == status.machine_id {
             member.online = Some(false);
         }
     }
     add_store_problems(status);
     let faults = faults(status, |id| id.chars().take(8).collect());
     let messages = faults.into_iter().map(|fault| fault.message);
-    // these have had a field of their own since 1.0.0
+    // leave out the problems of etcd, which clients read from a field of their own
     status.problems = messages
         .filter(|message| !status.etcd_problems.contains(message))
         .collect();
 }
 
-/// A machine for which the store fails cannot publish that there, so its report replaces its record.
-/// If the whole cluster is not writable, the summary says so.
+/// Replaces the recorded store problem of each machine by the one in its report: a machine for
+/// which the store fails cannot update its record. Adds none if the whole cluster is not writable,
+/// because the verdict says that.
 fn add_store_problems(status: &mut ClusterStatus) {
     for report in &status.reports {
         if let Some(store) = &report.store {

@@ -44,6 +44,7 @@ pub(super) struct Votes<'a> {
     /// Those that take part in decisions.
     pub(super) online: Vec<&'a Member>,
     pub(super) offline: Vec<&'a Member>,
+    /// Whether it is known of each voter whether it is online.
     pub(super) is_complete: bool,
 }
 
@@ -84,6 +85,9 @@ impl<'a> Votes<'a> {
     }
 
     /// Whether, after any `failures` of these voters, one remains that reaches a majority.
+    ///
+    /// Counting is not enough, because links may be broken. If m1 and m2 cannot connect, the voters
+    /// m1, m2 and m3 do not survive the failure of m3.
     fn survives(&self, status: &ClusterStatus, voters: &[&Member], failures: usize) -> bool {
         let can_lead = |leader: &&Member| {
             let is_reached =

@@ -12,9 +12,9 @@ use crate::routes::{CLUSTER, Route};
 /// The routes that take the values of credentials.
 const CREDENTIALS: &str = "/fleet/v2/credentials";
 const CREDENTIAL: &str = "/fleet/v2/credentials/{name}";
-/// A command can read the credentials of its unit.
+/// The route that runs a command, which can read the credentials of its unit.
 const EXEC: &str = "/fleet/v2/units/{name}/exec";
-/// A request can fetch a backup.
+/// The route for actions on volumes, which include the download of a backup.
 const VOLUMES: &str = "/fleet/v2/volumes";
 
 /// The only request that needs no certificate. Its join token is checked instead.
@@ -44,6 +44,7 @@ impl AccessRules {
     ) -> Result<(), Denied> {
         match caller {
             Caller::Local | Caller::Machine(_) => Ok(()),
+            // a plain TCP socket may do everything except manage the cluster and transfer secrets
             Caller::Unencrypted => match route {
                 Some(CLUSTER) if *method == Method::GET => Ok(()),
                 Some(route) if route.starts_with(CLUSTER) => Err(Denied::Unencrypted),
@@ -66,7 +67,8 @@ impl AccessRules {
         }
     }
 
-    /// The least role that may make a request, and its limit. Without a route, the answer is 404 or 405.
+    /// Returns the least role that may make a request, and how the route treats users who are
+    /// limited to namespaces. A request without a rule needs only the role viewer.
     pub(crate) fn rule(&self, method: &Method, route: Option<&str>) -> (Role, Option<Limit>) {
         let methods = route.and_then(|route| self.0.get(route));
         match (

@@ -93,7 +93,8 @@ pub(crate) async fn ask_machines<T: Answer>(
     Ok(T::new(items, errors))
 }
 
-/// A machine answers only for itself.
+/// Returns the items or the error that a machine reports about itself, and drops the rest of its
+/// answer.
 fn items_of<T: Answer>(machine: &MachineId, answer: T) -> io::Result<Vec<T::Item>> {
     let (mut items, mut errors) = answer.into_parts();
     if let Some(error) = errors.remove(machine.as_str()) {

@@ -2,6 +2,8 @@
 //!
 //! Handlers import this module, and it imports no handler. State that outlives a request therefore
 //! belongs here, even if only one route uses it.
+//!
+//! The mirror is a copy of the records in memory, which a watch keeps up to date.
 
 mod flawless_units;
 mod member_reports;

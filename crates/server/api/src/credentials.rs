@@ -47,10 +47,11 @@ pub(crate) struct NewValues<'a> {
 }
 
 impl Credentials {
-    /// Whether each value differs from the latest one.
+    /// Returns for each value whether it differs from the latest one, and its version if it is
+    /// stored.
     ///
-    /// An earlier value has its version again: units that a rollout has returned to it need no
-    /// restart.
+    /// A value that was stored before gets its old version back. So units that a rollback has
+    /// returned to that value need no restart.
     pub(crate) async fn compare(
         &self,
         values: &[(String, Vec<u8>)],
@@ -267,8 +268,9 @@ impl Credentials {
         Ok(self.records.restore_credential(&write).await?)
     }
 
-    /// Whether the credentials with the names of the key and the target of backups are Flotilla's. Until it
-    /// has stored one of them, users may have these names, as before 1.3.0.
+    /// Whether `BACKUP_KEY` and `BACKUP_TARGET` hold Flotilla's settings for backups. Until
+    /// Flotilla has stored one of them, users may have credentials with these names, as before
+    /// 1.3.0.
     pub(crate) async fn has_backup_settings(&self) -> Result<bool, CredentialError> {
         let key = self.records.credential(BACKUP_KEY).await?;
         let target = UsedCredential {

@@ -1,4 +1,5 @@
-//! Judges a change before anything is written: the guards find, and the policy decides.
+//! Runs the admission checks on a change before anything is written. The crate `admission` finds
+//! the risks, and the caller's policy decides whether each finding is a warning or a refusal.
 //!
 //! Every handler that changes units, their data or their machines takes a [`Judge`].
 
@@ -29,7 +30,7 @@ const USER_AGENT: &str = "user-agent";
 /// How long a machine may take to list the writers of a volume.
 const WRITERS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// What the scheduler and the guards read.
+/// The records that the scheduler and the admission checks read.
 const KINDS: &[RecordKind] = &[
     RecordKind::Backups,
     RecordKind::Checks,
@@ -118,7 +119,8 @@ impl Judge {
         }
     }
 
-    /// Admits a part of a command whose client has had the warnings for the whole. Only a limit can refuse it.
+    /// Admits one request of a larger command, whose warnings the client has already seen. It is
+    /// judged only if the caller is limited to namespaces.
     pub(crate) async fn admit_part(self, change: Change) -> Result<(), ApiError> {
         if self.reach.is_limited() {
             self.for_dry_run(true).verdict(change, Vec::new()).await?;
@@ -132,7 +134,8 @@ impl Judge {
         self
     }
 
-    /// Returns what requests for units ask for, and refuses those that name something out of reach.
+    /// Converts requests for units to the change to judge. Refuses a request that names something
+    /// outside of the caller's namespaces.
     pub(crate) async fn change_of(&self, requests: Vec<UnitRequest>) -> Result<Change, ApiError> {
         for request in &requests {
             self.reach.check_all(
@@ -154,7 +157,11 @@ impl Judge {
         Ok(change)
     }
 
-    /// Asks the mirror, which may lag a moment. That is good enough unless a finding could refuse the caller.
+    /// Whether a change certainly gets neither a warning nor a refusal, so that the full check can
+    /// be skipped.
+    ///
+    /// The answer comes from the mirror, which may lag a moment. For a caller whom a finding could
+    /// refuse, a mirror that lags answers false.
     async fn is_contained(&self, change: Arc<Change>) -> Result<bool, ApiError> {
         let can_refuse = self.policy.strict || self.reach.is_limited();
         let revision = if can_refuse {

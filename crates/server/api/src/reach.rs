@@ -16,7 +16,8 @@ use crate::error::ApiError;
 /// How a route treats a limited user. A route without one is closed to such users.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Limit {
-    /// It has nothing of any namespace, or only for a client that knows its hash.
+    /// Any user may use the route. It reveals nothing of a namespace, except for content whose hash
+    /// the client already knows.
     Open,
     /// The `{name}` in its path must be within reach.
     Named,
@@ -66,8 +67,9 @@ impl Reach {
         given.try_for_each(|name| self.check(name.as_ref()))
     }
 
-    /// Refuses a unit that has only the name of a namespace: it would get the credentials and the
-    /// directories of another.
+    /// Refuses a unit of a limited caller unless both its name and its file place it in the
+    /// namespace. With the name alone, the unit could use the credentials and directories of other
+    /// namespaces.
     pub(crate) fn check_file(&self, name: &UnitName, file: &UnitFile) -> Result<(), ApiError> {
         self.check(name.as_str())?;
         let is_inside =

@@ -24,7 +24,7 @@ const WITH_BACKUP: [&str; 2] = [
     "/fleet/v2/cluster/inspect-backup",
 ];
 
-/// What a response that continues with new events takes.
+/// The estimated memory of a streaming response.
 const STREAM_BYTES: usize = 64 << 10;
 
 /// Marks a request as a part of another one that was admitted. Otherwise it could wait for that one.
@@ -45,7 +45,8 @@ pub(super) async fn limit(request: Request, next: Next) -> Response {
         Err(reached) => return ApiError::too_many(reached).into_response(),
     };
     let response = next.run(request).await;
-    // otherwise large requests could wait for one another
+    // release the request's memory before reserving the response's, or large requests could wait
+    // for one another
     drop(admitted.body);
     let (parts, body) = response.into_parts();
     let response = if body.size_hint().exact().is_none() {
@@ -54,7 +55,7 @@ pub(super) async fn limit(request: Request, next: Next) -> Response {
     } else {
         match hold(&client, body).await {
             Ok(body) => Response::from_parts(parts, body),
-            // the request has changed nothing
+            // only a read can still be refused: any other request may already have had its effect
             Err((reached, _)) if is_read => ApiError::too_many(reached).into_response(),
             Err((_, body)) => Response::from_parts(parts, body),
         }

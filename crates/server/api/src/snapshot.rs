@@ -42,6 +42,8 @@ impl Snapshot {
         self.mirror.share()
     }
 
+    /// If the snapshot is behind `revision`, asks the store for its present revision. A change to a
+    /// key outside of the watch would otherwise never advance the snapshot.
     pub(super) fn request_revision(&self, revision: i64) {
         if self.cluster().revision < revision {
             self.mirror.request_progress();

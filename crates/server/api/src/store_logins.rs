@@ -19,8 +19,8 @@ impl Passwords for Api {
 }
 
 impl Api {
-    /// The latest value of a credential counts. Another one counts while a unit has it, so that a
-    /// rollout and its rollback do not interrupt the application.
+    /// Whether a token matches the latest value of its credential, or another value that a unit
+    /// still uses. So a rollout and its rollback do not interrupt the application.
     async fn accepts_token(&self, token: &Token) -> Result<bool, Unavailable> {
         let name = token.login();
         let cluster = self.cluster.as_ref();

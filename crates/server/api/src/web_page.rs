@@ -56,8 +56,9 @@ async fn visit(
         .cloned()
         .unwrap_or(Caller::Anonymous);
     let is_operator = access::check_page(&caller).map_err(|denied| ApiError::denied(&denied))?;
-    // Browsers send one of these headers, and `fleetctl ui` neither. Any site could post a form through a
-    // browser that reaches a TCP socket of fleet.socket, or that has a user's certificate.
+    // Refuse a browser that connects directly: browsers send one of these headers, and
+    // `fleetctl ui` sends neither. Otherwise any site could post a form through a browser that
+    // reaches a TCP socket of fleet.socket, or that has a user's certificate.
     let headers = request.headers();
     if headers.contains_key(header::ORIGIN) || headers.contains_key(header::ACCEPT_LANGUAGE) {
         return Err(ApiError::new(

@@ -54,6 +54,7 @@ impl Api {
     ) -> Result<Vec<UnitResult>, ApiError> {
         let requests: Arc<[UnitRequest]> = requests.into();
         let mut results: Vec<Option<UnitResult>> = vec![None; requests.len()];
+        // a batch has one request for each unit, so repeated names need further rounds
         for _ in 0..MAX_ATTEMPTS + requests.len() {
             let batch = next_batch(&requests, &results);
             if batch.is_empty() {
@@ -79,7 +80,8 @@ impl Api {
         results: &mut [Option<UnitResult>],
     ) -> Result<(), ApiError> {
         let names: Vec<UnitName> = batch.iter().map(|&i| requests[i].name.clone()).collect();
-        // before the units: a rollout that ends in between is noticed when it is written
+        // Read the rollouts before the units. If a rollout ends between the two reads, its revision
+        // is outdated, so the write fails and is decided again.
         let rollouts = if mode.rollout {
             self.read_rollouts(&names).await?
         } else {

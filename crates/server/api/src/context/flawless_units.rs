@@ -74,8 +74,9 @@ impl FlawlessUnits {
     }
 }
 
-/// Whether systemd refuses a unit if the one that it starts is missing. Its own files then say too
-/// little.
+/// Whether systemd refuses the unit if the unit that it starts is missing. Such a unit is never
+/// remembered: `backup.timer` becomes invalid without `backup.service`, although its own files are
+/// unchanged.
 fn needs_other_unit(unit: &UnitName) -> bool {
     use UnitType::{Automount, Path, Socket, Timer};
     matches!(unit.unit_type(), Automount | Path | Socket | Timer)

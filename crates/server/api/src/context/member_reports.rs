@@ -16,7 +16,7 @@ use super::shared_answers::shared_for;
 const MAX_OVERDUE_AGE: Duration = Duration::from_secs(30);
 /// How long such a client waits for new reports. A member that is off delays them for longer.
 const PATIENCE: Duration = Duration::from_millis(300);
-/// The number of offline members that come before the voters.
+/// How many offline members are asked in preference to the voters.
 const FIRST_OFFLINE: usize = 5;
 
 /// The latest reports. Cheap to clone.
@@ -64,7 +64,8 @@ impl Reports {
             let (members, online) = (by_importance(&status.members), online(status));
             tokio::spawn(async move {
                 let reports = cluster.collect_reports(&members).await;
-                // first, so that no request waits for a collection that has ended
+                // unlock before sending, so that no request waits for a result that was already
+                // sent
                 drop(collecting);
                 latest.send_replace(Some(Collection {
                     ended: Instant::now(),
@@ -110,7 +111,8 @@ fn online(status: &ClusterStatus) -> Vec<Option<bool>> {
     status.members.iter().map(|member| member.online).collect()
 }
 
-/// Some members that are offline, the voters, and then the others, those that are offline first.
+/// Sorts the members by how much their reports matter, because only the first ones are asked in a
+/// large cluster: a few offline members, the voters, the other offline members, and the rest.
 fn by_importance(members: &[Member]) -> Vec<MachineId> {
     let mut members: Vec<&Member> = members.iter().collect();
     members.sort_by_key(|member| member.online != Some(false));

@@ -1,5 +1,7 @@
-//! Leaves out the entries of the machine's own units: their names may be those of units of the
-//! cluster, now or at another time.
+//! Filters the journal, so that clients see only the entries of the cluster's units.
+//!
+//! The name of a unit is not enough: the machine may have had a `web.service` of its own before the
+//! cluster's. So the filter also checks the time of each entry.
 
 use std::time::Duration;
 
@@ -116,6 +118,9 @@ impl Origin {
         !self.podman_event.is_null() || (self.identifier == "conmon" && self.priority == "6")
     }
 
+    /// The units that an entry is from or about. `UNIT` counts only in an entry of process 1, or in
+    /// one with `USER_UNIT`, as a user's systemd writes it. `OBJECT_SYSTEMD_UNIT` and
+    /// `COREDUMP_UNIT` count only in an entry of root.
     fn units(&self) -> impl Iterator<Item = &str> {
         let is_systemd = self.pid == "1" || !self.by_user_systemd.is_null();
         let systemd = [&self.by_systemd, &self.by_user_systemd];

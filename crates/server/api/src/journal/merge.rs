@@ -73,7 +73,9 @@ impl Merge {
         }
     }
 
-    /// Waits for the next item of a source. A source that was idle may stay so for a long time.
+    /// Begins to read the next item of a source. With `is_busy`, all entries wait for that item,
+    /// which may be older. They do not wait for an idle source, which may stay silent for a long
+    /// time.
     fn read(&mut self, mut source: Source, is_busy: bool) {
         self.busy += usize::from(is_busy);
         let arrival = async move {

@@ -6,10 +6,10 @@ use api_types::warning::{WARNING_HEADER, Warning};
 use axum::http::{HeaderMap, HeaderValue};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
-/// nginx answers 502 in place of a response whose headers exceed 4 KiB.
+/// Maximum size of all warnings. nginx answers 502 if the headers of a response exceed 4 KiB.
 const MAX_BYTES: usize = 2500;
 
-/// Clients join repeated headers with commas.
+/// The characters to escape. They include the comma, with which clients join repeated headers.
 const ESCAPED: AsciiSet = CONTROLS.add(b'%').add(b',');
 
 /// Takes warnings from a handler to the router.

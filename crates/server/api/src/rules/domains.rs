@@ -1,5 +1,7 @@
-//! A host name belongs to one set, or to one service that is in no set. While it passes to another
-//! with `DomainFrom=`, both have it.
+//! Decides who may use a host name in `Domain=`.
+//!
+//! A host name belongs to one owner: a set, or a service that is in no set. Two owners may share it
+//! during a handover: if the set `new-shop` has `DomainFrom=shop`, both may use the host name.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,7 +37,8 @@ impl Claim {
         self.owner == other.owner || self.succeeds(other) || other.succeeds(self)
     }
 
-    /// Staging may run the same files as production, so no host name leaves its namespace.
+    /// Whether this claim names the other one's owner in `DomainFrom=`. Both must be in the same
+    /// namespace, because staging may run the same files as production.
     fn succeeds(&self, other: &Claim) -> bool {
         let name = match &other.owner {
             Owner::Set(name) => name.as_str(),
@@ -55,8 +58,9 @@ impl Claim {
 }
 
 impl Owners {
-    /// Includes the versions that deployments and rollouts are yet to store, or may return to. Leaves out the
-    /// `changed` services, which may move to another set.
+    /// Collects the present owners. It includes the versions that deployments and rollouts are yet
+    /// to store, or may return to. It leaves out the `changed` services, which may move to another
+    /// set.
     pub(super) fn of(cluster: &Cluster, changed: &BTreeSet<UnitName>) -> Owners {
         let mut owners = BTreeMap::new();
         let mut add = |unit: &UnitName, version: Hash, set: Option<&str>| {
@@ -130,7 +134,8 @@ impl Owners {
     }
 }
 
-/// Without a new `set`, a unit keeps its own, and an instance counts for that of its template.
+/// Returns the owner of a unit's host names. Its set is the requested `set`, or else the unit's
+/// stored set, or else the set of its template.
 pub(super) fn owner(cluster: &Cluster, unit: &UnitName, set: Option<&str>) -> Owner {
     let stored = |name: &UnitName| cluster.units.get(name)?.set.as_deref();
     Owner::of(

@@ -2,6 +2,10 @@
 //!
 //! A single unit gets its order at once, and so do all units that are stopped. Several running units, and
 //! the machines of a global one, get it one after the other. A stand-in needs a rollout, too.
+//!
+//! An order is a verb with a serial number in a unit's record, which the unit's machine carries out
+//! once. A target is one step of a rollout: a unit, or a global unit on one machine. A stand-in is
+//! an extra instance that serves while a unit restarts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -89,7 +93,7 @@ impl OrderRequest<'_> {
                 self.add(&mut plan.rollouts[turn].1, unit, targets);
             }
         }
-        // no other unit waits for the outcome of this one
+        // skip the settle time if the last rollout has a single target: no unit comes after it
         if let Some((_, last)) = plan
             .rollouts
             .last_mut()
@@ -118,7 +122,8 @@ impl OrderRequest<'_> {
         time.max(latest.unwrap_or_default().saturating_add(1))
     }
 
-    /// The copies of a unit that must take turns. A stop has none, and a stopped unit is simply started.
+    /// Returns the targets of a unit, which get the order one after the other. There are none for a
+    /// stop, and none for a stopped unit, which a restart simply starts.
     fn targets(&self, unit: &Unit) -> Vec<TargetId> {
         let restarts_all = self.verb == Verb::Restart && unit.desired == DesiredState::Launched;
         let states = self
@@ -147,6 +152,8 @@ impl OrderRequest<'_> {
         }
     }
 
+    /// Refuses an order that does not suit the unit's state, or that conflicts with an active
+    /// rollout. A rollout without an order is an update.
     fn check(&self, unit: &Unit, targets: &[TargetId], at_once: bool) -> Result<(), RequestError> {
         let service = Rollout::service(&unit.name);
         let refusal = match self.active_rollout(&service).map(|rollout| rollout.order) {
@@ -202,7 +209,8 @@ impl OrderRequest<'_> {
         record
     }
 
-    /// Begins the rollout of a service. It continues one of the same verb that it replaces.
+    /// Creates the rollout of a service. If it replaces an active rollout, it takes over the
+    /// targets that are still waiting there.
     fn rollout(&self, service: &UnitName, order: Order, turn: usize) -> Rollout {
         let (id, author) = (Arc::clone(self.id), Arc::clone(self.author));
         let mut rollout = Rollout {

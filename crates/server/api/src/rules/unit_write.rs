@@ -62,7 +62,8 @@ pub(crate) fn check_start(
     }
 }
 
-/// Refuses to start the previous version of a job in place of the one that a deployment has withdrawn.
+/// Refuses to start a job that a failed deployment has rolled back. The start would run the
+/// previous version, while the operator probably wants to retry the new one.
 pub(crate) fn check_job(
     name: &UnitName,
     change: &UnitChange,
@@ -155,8 +156,8 @@ pub(crate) fn leaves_job_unchanged(write: &UnitWrite<'_>, snapshot: &UnitSnapsho
     })
 }
 
-/// Whether no machine runs a launched unit because of earlier attempts, or one does not run it, which
-/// has not finished either.
+/// Whether a launched unit needs another start: it has no machine after failed attempts, or one of
+/// its machines neither runs it nor has finished it.
 fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
     let name = &unit.name;
     if !cluster.targets.contains_key(name) && cluster.reschedules.contains_key(name) {

@@ -1,4 +1,7 @@
 //! `/fleet/v2/contents`: uploads and downloads the files of units, and lists their copies.
+//!
+//! A content is the bytes of one file, and a manifest lists the files of a unit. Both are named by
+//! their SHA-256. A machine has a copy if it has the manifest with all its contents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -92,7 +95,8 @@ pub(crate) async fn download(
     Ok(parts(&api, contents, wanted))
 }
 
-/// Machines ask each other with `local=1`, so that no two wait for one another.
+/// Runs `fetch`, which gets missing data from other machines, unless the request has `local=1`.
+/// Machines set that when they ask each other, so that no two wait for one another.
 async fn fetch_unless_local(
     query: &Query<impl Parameters>,
     fetch: impl Future<Output = Result<Manifest, Error>>,

@@ -51,10 +51,11 @@ pub(crate) async fn put(
         return Err(ApiError::no_such_machine());
     }
     if cordon.deadline.is_some() && !api.capabilities().await?.has(OPERATIONS) {
-        // the cordon then shows the client that no leader keeps the time
+        // a leader of an earlier release would ignore the deadline; the client sees that it is
+        // missing
         cordon.deadline = None;
     }
-    // before the cordon, because units may move at once
+    // list the steps before writing the cordon, because units may move at once
     let steps = match cordon.drain {
         Some(_) => {
             api.recheck_needs().await;

@@ -145,7 +145,8 @@ pub(crate) async fn delete(
         .await?;
     let (records, mut had_keys) = (&credentials.records, false);
     let failed = |error| ApiError::registry("deleting a credential", &error);
-    // like the data on the machines, the keys of a login outlast the set that had the credential
+    // Delete a login's keys even if its credential is gone: destroying a set leaves them in the
+    // store.
     if gateway::is_login(&name) && !api.registry.is_external() {
         let prefix = gateway::key_prefix(&name);
         had_keys = records.delete_login_keys(prefix).await.map_err(failed)?;
@@ -359,7 +360,8 @@ impl Api {
         let Some(records) = self.cluster.as_ref().map(|cluster| &cluster.records) else {
             return Ok(());
         };
-        // first: a value is written after the deployment that names it, or together with its record
+        // Read the versions before their users. A value is written after the deployment that names
+        // it, or together with its record, so the later reads find every such user.
         let versions = records.all_credential_versions().await.map_err(error)?;
         let mut versions = BTreeSet::from_iter(versions);
         if !versions.is_empty() {

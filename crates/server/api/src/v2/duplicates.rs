@@ -1,5 +1,8 @@
-//! `GET /fleet/v2/duplicates`: machines that cannot join because another one has the same
-//! machine-id. Copies of members report themselves to each member, other machines in the records.
+//! `GET /fleet/v2/duplicates`: machines that cannot join because another one has the same machine
+//! ID.
+//!
+//! The list has two sources. A clone of a member, which also has its certificate, reports itself
+//! directly to each member. Any other duplicate writes a record.
 
 use std::sync::Arc;
 

@@ -1,5 +1,8 @@
 //! Machines that are off, or are to be switched off: `POST /fleet/v2/machines/ID/powered-off` and
 //! `POST /fleet/v2/machines/ID/fence-test`.
+//!
+//! A claim is the record that gives one machine a fenced unit or an address. No other machine takes
+//! these over until the claim expires or is released.
 
 use std::io;
 use std::sync::Arc;

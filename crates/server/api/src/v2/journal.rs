@@ -170,10 +170,12 @@ struct Selection {
     machines: BTreeMap<MachineId, bool>,
 }
 
-/// Whose journals have entries of a unit that belongs to the cluster.
+/// The machines whose journals are read for a unit.
 enum Place {
     Anywhere,
-    /// A template, or an instance that systemd has started. Others may have their own.
+    /// Only the machines that have the template from the cluster. This applies to a template, and
+    /// to an instance that systemd has started: other machines may have their own unit of that
+    /// name.
     Machines(BTreeSet<MachineId>),
 }
 
@@ -238,7 +240,7 @@ impl Selection {
 /// with the instances that systemd starts for them.
 fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
     let names = cluster.units.keys().filter(|name| !name.is_template());
-    // stand for all their instances
+    // these templates stand for the instances that systemd starts from them
     let mut templates = cluster.template_users.keys();
     match UnitName::parse(pattern) {
         Ok(name) if name.is_template() => names
@@ -257,7 +259,7 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
             });
             // an instance with a record is a unit like any other
             let started = started.filter(|instance| !is_unit(cluster, instance));
-            // a stand-in that has failed is destroyed at once
+            // accept a stand-in without a record: one that has failed is destroyed at once
             (unit.is_some() || stand_in::has_name(&name))
                 .then(|| name.clone())
                 .into_iter()
@@ -272,7 +274,7 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
     }
 }
 
-/// The doubles that have served in place of these units during their updates.
+/// The names of the extra instances that serve in place of these units during a blue-green update.
 fn stand_ins(cluster: &Cluster, units: &BTreeSet<UnitName>) -> Vec<UnitName> {
     let units = units.iter().filter_map(|name| cluster.units.get(name));
     let doubled = units.filter(|unit| unit.update_order() == UpdateOrder::BlueGreen);

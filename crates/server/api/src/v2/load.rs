@@ -26,7 +26,7 @@ use crate::{Api, clock, worker};
 
 /// How many machines are asked for their history.
 const HISTORY_MACHINES: usize = 8;
-/// For how many units each of them sends it.
+/// The maximum number of units whose history one machine sends.
 const HISTORY_UNITS: usize = 10;
 
 /// How much a request asks for.

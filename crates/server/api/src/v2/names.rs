@@ -19,7 +19,7 @@ pub(crate) async fn get(
     query: Query<param::Namespace>,
 ) -> Result<Json<Resolution>, ApiError> {
     let namespace = query.namespace()?;
-    // a label with a prefix selects its namespace
+    // a label such as `staging--web` names its namespace, which overrides the parameter
     match name.split('.').rfind(|label| label.contains("--")) {
         Some(label) => reach.check(label)?,
         None => reach.check(

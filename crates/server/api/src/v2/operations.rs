@@ -1,4 +1,7 @@
 //! `/fleet/v2/operations`: lists, follows and cancels all work that takes time.
+//!
+//! An operation is the record of such work, such as a drain, with a step for each unit. Its subject
+//! is the unit, set or machine that it is about.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;
@@ -126,7 +129,8 @@ pub(crate) async fn cancel(
         .await?;
     let changed = api.change_running(stored, |operation| {
         operation.cancelled_by = Some(author.to_string());
-        // the leader has nothing to take back, and may be of 1.3.0
+        // End a scale or a rebalance right here. It has no steps to take back, and a leader of
+        // 1.3.0 would not act on the request.
         if let Some(reason) = operation
             .cancel_request()
             .filter(|_| operation.kind.is_named_by_subject())
@@ -155,6 +159,8 @@ fn describe(snapshot: &mut Snapshot, operation: &Operation) -> v2::Operation {
     )
 }
 
+/// Says what a running operation waits for. It looks at the steps in progress or, if there are
+/// none, at the waiting steps.
 fn wait(
     cluster: &Cluster,
     explainer: &Explainer,

@@ -1,4 +1,7 @@
 //! `GET /fleet/v2/problems`: what follows from the conditions of the machines.
+//!
+//! A condition is the published result of a machine's check, such as whether a program exists or a
+//! port answers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -131,7 +134,8 @@ impl Api {
         Some(ProblemKind::Cluster.with(Severity::Pending, message.to_owned()))
     }
 
-    /// Before units move: a program may have been installed or removed since the latest check.
+    /// Has the machines check the needs of all units again. Call this before units move: a program
+    /// may have been installed or removed since the latest check.
     pub(crate) async fn recheck_needs(&self) {
         self.recheck(Scope::default(), Recheck::Needs).await;
     }
@@ -171,6 +175,7 @@ impl Api {
     }
 }
 
+/// Returns what each machine is asked to check now.
 fn lists(cluster: &Cluster, scope: &Scope, depth: Recheck) -> BTreeMap<MachineId, Checks> {
     if !cluster.has_checks() {
         return BTreeMap::new();

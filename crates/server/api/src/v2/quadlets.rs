@@ -142,7 +142,9 @@ fn parse(name: &str, text: &str) -> Result<(UnitName, Quadlet), ApiError> {
     ))
 }
 
-/// How unlikely a machine is to need the image of a unit. The best one has the unit or its peer.
+/// Ranks a machine by how likely it is to need the image of a unit; the lowest rank is best. In
+/// order of importance, the machine should match the unit's selectors, already have the unit or its
+/// peer, and not be cordoned.
 fn distance(
     cluster: &Cluster,
     machine: &Machine,

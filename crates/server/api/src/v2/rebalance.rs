@@ -29,7 +29,8 @@ pub(crate) async fn get(
     Ok(Json::of(&describe(&plan(&api, &query).await?)))
 }
 
-/// A request during a rebalance joins it: two would move more than one unit at a time.
+/// Begins a rebalance. If one is running, it returns that one with its remaining moves: two
+/// rebalances would move more than one unit at a time.
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
     judge: Judge,

@@ -35,7 +35,7 @@ pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Json<v2::Reboot>,
     Ok(Json::of(&v2::Reboot::from(&reboot)))
 }
 
-/// A request that is repeated while its reboot is in progress gets that one.
+/// Records a reboot for the leader. A request that repeats the reboot in progress gets that reboot.
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,
     judge: Judge,
@@ -125,6 +125,8 @@ fn check_command(command: &str, caller: Option<&Caller>) -> Result<(), ApiError>
     Ok(())
 }
 
+/// Returns the active reboot if it has the options and all machines of the request. Otherwise
+/// refuses the request.
 fn join(active: &Reboot, request: &RebootRequest) -> Result<Json<v2::Reboot>, ApiError> {
     let has = |id: &String| active.machines.iter().any(|machine| machine.as_str() == id);
     if (&active.command, active.force) == (&request.command, request.force)

@@ -60,8 +60,9 @@ async fn scale(
     judge: &Judge,
 ) -> Result<Scaled, ApiError> {
     let subject = template.as_str();
-    // The leader must not remove an instance that this request counts on, so the plan follows the
-    // cancellation. A request that will be refused cancels nothing.
+    // Cancel a running scale before the final plan, or the leader could remove an instance that the
+    // plan counts on. The plan in the loop is only a test, so that a request that will be refused
+    // cancels nothing.
     while let Some(running) = api.operation(subject).await?.filter(Operation::is_running) {
         plan(
             api,
@@ -158,7 +159,7 @@ async fn launch(
         start: false,
     };
     let mut steps = Vec::new();
-    // each request has its own copy of the file
+    // write in batches to limit the memory: each request has its own copy of the file
     for batch in scaling.start.chunks(client::BATCH_SIZE) {
         let requests = batch.iter().map(|(name, is_new)| {
             let unit = v1::Unit {

@@ -1,5 +1,8 @@
 //! `/fleet/v2/sets`: the sets, their deployments, and the differences between two of them.
 //!
+//! A set is the units and credentials of one directory. Each `fleetctl apply` of it is a numbered
+//! deployment.
+//!
 //! | file | content |
 //! |---|---|
 //! | `apply` | the requests that plan and record a deployment |
@@ -131,12 +134,13 @@ pub(crate) async fn promote(
     let number = request.deployment.unwrap_or(latest);
     if deployment(&cluster, &set, number)?.phase.is_active() {
         let file = |hash: &_| Some(Arc::clone(&cluster.files.get(hash)?.file));
-        // its author has answered for what it shares
+        // what the deployment shares was already admitted when it was recorded
+        let allow_shared = true;
         judge
             .admit(Change::of_deployment(
                 &content(&cluster, &set, number)?,
                 file,
-                true,
+                allow_shared,
             ))
             .await?;
     }
@@ -215,7 +219,8 @@ pub(crate) async fn diff(
 }
 
 impl Api {
-    /// Returns those of the units that are jobs with a withdrawn version; see [`withdrawn_job`].
+    /// Returns the jobs among `units` that a failed deployment has rolled back; see
+    /// [`withdrawn_job`].
     pub(crate) async fn withdrawn_jobs(
         &self,
         units: &[&Unit],

@@ -33,9 +33,11 @@ impl<T: 'static> LineSource for BoxStream<'static, Encoded<T>> {
     }
 }
 
-/// Streams the lines that `look` returns after each change of the records from `revision` on, until it
-/// breaks. A large operation changes the records thousands of times, so the stream rests four times as
-/// long as a look takes.
+/// Calls `look` when the records have reached `revision`, and again after each change, and streams
+/// the lines that it returns. The stream ends when `look` returns `Break`.
+///
+/// A large operation changes the records thousands of times. So after each call, the stream pauses
+/// for four times as long as the call has taken.
 pub(super) fn follow<T: 'static>(
     api: &Api,
     revision: i64,

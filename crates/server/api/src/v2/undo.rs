@@ -75,7 +75,8 @@ pub(crate) async fn post(
     Ok(Json::of(&UnitUndo { units, ..described }))
 }
 
-/// `number` is that of the deployment which the request may name.
+/// Collects the versions, the rollout and the deployments from which an undo chooses. `number` is
+/// the deployment that the request names, if any.
 fn history(cluster: &Cluster, name: &UnitName, number: Option<u64>) -> ServiceHistory {
     let file = |hash: &_| cluster.files.get(hash).map(|record| &*record.file);
     let units = cluster.units.values();
@@ -109,7 +110,8 @@ fn history(cluster: &Cluster, name: &UnitName, number: Option<u64>) -> ServiceHi
     history
 }
 
-/// The units that have another file, or are about to get one.
+/// Selects the units that the undo changes: their present or upcoming file differs from the one in
+/// `files`.
 fn changing(snapshot: &mut Snapshot, files: Vec<(String, UnitFile)>) -> Vec<UndoneUnit> {
     let units = files.into_iter().filter_map(|(name, file)| {
         let before = unit_status(snapshot, &name);

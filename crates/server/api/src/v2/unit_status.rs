@@ -105,7 +105,7 @@ fn failed_attempts(cluster: &Cluster, unit: &Unit) -> Vec<FailedAttempt> {
         .collect()
 }
 
-/// Whether the leader is about to try another machine for a unit that is down on its own.
+/// Whether a unit is down on its machine, and the leader is about to try another machine.
 fn is_rescheduling(snapshot: &mut Snapshot, name: &UnitName) -> bool {
     let cluster = snapshot.cluster();
     let is_down = |machine: &&MachineId| {

@@ -201,7 +201,8 @@ pub(crate) async fn post(
     }
 }
 
-/// What a request does with the present data. The others concern only backups.
+/// Converts an action to the edit that the admission checks judge. Returns `None` for an action
+/// that does not touch the present data.
 fn edit(action: &VolumeAction) -> Option<Edit> {
     match action {
         VolumeAction::Backup { unit } => unit.parse().ok().map(Edit::ReadData),
@@ -241,7 +242,8 @@ async fn check_reach(api: &Api, reach: &Reach, action: &VolumeAction) -> Result<
     }
 }
 
-/// Names the user who replaces, deletes or reads data.
+/// Returns the event that records who has requested an action. Making, listing and verifying
+/// backups have no such event.
 fn event(action: &VolumeAction, author: &str) -> Option<Event> {
     let (unit, request) = match action {
         VolumeAction::Backup { .. }

@@ -27,7 +27,7 @@ pub(crate) async fn get(
     let fence_problem = api.etcd_problems.borrow().fencing.clone();
     let network = api.network_members();
     let members = api.members();
-    // machines without certificates are no members of anything
+    // a cluster without certificates has no list of members, so every machine counts as one
     let is_member = move |id: &MachineId| members.is_empty() || members.contains_key(id);
     let explanation = api.query(move |snapshot| {
         let mut explanation = explain(snapshot, &name, is_member)?;
@@ -77,7 +77,7 @@ fn explain(
             .iter()
             .map(|(id, refusals)| machine_fit(cluster, unit, id, refusals))
             .collect(),
-        // no other machine is a remedy for a unit that waits for its own
+        // suggest no other machine while the unit waits for its own machine to return
         closest_machine_id: match cluster.awaited_machine(name) {
             Some(_) => String::new(),
             None => closest_machine(&refusals),

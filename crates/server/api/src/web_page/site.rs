@@ -53,7 +53,8 @@ pub(crate) fn router(page: Router, cluster: ClusterHandle, origin: String) -> Ro
 
 /// Refuses what another site has caused, and restricts what a response may do in the browser.
 async fn guard(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
-    // the page refuses the headers of a browser that has not passed this check
+    // remove both headers: the page refuses requests that have them, as they have bypassed this
+    // check
     request.headers_mut().remove(header::ACCEPT_LANGUAGE);
     let is_own = match request.headers_mut().remove(header::ORIGIN) {
         Some(origin) => origin == site.origin,
@@ -99,7 +100,8 @@ async fn admit(State(site): State<Arc<Site>>, mut request: Request, next: Next) 
         .map(|body| super::until(body, ended))
 }
 
-/// Only a form uses a link up: programs for mail and chat open every link that they see.
+/// Shows the form that signs in with a link. Only its `POST` uses the link up, because programs for
+/// mail and chat open every link that they see.
 async fn offer(
     State(site): State<Arc<Site>>,
     Path(secret): Path<String>,
@@ -121,7 +123,7 @@ async fn sign_in(
     Path(secret): Path<String>,
 ) -> Result<Response, Entrance> {
     let link = Secret::new(SignInKind::Link, &secret);
-    // a stranger causes no request to the store
+    // check the local access list first, so that an invalid link causes no request to the store
     let (user, _) = link.user(&site.cluster).ok_or(Entrance::InvalidLink)?;
     let session = link.redeem(&site.cluster, &user).await;
     let session = session

@@ -22,7 +22,7 @@ pub(crate) async fn propose(
     let paused = latest.filter(|it| it.canary && !it.has_ended());
     let paused =
         paused.ok_or_else(|| Error::conflict(format!("No deployment of {set} is paused.")))?;
-    // the predecessor of the earliest one is not kept
+    // ignore a failure: the deployment before this one may no longer be kept
     let changes = visit
         .client
         .diff_deployments(&set, None, Some(paused.number))
@@ -44,7 +44,7 @@ pub(crate) async fn propose(
     ))
 }
 
-/// The form names the deployment, so that it does not promote a later one.
+/// Promotes the deployment that the form names, which is the one that the operator has seen.
 pub(crate) async fn perform(
     Extension(visit): Extension<Visit>,
     Path(set): Path<String>,

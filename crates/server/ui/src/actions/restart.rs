@@ -1,4 +1,5 @@
-//! A restart in a cluster that takes no orders yet: a stop, and a start when the unit has stopped.
+//! Restarts a unit while a machine's release lacks `POST /fleet/v2/orders`: stops the unit, and
+//! starts it when it has stopped.
 
 use std::time::Duration;
 

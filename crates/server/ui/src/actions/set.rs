@@ -72,7 +72,8 @@ pub(crate) async fn propose(
     ))
 }
 
-/// The form names the deployment, so that one that is sent twice does not go back further.
+/// Returns to the deployment that the form names. So a form that is sent twice does not go back
+/// further.
 pub(crate) async fn perform(
     Extension(visit): Extension<Visit>,
     Path(set): Path<String>,

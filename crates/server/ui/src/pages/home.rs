@@ -79,7 +79,7 @@ pub(crate) async fn get(Extension(visit): Extension<Visit>) -> Result<Page> {
     )?;
     let (orphans, duplicates) = tokio::try_join!(client.orphans(), client.duplicate_machines())?;
     let (runs, load) = tokio::try_join!(client.runs(&[], 1), client.load_summary())?;
-    // machines without certificates are no members of anything
+    // a cluster without certificates has no status
     let status = client.recent_diagnosis().await.ok();
     let sets = client.sets().await.unwrap_or_default();
     let deployments = Vec::from_iter(sets.into_iter().filter_map(|set| set.deployment));
@@ -200,7 +200,7 @@ impl Overview<'_> {
     }
 
     fn unit(&self, unit: &UnitRow<'_>) -> Markup {
-        // only its run says why a job has failed that a timer has started
+        // if a timer has started a job, only the job's run says why it has failed
         let mut runs = self.runs.iter().filter(|it| it.run.result.is_failure());
         let reason = match runs.find(|it| it.unit == unit.name && it.machine_id == unit.machine) {
             Some(last) if unit.reason.is_empty() => last.run.message(),

@@ -17,12 +17,16 @@ use crate::widgets::{Health, excerpt, table};
 
 /// How many of the busiest units are listed.
 const LISTED: usize = 10;
-/// The pressure that a tile names.
+/// The pressure from which a machine's summary shows it. Pressure is the percentage of time in
+/// which tasks wait for a processor, memory or disks.
 const NOTABLE_PRESSURE: u8 = 10;
-/// The use, in percent, from which a tile highlights a figure.
+/// The use, in percent, from which the summary highlights a figure.
 const HIGH_USE: u64 = 90;
 /// How many of the latest events the graphs mark.
 const MARKS: usize = 50;
+
+/// One percent of a processor.
+const MILLICORES_PER_PERCENT: u64 = 10;
 
 /// Marks for the losses of machines, which shift the load, and for events of `other` kinds.
 pub(crate) async fn marks(
@@ -120,7 +124,8 @@ fn machine_graphs(machine: &MachineLoad) -> Vec<Graph> {
         history: &machine.history,
     }];
     let processors = u64::from(machine.processors.max(1));
-    let cpu = |it: Figures| Some(u64::from(it.cpu_millicores) / 10 / processors);
+    let cpu =
+        |it: Figures| Some(u64::from(it.cpu_millicores) / MILLICORES_PER_PERCENT / processors);
     let mut graphs = vec![
         Graph {
             current: machine.cpu_text(),
@@ -151,7 +156,9 @@ fn unit_graphs(load: &Load, machines: &MachineIndex) -> Vec<Graph> {
         current: unit.current,
         history: &unit.history,
     }));
-    let cpu = |it: Figures| Some((u64::from(it.cpu_millicores) + 5) / 10);
+    let cpu = |it: Figures| {
+        Some((u64::from(it.cpu_millicores) + MILLICORES_PER_PERCENT / 2) / MILLICORES_PER_PERCENT)
+    };
     let limit = largest.memory_limit.map(|limit| limit.bytes);
     let top = limit.unwrap_or(largest.current.memory_bytes.saturating_mul(3) / 2);
     let mut graphs = vec![

@@ -120,7 +120,7 @@ async fn load_of(visit: &Visit, units: &HashSet<&str>) -> Load {
 /// Shows how far a deployment is, and how it differs from the one before.
 async fn details(visit: &Visit, set: &str, number: u64, machines: &MachineIndex) -> Result<Markup> {
     let deployment = visit.client.deployment(set, number).await?;
-    // the predecessor of the earliest one is not kept
+    // ignore a failure: the deployment before this one may no longer be kept
     let changes = visit
         .client
         .diff_deployments(set, None, Some(number))

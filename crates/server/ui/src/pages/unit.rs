@@ -37,7 +37,7 @@ pub(crate) async fn get(
     let Visit { client, now, .. } = &visit;
     let unit = UnitView::read(client, &name).await?;
     let service = unit.service();
-    // a template's own versions also differ in their number of instances
+    // for a template, show the versions of an instance: its own also change with `Instances=`
     let versioned = unit.instances.first().unwrap_or(unit.status());
     let (versions, rollouts) = tokio::try_join!(
         client.unit_versions(&versioned.name),
@@ -67,7 +67,7 @@ pub(crate) async fn get(
         .find(|it| rollouts::is_active(it) || it.failure.is_some());
     let mut options = versions.iter().take(1).flat_map(|version| &version.options);
     let description = options.find(|it| it.section == "Unit" && it.name == "Description");
-    // a template stands for all its instances
+    // leave specifiers such as `%i` as they are in a template
     let description = description.map(|option| {
         if unit.unit.is_template() {
             option.value.clone()
@@ -75,7 +75,7 @@ pub(crate) async fn get(
             unitfile::expand_specifiers(&option.value, &unit.unit)
         }
     });
-    // one instance does not know the others
+    // judge `MinReady=` only for a template or a global unit, whose view has all copies
     let copies = unit
         .instances
         .iter()

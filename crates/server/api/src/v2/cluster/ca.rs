@@ -20,7 +20,9 @@ use crate::releases;
 use crate::request::JsonBody;
 use crate::response::Json;
 
-/// A request that arrives during a replacement gets that one, but no certificate: its sender may have
+/// Begins a replacement, and gives a calling user a certificate of the new CA on request.
+///
+/// If a replacement is in progress, it returns that one, and no certificate: the sender may have
 /// the leaked key of an admin.
 pub(crate) async fn post(
     State(api): State<Arc<Api>>,

@@ -8,7 +8,8 @@ use records::RecordKind;
 use super::local_status::{can_lose_machine, connect, known_members};
 use crate::Api;
 
-/// A machine is online if it is registered. While etcd does not work, it is online if it responds.
+/// Returns the status. A member counts as online if it is registered or, while etcd does not work,
+/// if it accepts a connection.
 pub(super) async fn describe(api: &Api, cluster: &ClusterHandle) -> ClusterStatus {
     let mut status = ClusterStatus {
         machine_id: cluster.machine.to_string(),

@@ -107,7 +107,8 @@ fn check(settings: &FrontSettings) -> anyhow::Result<()> {
     http_client::Client::new(authority_ca).map(drop)
 }
 
-/// Answers with the directives. No request returns a private key.
+/// Changes the settings of a host name; a field that is absent keeps its value. The answer has the
+/// directives, but never the certificate with its private key.
 pub(crate) async fn put_site(
     State(api): State<Arc<Api>>,
     Path(name): Path<String>,
@@ -190,7 +191,8 @@ pub(crate) async fn renew(
         .ok_or_else(|| ApiError::not_found("no certificate was ordered for this host name"))
 }
 
-/// Has the leader replace the keys of the front, if it has any, after the CA of this generation.
+/// Asks the leader to replace the keys of the front, if it has any, once the CA of `ca_generation`
+/// has been replaced.
 pub(super) async fn request_new_keys(api: &Api, ca_generation: u32) -> Result<(), ApiError> {
     if records(api).await?.account.is_none() {
         return Ok(());

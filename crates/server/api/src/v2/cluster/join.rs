@@ -1,5 +1,8 @@
 //! `POST /fleet/v2/cluster/join`: makes a machine a member. The only request that needs no
 //! certificate.
+//!
+//! The new machine serves a text, the probe, on its cluster port, and sends the same text in its
+//! request. This member connects back and compares them, to prove that the port is reachable.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -64,6 +67,8 @@ pub(crate) async fn post(
             return Err(ApiError::new(StatusCode::FORBIDDEN, message));
         }
         JoinCheck::AlreadyMember(member) => {
+            // A member may join again in two cases: it has missed a replacement of the CA and needs
+            // a new certificate, or it repeats the request with which it has joined.
             let replacement = read_replacement(cluster).await?;
             if replacement.is_some_and(|replacement| is_left_out(&member, &replacement)) {
                 behind_nat = check_path(&api, &id, addresses.client, &request).await?;
@@ -127,7 +132,7 @@ async fn check_path(
 ) -> Result<bool, ApiError> {
     let list = read_list(api).await?;
     if let Some(network) = list.network {
-        check_place(&list, network, id, request).map_err(ApiError::conflict)?;
+        check_network_peer(&list, network, id, request).map_err(ApiError::conflict)?;
     }
     let own = &request.own_addresses;
     let is_translated =
@@ -142,8 +147,9 @@ async fn check_path(
     }
 }
 
-/// Checks that the machine can have a place in the network.
-fn check_place(
+/// Checks that the machine can join the private network: it has a key of its own, its addresses are
+/// outside of the range, and the range has a free address.
+fn check_network_peer(
     list: &AccessList,
     network: Network,
     id: &MachineId,
@@ -177,7 +183,7 @@ fn check_place(
     }
 }
 
-/// Returns the access list with the machine's place, if the cluster has a network.
+/// Adds the machine to the private network, if the cluster has one. Returns the new access list.
 async fn add_to_network(
     api: &Api,
     id: &MachineId,

@@ -78,7 +78,7 @@ pub(crate) async fn delete(
     tracing::info!(%id, "machine removed from the cluster");
     // first, so that the reboot does not cordon the machine again
     crate::v2::reboot::leave_out(&api, &id).await?;
-    // it concerned this membership, and not a later one
+    // remove the cordon, so that it does not apply if the machine joins again
     api.registry
         .cordon(&id, None, "")
         .await

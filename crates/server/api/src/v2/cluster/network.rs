@@ -1,4 +1,7 @@
 //! `/fleet/v2/cluster/network`: shows, enables and disables the cluster's network.
+//!
+//! A new network becomes active when all paths between the machines work. A closed network also
+//! blocks the ports that units have not declared.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -79,7 +82,9 @@ fn new_network(
     })
 }
 
-/// A machine that cannot tell who listens would close its own services.
+/// Refuses a closed network unless each machine can tell which unit listens on a port. Otherwise a
+/// machine would block its own services. Only a machine that cannot tell has the condition
+/// `Listeners`.
 fn ensure_closable(cluster: &Cluster) -> Result<(), ApiError> {
     releases::require(cluster, protocol::CLOSED_NETWORK, "a closed network")?;
     for id in cluster.machines.keys() {
@@ -156,6 +161,9 @@ pub(crate) fn describe(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
             }
             None => "fleetd has not set it up; see \"journalctl -u fleet\" there",
         };
+        let is_adjusting = state.is_some_and(|state| state.connecting || state.closed != is_closed);
+        let is_active_here = state.map(|state| state.address.is_some());
+        let should_be_active = list.network.map(|network| network.active);
         NetworkMachine {
             machine_id: machine.id.to_string(),
             address: peer.map(|peer| peer.address),
@@ -164,9 +172,7 @@ pub(crate) fn describe(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
                 .get(&machine.id)
                 .map_or(0, |member| member.port),
             behind_nat: peer.is_some_and(|peer| peer.behind_nat),
-            changing: state.is_some_and(|state| state.connecting || state.closed != is_closed)
-                || state.map(|state| state.address.is_some())
-                    != list.network.map(|network| network.active),
+            changing: is_adjusting || is_active_here != should_be_active,
             problem: problem.to_owned(),
             unreachable: silent
                 .filter(|id| cluster.machines.contains_key(*id))

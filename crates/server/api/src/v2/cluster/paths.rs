@@ -1,5 +1,8 @@
 //! `POST /fleet/v2/cluster/check`: has the members try the paths between them. Without a leader,
 //! they try only the cluster's port.
+//!
+//! The check has two steps: each member opens a test port (`listen`), and then connects to other
+//! members (`connect`). The crate `path-check` chooses the connections and judges the outcomes.
 
 use std::io;
 use std::sync::Arc;

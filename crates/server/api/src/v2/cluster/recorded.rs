@@ -24,7 +24,8 @@ pub(super) struct Recorded {
 }
 
 impl Recorded {
-    /// Records that do not arrive are a problem themselves: an empty list would be good news.
+    /// Reads this part of the status. If the records do not arrive, it reports that as a fault,
+    /// because an empty list would look like a healthy cluster.
     pub(super) async fn read(
         api: &Api,
         reach: &Reach,

@@ -75,7 +75,7 @@ pub(crate) async fn describe(
     if let Some(reports) = reports {
         diagnosis::status::add_reports(&mut status, reports);
     }
-    add_copies(api, cluster, &mut status).await;
+    add_clones(api, cluster, &mut status).await;
     Ok(status)
 }
 
@@ -112,7 +112,7 @@ async fn lease_bound(api: &Api) -> Option<LeaseBound> {
 }
 
 /// Adds the machines that are kept out because they have the ID of a member.
-async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
+async fn add_clones(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
     let reported = cluster.connector.instances().copies().into_iter();
     let mut copies: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
     if can_read_records(status) {
@@ -127,7 +127,8 @@ async fn add_copies(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStat
     }
 }
 
-/// Adds which clients are registered, and the versions and instability of all machines that are.
+/// Adds what the machines' registrations show: the state of the network, which members without a
+/// copy of the store are online, and the version and instability of each machine.
 async fn add_registrations(api: &Api, status: &mut ClusterStatus) {
     let Ok(records) = api
         .read_records(&[RecordKind::Losses, RecordKind::Machines])

@@ -133,6 +133,8 @@ pub(crate) async fn refuse(
     Ok(NoContent)
 }
 
+/// Records that a directory was refused, so that an undo after the failed `apply` does not take
+/// back the deployment before it.
 async fn note_refusal(api: &Api, set: &str, caller: &Caller) -> Result<(), ApiError> {
     let refused = Refused {
         time: clock::unix_time().as_secs(),
@@ -297,8 +299,9 @@ impl Submission {
         change
     }
 
-    /// Finds the versions of the directory's values, and returns the values to store. A viewer could
-    /// guess a value by comparing, so its values are never looked at.
+    /// Compares the directory's credentials with the stored values. Notes their versions in
+    /// `known`, and returns the values to store. Does nothing for a viewer, who could otherwise
+    /// test guesses of a secret.
     async fn compare(
         &self,
         api: &Api,

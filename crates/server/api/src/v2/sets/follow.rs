@@ -13,7 +13,7 @@ use crate::v2::stream::follow;
 /// changed.
 pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Lines<v2::Deployment> {
     let (mut content, mut header, mut progress) = (None, None, Vec::new());
-    let mut seen = None;
+    let mut last_revisions = None;
     follow(api, revision, move |snapshot| {
         let cluster = snapshot.cluster();
         let Some(deployment) = cluster
@@ -23,13 +23,13 @@ pub(super) fn stream(api: &Api, set: String, number: u64, revision: i64) -> Line
         else {
             return Break(Encoded::default());
         };
-        // the states of units change far more often, and do not count
+        // skip the work unless the set or a rollout has changed: unit states change far more often
         let rollouts = cluster.rollouts.values().map(|rollout| rollout.revision);
         let revisions = (cluster.sets[&*set].revision, rollouts.len(), rollouts.max());
-        if seen.replace(revisions) == Some(revisions) {
+        if last_revisions.replace(revisions) == Some(revisions) {
             return Continue(Encoded::default());
         }
-        // the leader ends a deployment whose content is lost
+        // treat lost content as empty: the leader ends such a deployment, and with it this stream
         let content = content
             .get_or_insert_with(|| cluster.deployment_content(deployment).unwrap_or_default());
         progress.resize(content.units.len(), Progress::Unchanged);

@@ -1,4 +1,7 @@
 //! Checks a request about volumes, and chooses the machine that carries it out.
+//!
+//! A volume is managed if it has `VolumeMode=follow` or `replicate`. Its holder is the machine with
+//! the valid data. Old data is a directory that was set aside after a move or a replacement.
 
 use api_types::v2::{VolumeAction, VolumeCandidate, VolumeCandidates, VolumeState};
 use model::volume::{VolumeName, Volumes};
@@ -16,7 +19,8 @@ pub(super) enum Choice {
     Forget(VolumeName, MachineId),
 }
 
-/// `here` is the machine that has received the request.
+/// Chooses the machine for an action. `selected` is the machine that the request names, and `here`
+/// is the machine that has received the request.
 pub(super) fn choose(
     cluster: &Cluster,
     action: &VolumeAction,
@@ -34,9 +38,9 @@ pub(super) fn choose(
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
         // the holder writes the record about backups
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
-            let holder = Subject::find(cluster, unit)
+            let holder = VolumeUser::find(cluster, unit)
                 .ok()
-                .and_then(|subject| subject.holder());
+                .and_then(|user| user.holder());
             let is_able =
                 |machine: &Machine| machine.protocols.include(model::protocol::VOLUME_VERIFY);
             let online = holder.filter(|id| cluster.machines.get(*id).is_some_and(is_able));
@@ -50,7 +54,7 @@ pub(super) fn choose(
             selected.unwrap_or_else(|| here.clone())
         }
         VolumeAction::AdoptOld { unit, .. } => {
-            Subject::find(cluster, unit)?;
+            VolumeUser::find(cluster, unit)?;
             crate::releases::require(
                 cluster,
                 model::protocol::SET_ASIDE,
@@ -59,16 +63,16 @@ pub(super) fn choose(
             selected.ok_or_else(|| ApiError::bad_request("machineID is missing"))?
         }
         VolumeAction::Backup { unit } => {
-            let holder = Subject::find(cluster, unit)?.holder().cloned();
+            let holder = VolumeUser::find(cluster, unit)?.holder().cloned();
             holder.ok_or_else(|| ApiError::conflict("it has not run yet, and has no data"))?
         }
         VolumeAction::Restore { unit, .. }
         | VolumeAction::Adopt {
             unit, empty: true, ..
         } => {
-            let subject = Subject::find(cluster, unit)?;
+            let user = VolumeUser::find(cluster, unit)?;
             selected
-                .or_else(|| machine_for_new_data(cluster, subject.unit, subject.requirements))
+                .or_else(|| machine_for_new_data(cluster, user.unit, user.requirements))
                 .unwrap_or_else(|| here.clone())
         }
         VolumeAction::Adopt {
@@ -82,7 +86,7 @@ pub(super) fn choose(
             selected
                 .or(choose_machine(
                     cluster,
-                    &Subject::find(cluster, unit)?.volumes.names,
+                    &VolumeUser::find(cluster, unit)?.volumes.names,
                 ))
                 .ok_or_else(none)?
         }
@@ -97,14 +101,14 @@ pub(super) fn choose(
 }
 
 /// A unit with managed volumes.
-struct Subject<'a> {
+struct VolumeUser<'a> {
     cluster: &'a Cluster,
     unit: &'a UnitName,
     requirements: &'a Requirements,
     volumes: &'a Volumes,
 }
 
-impl<'a> Subject<'a> {
+impl<'a> VolumeUser<'a> {
     fn find(cluster: &'a Cluster, unit: &str) -> Result<Self, ApiError> {
         let unit = cluster.units.get(unit).ok_or_else(ApiError::no_such_unit)?;
         if unit.name.is_template() {
@@ -116,7 +120,7 @@ impl<'a> Subject<'a> {
             || ApiError::conflict("it needs VolumeMode=follow or replicate in [X-Fleet]");
         let requirements = unit.requirements.as_deref().ok_or_else(unmanaged)?;
         let volumes = requirements.managed_volumes().ok_or_else(unmanaged)?;
-        Ok(Subject {
+        Ok(VolumeUser {
             cluster,
             unit: &unit.name,
             requirements,
@@ -134,8 +138,9 @@ impl<'a> Subject<'a> {
     }
 }
 
+/// Lists the directories, replicas and old data with which the volumes of a unit could continue.
 pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidates, ApiError> {
-    let names = &Subject::find(cluster, unit)?.volumes.names;
+    let names = &VolumeUser::find(cluster, unit)?.volumes.names;
     let preferred = &choose_machine(cluster, names);
     let candidates = names.iter().flat_map(|name| {
         let lineage = cluster
@@ -169,6 +174,8 @@ pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidat
     })
 }
 
+/// Decides how a volume, or only its old data, is removed from a machine. Refuses to remove data
+/// that a unit uses.
 fn removal(
     cluster: &Cluster,
     volume: &str,

@@ -382,7 +382,8 @@ impl Daemon {
             let (may_leave, ()) =
                 tokio::join!(self.hand_over_units(limits), volumes.announce_departure());
             volumes.hand_over(may_leave).await;
-            // a holder may have removed the first announcement before it knew of the shutdown
+            // announce again: the machine that holds a volume may have removed the first
+            // announcement before it knew of the shutdown
             volumes.announce_departure().await;
             may_leave
         };

@@ -50,7 +50,7 @@ impl EtcdMonitor {
                 .zip(&statuses)
                 .filter_map(|(server, status)| Some((server, status.as_ref().ok()?)));
             let mut problems = find_problems(answers);
-            // a refusal is an answer
+            // a server that refuses the request is still running, so it does not count as silent
             let are_silent = statuses
                 .iter()
                 .map(|status| status.as_ref().is_err_and(records::Error::is_unreachable));
@@ -76,7 +76,8 @@ impl EtcdMonitor {
         });
     }
 
-    /// Returns a problem if the user may not compact.
+    /// Notes the present revision in `revisions`. On the leader, compacts the history that is older
+    /// than the retention time. Returns a problem if the etcd user may not compact.
     async fn compact(&self, revisions: &mut VecDeque<(Instant, i64)>) -> Option<String> {
         revisions.push_back((Instant::now(), self.registry.revision()));
         let mut expired = None;
@@ -100,7 +101,8 @@ impl EtcdMonitor {
     }
 }
 
-/// If no server answers, the status says that the cluster is not writable.
+/// Adds a problem for each server that does not answer, and notes the others as needed if they are
+/// a bare majority. Adds nothing if no server answers: the status then reports an outage.
 fn add_silent_servers(problems: &mut EtcdProblems, servers: impl Iterator<Item = (String, bool)>) {
     let (silent, answering): (Vec<_>, Vec<_>) = servers.partition(|(_, is_silent)| *is_silent);
     if silent.is_empty() || answering.is_empty() {

@@ -1,4 +1,5 @@
-//! What fleetd does on a copy of a member: it runs neither the store nor units, and says why.
+//! What fleetd does on a clone of a member, such as a machine started from a copy of its disk. It
+//! runs neither the store nor units, and tells clients why.
 
 use api::Listener;
 use axum::http::StatusCode;

@@ -1,6 +1,9 @@
 //! Describes the cluster's network to the service that sets it up.
 //!
 //! The access list is the only source, because the store of a machine behind NAT needs the network.
+//!
+//! That description is the mesh: a file with this machine's WireGuard peers. The access list has
+//! the cluster's members, and each machine keeps a copy of it on its disk.
 
 use std::convert::Infallible;
 use std::io;
@@ -96,7 +99,8 @@ struct MeshWriter {
 }
 
 impl MeshWriter {
-    /// A list without this machine changes nothing: the records may be lost, while the units run.
+    /// Writes the mesh and installs the service, or removes both if the network was disabled. A
+    /// list that lacks this machine removes nothing: the records may be lost, while the units run.
     async fn write(&mut self, list: &AccessList) -> io::Result<()> {
         let files = self.files;
         let recorded = list.network.zip(list.peer(&self.machine));

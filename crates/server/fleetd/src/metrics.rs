@@ -225,7 +225,8 @@ fn write_agent(page: &Page, agent: &Agent) {
     );
 }
 
-/// Queries use the label that 1.0.0 has given an operation, whatever messages call it.
+/// Returns the label of an operation. It keeps the spelling of 1.0.0, on which the queries of
+/// operators depend.
 fn operation_label(operation: &str) -> &str {
     match operation {
         "pinging the store" => "pinging etcd",

@@ -81,7 +81,8 @@ impl NetworkChanges {
         };
         let source = member.and_then(|member| member.connector.addresses().own());
         if interfaces.is_cut_off(source.or_else(|| machine.address.parse().ok())) {
-            // the registration would arrive when it is wrong again, and move units for nothing
+            // Register nothing while the machine is cut off. The change would reach the store only
+            // when the network is back, and would then move units for nothing.
             return self.watch.reset();
         }
         set_networks(machine, &interfaces);

@@ -38,7 +38,7 @@ pub async fn run(mut config: Config, direction: Direction) -> anyhow::Result<Str
     );
     config.etcd_request_timeout = TIMEOUT;
     let etcd = registry_connection::connect(&config, None).await?;
-    // it has the cluster's key, and mode 0600
+    // the file will contain the cluster's key; it is created with mode 0600
     let directory = config.store_dir.parent().unwrap_or(&config.store_dir);
     let mut backup = NamedTempFile::with_prefix_in("upload-", directory)
         .with_context(|| format!("cannot write to {}", directory.display()))?;
@@ -101,8 +101,11 @@ async fn in_memory(config: &Config, store: &Store) -> Result<Registry, records::
     Registry::from_channel(channel, &config.etcd_key_prefix, TIMEOUT).await
 }
 
-/// While the machines move, each store has a leader that misses the machines of the other one. Neither
-/// may move or update their units.
+/// Copies the records if all machines are cordoned with a grace period, and no update or reboot is
+/// in progress. Returns their number.
+///
+/// While the machines switch over, each store has a leader that takes the machines of the other
+/// store for lost. Neither leader may move or update their units.
 async fn copy(source: &Registry, target: &Registry) -> anyhow::Result<usize> {
     use RecordKind::{Cordons, Machines, Reboot, Rollouts, Sets};
     let kinds = [Cordons, Machines, Reboot, Rollouts, Sets];

@@ -239,8 +239,8 @@ pub fn definitions() -> Vec<Definition> {
     Vec::from_iter(program.map(|program| definition(&program.path)))
 }
 
-/// `GOGC=` halves the work of Go's garbage collector, for half as much memory again. That pays for the
-/// stages that a request passes.
+/// Returns the unit file of the front. `GOGC=200` halves the work of Go's garbage collector, at the
+/// cost of 50% more memory.
 fn definition(caddy: &str) -> Definition {
     let guard = FRONT_GUARD.name;
     let text = format!(

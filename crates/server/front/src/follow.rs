@@ -1,4 +1,8 @@
 //! Reads the records of the front and the domains of the units, and confirms that they are current.
+//!
+//! A confirmation is a successful ping of the store while the watches are connected. The leader
+//! writes the domains and instances as a table for the other machines. Its seal is a record that
+//! shows that the table is current.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -129,7 +133,7 @@ impl Follower {
                 PING_INTERVAL,
             )
         };
-        let (mut last, mut next_ping, mut is_changed) = (boot_time(), Instant::now(), true);
+        let (mut confirmed_at, mut next_ping, mut is_changed) = (boot_time(), Instant::now(), true);
         while records.borrow().is_enabled() && !source.is_obsolete() {
             let started = Instant::now();
             if std::mem::take(&mut is_changed) {
@@ -139,12 +143,16 @@ impl Follower {
             let needs_pings = leads || self.needs_confirmations();
             if needs_pings && next_ping <= started {
                 let (asked, next) = (boot_time(), Instant::now() + until_multiple_of(interval));
-                let answer = timeout((last + PATIENCE).checked_sub(asked)?, self.registry.ping())
-                    .await
-                    .ok()?;
+                let answer = timeout(
+                    (confirmed_at + PATIENCE).checked_sub(asked)?,
+                    self.registry.ping(),
+                )
+                .await
+                .ok()?;
                 if answer.is_ok() && source.is_connected() {
-                    (last, next_ping) = (asked, next);
+                    (confirmed_at, next_ping) = (asked, next);
                     self.confirmed.send_replace(Some(asked));
+                    // send the same table again, which renews its seal
                     tables.send_modify(|_| {});
                 }
             }

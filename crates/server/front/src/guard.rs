@@ -1,4 +1,7 @@
 //! `fleet:front-guard.service` runs as long as the routes are valid. Caddy's service is bound to it.
+//!
+//! The routes say which instances get the requests of each domain. They expire unless they are
+//! renewed, and systemd then stops Caddy together with this service.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -59,6 +59,9 @@ impl RouteKeeper {
     }
 
     /// Renews the routes whenever they are overdue.
+    ///
+    /// The keeper takes over when the routes are older than `PATIENCE`. It continues while the file
+    /// has what the keeper wrote, and so stops as soon as fleetd writes again.
     #[boxed::future]
     pub async fn run(&self) -> Infallible {
         let (reader, mut written) = (self.names.routes().cached(), None);
@@ -125,6 +128,7 @@ impl RouteKeeper {
         Ok(Answer::Ports { held_ports })
     }
 
+    /// Notes who listens on each port while fleetd works, for later comparison in `answer`.
     async fn note_owners(&self) {
         let Sockets { present, owners } = &mut *self.sockets.lock().await;
         // a socket whose owner is not found is never held

@@ -3,6 +3,9 @@
 //! Each machine of the front gives its Caddy the configuration that follows from the records. The leader
 //! orders the certificates. Caddy serves without fleetd, and stops when its routes expire.
 //!
+//! A site is a host name with its settings. A route leads the requests of a domain to one instance,
+//! and expires unless it is renewed. The vault is the encrypted part of the records.
+//!
 //! | file | content |
 //! |---|---|
 //! | `follow` | reads the records, and confirms that they are current |

@@ -1,6 +1,9 @@
 //! Renews the routes of this machine's front, and tells the server what to do.
 //!
 //! It never waits for Caddy or for the disk, so that the routes do not expire meanwhile.
+//!
+//! The routes say which instances get the requests of each domain. They come from the records while
+//! these are confirmed to be current. Otherwise the router asks the machines directly.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -78,11 +81,11 @@ impl<'a> Router<'a> {
     ) {
         loop {
             let front = view.borrow_and_update().front.clone();
-            let seen = confirmed
+            let confirmed_at = confirmed
                 .borrow_and_update()
                 .filter(|time| boot_time() < *time + PATIENCE);
-            let task = self.reconcile(&front, seen).await;
-            let records = (seen.is_some() || !front.settings.enabled)
+            let task = self.reconcile(&front, confirmed_at).await;
+            let records = (confirmed_at.is_some() || !front.settings.enabled)
                 .then_some(front)
                 .filter(|front| front.records.settings.is_some());
             duty.send_replace(Duty { task, records });
@@ -96,7 +99,7 @@ impl<'a> Router<'a> {
 
     /// Renews the routes, and returns the server's task. A machine that the records say nothing
     /// about keeps its sites: the records may be lost.
-    async fn reconcile(&mut self, front: &Arc<Front>, seen: Confirmed) -> Task {
+    async fn reconcile(&mut self, front: &Arc<Front>, confirmed_at: Confirmed) -> Task {
         let own = &self.cluster.machine;
         let is_disabled = front.records.settings.is_some() && !front.settings.enabled;
         let is_removed = || {
@@ -105,14 +108,16 @@ impl<'a> Router<'a> {
                 .as_ref()
                 .is_some_and(|store| store.status().removed_by.is_some())
         };
-        if is_disabled || front.others.contains(own) || (seen.is_none() && is_removed()) {
+        if is_disabled || front.others.contains(own) || (confirmed_at.is_none() && is_removed()) {
             self.sites = None;
             return Task::Uninstall;
         }
-        let seen =
-            seen.filter(|_| front.machines.contains(own) && front.epoch >= self.registry.epoch());
-        if seen.is_some() && !Arc::ptr_eq(front, &self.source) {
+        let confirmed_at = confirmed_at
+            .filter(|_| front.machines.contains(own) && front.epoch >= self.registry.epoch());
+        if confirmed_at.is_some() && !Arc::ptr_eq(front, &self.source) {
             let mut sites = front.sites();
+            // keep the members that have had instances, so that they are also asked during an
+            // outage
             let earlier = self.sites.iter().flat_map(|sites| &sites.machines);
             let members = earlier.filter(|id| self.cluster.access_list.address(id).is_some());
             sites.machines.extend(members.chain([own]).cloned());
@@ -122,7 +127,7 @@ impl<'a> Router<'a> {
             return Task::Wait;
         };
         let (machine, now) = (self.local.machine(), boot_time());
-        let mut routes = match seen {
+        let mut routes = match confirmed_at {
             Some(time) => {
                 self.routes
                     .plan(&machine, &sites, Evidence::Records(&front.instances), time)

@@ -1,4 +1,7 @@
 //! Gives this machine's Caddy the sites that it accepts, and reports the outcome.
+//!
+//! A part is the certificate or the directives of one site. A part that Caddy refuses is left out,
+//! so that the other sites keep working.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

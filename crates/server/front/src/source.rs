@@ -2,6 +2,8 @@
 //!
 //! The leader derives them from all records, and writes them as a [table](front_plan::table). Another machine
 //! reads all records only while no leader keeps that table.
+//!
+//! The leader keeps renewing a record, the seal, which shows that the table is current.
 
 use std::future::pending;
 use std::sync::Arc;

@@ -10,7 +10,8 @@ use unitfile::UnitName;
 
 /// A transaction with this many new units is probably followed by another.
 const MANY_UNITS: usize = 32;
-/// The wait for the next transaction. It saves more in a larger cluster.
+/// The wait for the next transaction, for each machine of the cluster: 300 ms with 100 machines.
+/// Waiting saves more work in a larger cluster.
 const GAP_PER_MACHINE: Duration = Duration::from_millis(3);
 /// The longest wait for all transactions.
 const MAX_WAIT: Duration = Duration::from_millis(500);

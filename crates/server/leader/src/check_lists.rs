@@ -1,4 +1,7 @@
 //! When the leader rewrites the lists of what the machines check. The crate `diagnosis` has their contents.
+//!
+//! All machines share one list with the needs of the units, such as programs and users. Each
+//! machine also has a list of its own, mainly with the ports that it tries.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

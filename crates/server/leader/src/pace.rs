@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-/// Some work of each plan grows with the number of machines, and so does the number of changes. Plans
-/// are therefore this far apart for each machine, and the changes in between share one.
+/// The least time between two plans, for each machine of the cluster: 100 ms with 1,000 machines.
+/// Both the work of a plan and the number of changes grow with the machines.
 const PLAN_INTERVAL_PER_MACHINE: Duration = Duration::from_micros(100);
 
-/// Shorter intervals are below the resolution of the timer.
+/// Shorter pauses are skipped, because they are below the resolution of the timer.
 const MIN_PLAN_INTERVAL: Duration = Duration::from_millis(2);
 
 /// Each look at a deployment judges all its units in progress. The next look follows after this many times

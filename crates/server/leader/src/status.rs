@@ -17,7 +17,7 @@ use crate::end_reason::EndReason;
 pub struct Status {
     /// When this machine was elected leader; none while it does not lead.
     pub leader_since: Option<Instant>,
-    /// The same as the time of day, which may have been set since.
+    /// The same moment by the system clock, which may have been changed since.
     pub leader_since_time: Option<SystemTime>,
     /// How often this machine was elected leader.
     pub elections: u64,

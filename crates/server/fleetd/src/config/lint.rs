@@ -7,7 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::syntax::Setting;
 
-/// What a line of the file loses. The message never has the value, which may be a password.
+/// Warns if a comment cuts a value short, or if a line replaces an earlier list. The message never
+/// has the value, which may be a password.
 pub(super) fn setting(setting: &Setting) -> Option<String> {
     if setting.has_adjacent_comment {
         return Some(

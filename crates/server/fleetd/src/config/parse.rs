@@ -293,7 +293,8 @@ pub(super) fn directory(text: &str) -> Result<PathBuf, String> {
     }
 }
 
-/// The absolute path of a fence agent, or nothing. Every user could read its arguments.
+/// The absolute path of a fence agent, or nothing. Arguments are refused, because every user could
+/// read them in the list of processes.
 pub(super) fn program(text: &str) -> Result<Option<PathBuf>, String> {
     if text.contains(char::is_whitespace) {
         return Err("expected a program without arguments; put its parameters into a file in fence_directory".into());

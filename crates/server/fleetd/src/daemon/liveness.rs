@@ -1,7 +1,7 @@
 //! Finds out whether the loops of the daemon still work, for systemd's watchdog.
 //!
-//! Another machine or program that does not answer is no reason to restart fleetd: only a loop that
-//! does not get on counts.
+//! Only a stuck loop fails the check. If another machine or program does not answer, a restart of
+//! fleetd would not help.
 
 use std::io;
 use std::path::PathBuf;

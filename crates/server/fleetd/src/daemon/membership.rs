@@ -39,7 +39,8 @@ pub(crate) struct Registration {
 }
 
 impl Registration {
-    /// `agent_ttl` is none for `auto`. An operator who sets a time relies on all of it.
+    /// Chooses the lease. `agent_ttl` is none for `auto`, and only then may other members end the
+    /// lease early: an operator who sets a time relies on all of it.
     pub(crate) fn new(
         mut machine: Machine,
         agent_ttl: Option<Duration>,

@@ -1,5 +1,8 @@
 //! Exchanges with the records what the cluster's network needs: this machine's key and state, the
 //! claims of addresses, and the network itself if the records have lost it.
+//!
+//! A new network begins with a trial, and becomes active when all machines reach each other. The
+//! mesh is this machine's own description of the network, in a file.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -32,7 +35,8 @@ pub(super) struct NetworkMember {
 }
 
 impl NetworkMember {
-    /// Reads and watches nothing while the cluster has no network.
+    /// Runs all exchanges while the cluster has a network. Without one, it only waits for the
+    /// access list to change.
     pub(super) async fn run(self: Arc<Self>) -> io::Result<()> {
         let mut list = self.cluster.access_list.subscribe();
         loop {
@@ -48,6 +52,7 @@ impl NetworkMember {
         }
     }
 
+    /// Writes this machine's WireGuard key to its member record whenever that lacks it.
     async fn publish_key(&self) -> io::Result<()> {
         let ClusterHandle {
             machine,
@@ -81,6 +86,7 @@ impl NetworkMember {
         crate::mesh::lost_network(self.files, list, &self.cluster.identity.get().key)
     }
 
+    /// Restores the network's record from the mesh whenever the records have lost it.
     async fn keep_record(&self) -> Infallible {
         let mut lists = self.cluster.access_list.subscribe();
         loop {
@@ -102,7 +108,8 @@ impl NetworkMember {
         };
         let cluster = self.registry.snapshot(&[RecordKind::Machines]).await?;
         if !mesh.network.closed && cluster.machine_without(CLOSED_NETWORK).is_some() {
-            // 1.4.0 disables the network without recording the time
+            // A machine of 1.4.0 may have disabled the network on purpose. That release does not
+            // record the time of the change, so record it now instead of restoring the network.
             return records.change_network(&list, list.network).await.map(drop);
         }
         tracing::warn!("the records have lost the network: writing it again, ports stay closed");
@@ -117,6 +124,7 @@ impl NetworkMember {
             .await
     }
 
+    /// Tells the network's service which machine has claimed each address.
     async fn follow_holders(&self) -> io::Result<()> {
         let mut claims = self.registry.watch_holders();
         loop {
@@ -124,7 +132,8 @@ impl NetworkMember {
         }
     }
 
-    /// Returns when the network has been removed from this machine.
+    /// Passes the state of the network's service on to this machine's registration, and tries to
+    /// end the trial. Returns when the network has been removed from this machine.
     async fn publish_state(&self) -> io::Result<()> {
         let (watch, list) = (self.files.watch()?, self.cluster.access_list.subscribe());
         let mut has_ports = false;
@@ -180,7 +189,7 @@ impl NetworkMember {
         cluster.is_cut_off(&self.cluster.machine, &state.unreachable)
     }
 
-    /// Any machine may activate the network.
+    /// Activates the network if all machines reach each other. Any machine may do that.
     async fn end_trial(&self, network: Network) -> Result<(), records::Error> {
         if self
             .registry

@@ -78,7 +78,8 @@ impl Daemon {
         }
     }
 
-    /// Tries again while the address is in use, or the machine does not have it yet.
+    /// Serves the web page at `web_listen`. Tries again while that address is in use, or the
+    /// machine does not have it yet.
     pub(super) fn serve_web_page(&self, api: Api, config: &Config) {
         if let Some(address) = config.web_listen {
             let serve = move || api.clone().serve_web_page(address);
@@ -86,7 +87,7 @@ impl Daemon {
         }
     }
 
-    /// Watches over an external etcd. Returns what is wrong with it.
+    /// Monitors an external etcd, and publishes its problems in `etcd_problems`.
     pub(super) fn start_etcd_monitor(&self, config: &Config) {
         if self.registry.is_external() {
             let monitor = EtcdMonitor {
@@ -217,7 +218,8 @@ impl Daemon {
         self.components.membership.spawn_supervised("contents", run);
     }
 
-    /// The volumes outlast the agent: a machine that leaves hands them over after its units have stopped.
+    /// Starts the volumes in the membership's group, which stops after the agent's: a machine that
+    /// leaves hands its volumes over after its units have stopped.
     pub(super) fn start_volumes(&self) {
         if let Some(volumes) = self.volumes.clone() {
             self.components

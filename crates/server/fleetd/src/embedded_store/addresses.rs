@@ -12,8 +12,8 @@ use super::EmbeddedStore;
 use super::members::place;
 
 impl EmbeddedStore {
-    /// Tells the store where other members reach this machine, and the search for members whether there
-    /// is a leader, until the store is closed.
+    /// Starts a task that runs until the store is closed. It gives the store this machine's
+    /// address, and tells the address book, which searches for members, who leads the store.
     pub fn follow_addresses(&self, member: &ThisMember, machine: &MachineId) {
         let book = member.connector.addresses().clone();
         let (store, machine) = (self.store.clone(), machine.clone());
@@ -40,7 +40,7 @@ async fn follow_leader(store: &Store, book: &AddressBook) -> Infallible {
     }
 }
 
-/// Returns when fleetd stops.
+/// Gives the store this machine's address and zone after each change. Returns when fleetd stops.
 async fn follow_own_address(
     store: &Store,
     machine: &MachineId,

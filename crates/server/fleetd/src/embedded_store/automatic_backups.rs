@@ -147,30 +147,32 @@ pub(super) async fn run(
     // fleetd may have crashed during a backup
     target.remove_temporary_files();
     let backups = || list(&target.directory, Timestamp::now());
-    let mut latest_time = Instant::now() + time_left(&backups(), Timestamp::now());
+    let mut deadline = Instant::now() + time_left(&backups(), Timestamp::now());
     let mut saved_revision = None;
     loop {
         target.encrypt_earlier().await;
         let pause = interval_for_changes(&backups(), Timestamp::now());
-        let is_due = timeout_at(latest_time.min(Instant::now() + pause), due.notified())
+        let is_due = timeout_at(deadline.min(Instant::now() + pause), due.notified())
             .await
             .is_ok();
         if backups().is_empty() {
-            // all records would have to be sent to each client
+            // begin backups only on a machine with a copy of the store: any other machine would
+            // have to download all records
             store.wait_for_copy().await;
         } else {
-            // a job may still copy the latest backup of a machine that has become a client
+            // continue even if this machine has lost its copy: a job may still fetch its latest
+            // backup
             store.wait_for_records().await;
         }
         let revision = store.revision();
-        if !is_due && revision == saved_revision && Instant::now() < latest_time {
+        if !is_due && revision == saved_revision && Instant::now() < deadline {
             continue;
         }
         match back_up(&store, &target, Timestamp::now()).await {
             Ok(path) => {
                 tracing::info!(path = %path.display(), "backed up the cluster's store");
                 errors.send_replace(None);
-                (saved_revision, latest_time) = (revision, Instant::now() + INTERVAL);
+                (saved_revision, deadline) = (revision, Instant::now() + INTERVAL);
             }
             Err(error) => {
                 tracing::error!(
@@ -178,14 +180,15 @@ pub(super) async fn run(
                     "backing up the cluster's store failed: retrying"
                 );
                 errors.send_replace(Some(format!("{error:#}")));
-                latest_time = Instant::now() + RETRY_DELAY;
+                deadline = Instant::now() + RETRY_DELAY;
             }
         }
     }
 }
 
-/// The interval between backups while the records change. It grows with the age of the first backup,
-/// which is that of an empty cluster.
+/// The interval between backups while the records change: the age of the oldest backup, from a
+/// minute up to an hour. A new cluster, whose first backup is empty, thus gets backups after about
+/// 1, 2, 4 and 8 minutes.
 fn interval_for_changes(backups: &[Backup], now: Timestamp) -> Duration {
     let oldest = backups.iter().find_map(|backup| backup.age(now));
     oldest
@@ -270,7 +273,7 @@ async fn back_up(store: &Store, target: &Target, now: Timestamp) -> anyhow::Resu
     let directory = &target.directory;
     fs::create_dir_all(directory)?;
     let path = directory.join(now.strftime(NAME).to_string());
-    // they may have filled the disk
+    // remove the temporary files after a failure, because they may have filled the disk
     let path = target
         .write(store, path)
         .await

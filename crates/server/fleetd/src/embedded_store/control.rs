@@ -164,7 +164,8 @@ impl StoreControl for Control {
                     tracing::warn!("cannot add this machine to the backup: {error:#}");
                     None
                 });
-            // otherwise they would go on with the present records; they join again by themselves
+            // remove the other members, or they would continue with the present records; they join
+            // again by themselves
             self.store
                 .remove_others()
                 .await

@@ -19,7 +19,8 @@ pub(super) fn age(dir: &Path) -> Duration {
     age.unwrap_or_default()
 }
 
-/// Takes the time of the last write if an earlier release has left no file. Opening the store changes it.
+/// Creates the file if it is missing, with the time of the store's last write. Call this before
+/// opening the store, which changes that time.
 pub(super) fn inherit(dir: &Path) {
     let entries = os::file::entries(dir);
     let times = entries.filter_map(|entry| entry.metadata().ok()?.modified().ok());

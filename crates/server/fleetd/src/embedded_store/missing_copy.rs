@@ -42,8 +42,9 @@ pub(crate) async fn explain(dir: &Path, listeners: &[Listener]) -> io::Result<In
     refusal::serve(listeners, status_of, message).await
 }
 
-/// Clients repeat a request after 503, and fleetctl then points to `cluster status`. It prints the message
-/// only for other statuses.
+/// Returns the status with which a request is refused. After a 503, clients retry, and fleetctl
+/// then points to `cluster status`. That command gets a 409, because fleetctl does not print the
+/// message of a 503.
 fn status_of(path: &str) -> StatusCode {
     if path.starts_with("/fleet/v2/cluster") {
         StatusCode::CONFLICT

@@ -13,7 +13,8 @@ use tokio::time::sleep;
 
 use super::automatic_backups;
 
-/// A refusal counts if two looks in a row find it.
+/// The time between two checks. The backups are deleted when two checks in a row find the machine
+/// removed.
 const INTERVAL: Duration = Duration::from_secs(10);
 
 pub(super) async fn follow(store: Store, dir: PathBuf) {

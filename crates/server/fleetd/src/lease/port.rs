@@ -1,5 +1,8 @@
 //! Answers on the cluster's port while no fleetd runs: it sends snapshots to the replicas, and tells
 //! other fronts which ports the units still have.
+//!
+//! Only one process can listen on the port, so the lease service closes it as soon as a new fleetd
+//! starts.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -44,8 +47,8 @@ pub(super) struct Services {
     pub(super) routes: Option<RouteKeeper>,
 }
 
-/// Has the port whenever it is needed and no fleetd runs. Returns when a fleetd has run for minutes
-/// without relieving the service, as one of an earlier release does.
+/// Listens on the port whenever it is needed and no fleetd runs. Returns when a fleetd has run for
+/// minutes without replacing this service, as a fleetd of an earlier release does.
 pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
     let ended_at = Instant::now();
     let is_needed = || {
@@ -53,19 +56,21 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
         services.has_replicas.load(Ordering::Relaxed)
             || (ended_at.elapsed() > FRONT_DELAY && has_front())
     };
-    let mut fleetd = fleetd_process(&handoff.lock);
+    let mut known_pid = fleetd_process(&handoff.lock);
     let (mut started_at, mut free_since, mut free_time) = (ended_at, ended_at, FREE_TIME);
     let mut member: Option<ThisMember> = None;
     loop {
-        let (latest, now) = (fleetd_process(&handoff.lock), Instant::now());
-        if latest != fleetd {
+        let (pid, now) = (fleetd_process(&handoff.lock), Instant::now());
+        let has_started = pid != known_pid;
+        if has_started {
             (started_at, free_time) = (now, FREE_TIME_AFTER_FAILURE);
         }
-        if latest != fleetd || Path::new("/proc").join(&latest).exists() {
+        if has_started || Path::new("/proc").join(&pid).exists() {
             if started_at.elapsed() > 2 * MAX_ABSENCE {
                 return;
             }
-            (fleetd, free_since, member) = (latest, now, None);
+            // dropping the member closes the port
+            (known_pid, free_since, member) = (pid, now, None);
         } else if member.is_none() && free_since.elapsed() >= free_time && is_needed() {
             (free_since, member) = (now, open(handoff, services));
         }

@@ -1,4 +1,7 @@
 //! Renews the lease of an earlier fleetd, and extends the grants that it has left.
+//!
+//! A claim is the record that gives one machine a fenced unit or an address. A grant is the local
+//! permission to use it until a deadline, which each renewal of the lease postpones.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

@@ -83,14 +83,16 @@ pub async fn serve() -> io::Result<()> {
     }
 }
 
-/// Waits on a thread of its own, which unlike those of the runtime does not delay the end of the process.
+/// Waits until fleetd has ended, which releases its lock on the file. It uses a thread of its own,
+/// because a blocked thread of the runtime would delay the end of the process.
 async fn end_of_fleetd(handoff: File) -> io::Result<()> {
     let (sender, unlocked) = oneshot::channel();
     std::thread::Builder::new().spawn(move || sender.send(handoff.lock_shared()))?;
     unlocked.await.map_err(io::Error::other)?
 }
 
-/// Returns when the service must end. It outlasts the lease only for the sake of the front.
+/// Keeps the lease, and then waits for as long as the machine's front is open, whose routes this
+/// service renews. SIGTERM ends both.
 async fn take_over(handoff: &Handoff, services: &Services) -> io::Result<()> {
     // at a shutdown, systemd stops this service after the units
     let mut terminate = signal(SignalKind::terminate())?;
@@ -177,7 +179,8 @@ async fn connect(handoff: &Handoff) -> io::Result<Option<Registry>> {
     registry.map(Some).map_err(io::Error::other)
 }
 
-/// No lease expires while the only store is down, and no other machine could take anything over.
+/// Extends the grants on a machine that is the whole cluster. That is safe: no lease expires while
+/// the only store is down, and no other machine could take anything over.
 async fn extend_without_store(grants: &Grants) -> Infallible {
     loop {
         grants.extend(Instant::now() + SOLE_TTL, |_| true);

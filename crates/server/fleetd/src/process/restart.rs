@@ -1,4 +1,4 @@
-//! What the process does so that its restart is no failure of the machine; see [`lease`].
+//! Keeps a restart of fleetd from looking like a failure of the machine; see [`lease`].
 
 use std::error::Error;
 use std::io::ErrorKind;

@@ -1,4 +1,5 @@
-//! Replaces the account and the keys of the ordered certificates, after the cluster's CA.
+//! Replaces the ACME account and the keys of the ordered certificates when the cluster's CA has
+//! been replaced, because they may have leaked with it.
 //!
 //! Each step can be repeated, so the next leader continues where the previous one has stopped.
 
@@ -34,6 +35,8 @@ pub(crate) async fn run(vault: &Vault, cluster: &ClusterHandle, mut view: watch:
     }
 }
 
+/// Takes the next step: waits for the cluster's new CA, creates a new account, waits until the
+/// fronts are up to date, requests new certificates, and closes the old account.
 async fn advance(vault: &Vault, front: &Front, ca_generation: u32) -> io::Result<()> {
     let records = &front.records;
     let Some((replacement, account)) = records
@@ -88,7 +91,7 @@ pub(super) async fn replace_account(vault: &Vault, old: &Account) -> io::Result<
     vault.update(&Key::Account.name(), replace).await
 }
 
-/// Each order has a new key.
+/// Requests a new certificate for each host name that has orders. Each order creates a new key.
 async fn request_orders(vault: &Vault, front: &Front) -> io::Result<()> {
     for host in front.records.orders.keys() {
         let request = |stored: &mut Option<Orders>| {

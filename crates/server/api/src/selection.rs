@@ -57,6 +57,12 @@ impl Selection {
         Ok(selection)
     }
 
+    /// Whether the request names no unit, namespace or machine.
+    pub(crate) fn is_everything(&self) -> bool {
+        self.has_all_units() && self.namespace.is_none() && self.machine.is_none()
+    }
+
+    /// Whether the request names no unit. It may still be limited to a namespace.
     pub(crate) fn has_all_units(&self) -> bool {
         self.names.is_empty() && self.patterns.is_empty()
     }

@@ -64,7 +64,7 @@ pub(crate) async fn get(
         let own = measure_here(&api, selection.clone(), view);
         ask_machines::<Load>(&api, machines, &uri, own).await
     };
-    if view != View::Summary || selection.machine.is_some() || !selection.has_all_units() {
+    if view != View::Summary || !selection.is_everything() {
         return Ok(respond(ask.await?, &reach));
     }
     let mut summary = api.load.summary.lock().await;

@@ -1,5 +1,7 @@
-//! Units that a socket, timer or path unit has started. Their desired state is `loaded`, so a request
-//! for that state does not stop them: that takes an order.
+//! Recognizes activated units: those that a socket, timer or path unit has started.
+//!
+//! Their desired state is `loaded` already, so setting that state does not stop them.
+//! `fleetctl stop` sends them an [order](crate::orders) instead.
 
 use api_types::v2::{MachineUnitState, UnitStatus};
 use model::{Activity, DesiredState};

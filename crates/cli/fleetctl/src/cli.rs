@@ -72,6 +72,7 @@ impl Cli {
         if let Some(variable) =
             environment::namespace_variable().filter(|_| !is_on_command_line("namespace"))
         {
+            // clap is not told of empty variables, so a missing value means that this one is empty
             let is_empty = cli.global.namespace.is_none();
             let choice = cli.global.namespace.get_or_insert_default();
             (choice.variable, choice.is_empty) = (Some(variable), is_empty);

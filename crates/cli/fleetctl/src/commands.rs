@@ -251,14 +251,14 @@ pub(crate) async fn run(
     }
 }
 
-/// As in fleet 1.0, a command without units succeeds.
+/// Reports that a command has no unit arguments. As in fleet 1.0, that is a success.
 fn no_units() -> ExitCode {
     output::eprint("No units given");
     ExitCode::SUCCESS
 }
 
-/// Returns the units that a command is to change, when no deployment is about to change them. Patterns
-/// select the units that `accepts` accepts.
+/// Waits for deployments that are about to change the named units, and then returns these units. A
+/// pattern expands to the matching units for which `accepts` is true.
 async fn units_to_change(
     client: &Client,
     texts: &[String],

@@ -21,7 +21,7 @@ pub(crate) async fn announce(client: &Client, set: &str, has_domains: bool) {
     }
     let backends = Vec::from_iter(front.domains.iter().flat_map(|domain| domain.units.keys()));
     let problems = problems::of_set(client, set, &backends).await;
-    // the checks have decided which units count as ready
+    // read the domains again, because the checks above may have changed which units are ready
     if !front.domains.is_empty()
         && let Ok(latest) = client.front().await
     {

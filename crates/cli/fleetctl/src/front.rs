@@ -20,18 +20,19 @@ pub(crate) async fn settled(
     loop {
         let mut front = client.front().await?;
         front.domains.retain(&is_selected);
-        let orders = front
+        let has_working_machine = front
             .machines
             .iter()
-            .any(|machine| machine.problem.is_empty())
-            && front.domains.iter().any(DomainStatus::awaits_certificate);
-        if !(orders || front.machines.iter().any(|machine| machine.changing))
-            || Instant::now() > deadline
-        {
+            .any(|machine| machine.problem.is_empty());
+        let awaits_certificates =
+            has_working_machine && front.domains.iter().any(DomainStatus::awaits_certificate);
+        let is_changing = front.machines.iter().any(|machine| machine.changing);
+        let is_settled = !awaits_certificates && !is_changing;
+        if is_settled || Instant::now() > deadline {
             output::set_status_line("");
             return Ok(front);
         }
-        output::set_status_line(if orders {
+        output::set_status_line(if awaits_certificates {
             "Waiting for certificates"
         } else {
             "Waiting for the front"

@@ -136,7 +136,7 @@ impl Host {
     }
 }
 
-/// The remedy for machines from one image.
+/// The remedy for two machines with the same machine ID, as after cloning a disk image.
 pub(crate) const NEW_ID: &str = "run \"rm -f /etc/machine-id /var/lib/dbus/machine-id; systemd-machine-id-setup; reboot\" on the new one";
 
 impl fmt::Display for Host {

@@ -29,7 +29,8 @@ impl clap::builder::ValueParserFactory for GivenName {
     }
 }
 
-/// Warns of `--namespace "$STAGE"` without that variable, which would act on production.
+/// Warns if the namespace is given but empty. With `STAGE` unset, `--namespace "$STAGE"` would act
+/// on the units outside of all namespaces, which may be production.
 pub(crate) fn warn_if_empty(client: &Client) {
     if client.namespace().is_empty {
         let source = client.namespace().variable.unwrap_or("--namespace");
@@ -39,8 +40,8 @@ pub(crate) fn warn_if_empty(client: &Client) {
     }
 }
 
-/// Warns of the units or patterns that exist only outside of a namespace from the environment. A script
-/// may have a variable of that name for a purpose of its own.
+/// Warns if an environment variable has selected the namespace, and a named unit exists only
+/// outside of it. A script may use a variable such as `FLEET_NAMESPACE` for a purpose of its own.
 pub(crate) async fn warn_if_only_outside(client: &Client, names: impl Iterator<Item = &str>) {
     let Some((namespace, variable)) = client.namespace().get().zip(client.namespace().variable)
     else {

@@ -1,4 +1,6 @@
 //! Sends an order to the server and waits for its units. Shared by `restart`, `reload` and `stop`.
+//!
+//! An order is a request to restart, reload or stop a unit, which its machine carries out once.
 
 use std::collections::HashSet;
 
@@ -55,7 +57,8 @@ pub(crate) async fn give_order(
             output::print(&format!("Triggered {kind} {name} {verb}"));
         } else if verb == Verb::Restart && result.rollout.is_empty() && is_stopped(before) {
             output::eprint(&format!("INFO: Unit({name}) already loaded, starting."));
-            wait.add(before, None, None, false);
+            let (hash, settle_time, start_again) = (None, None, false);
+            wait.add(before, hash, settle_time, start_again);
         } else if result.rollout.is_empty() {
             wait.add_ordered(before, Order { verb, serial });
         }

@@ -10,7 +10,7 @@ use terminal::{format, warnings};
 /// The number of drop-ins that `apply` names.
 const MAX_NAMED: usize = 20;
 
-/// With more units, a request asks for all of them.
+/// How many units a request names. For more, fleetctl requests all overrides and filters them.
 const MAX_SELECTED: usize = 50;
 
 /// Describes the overrides of one unit, a line for each.
@@ -41,7 +41,8 @@ pub(crate) async fn warn(client: &Client, units: &BTreeSet<&str>) {
     }
 }
 
-/// An earlier release of fleetd does not know the request, and the warning is worth no failure.
+/// Requests the overrides of these units, or of all if there are none. Errors are ignored: an
+/// earlier fleetd lacks the route, and a missing warning must not fail the command.
 async fn find(client: &Client, units: &[String]) -> Vec<Override> {
     client.overrides(units).await.unwrap_or_default().overrides
 }

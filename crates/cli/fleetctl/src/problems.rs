@@ -1,4 +1,7 @@
 //! Prints parts of the cluster's list of problems.
+//!
+//! `Severity` sorts the worst first: a fault is a failed check, and a risk leaves the cluster
+//! working. Both are printed as warnings, and all milder problems as notes.
 
 use std::time::Duration;
 
@@ -30,7 +33,8 @@ pub(crate) async fn find(
     }
 }
 
-/// Has the machines check a set. Waits a while for the `awaited` units to listen.
+/// Has the machines check a set, and returns the problems to print after its deployment. Waits a
+/// while for the `awaited` units to listen.
 pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> Vec<Problem> {
     let started = Instant::now();
     let deadline = started + PATIENCE;
@@ -59,13 +63,13 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
             return problems;
         }
         output::set_status_line("Waiting for the units to listen");
-        // each question is work for the machines
+        // poll less often over time, because each request makes the machines run their checks
         sleep_until(deadline.min(Instant::now() + POLL_INTERVAL.max(started.elapsed() / 3))).await;
     }
 }
 
-/// The units that a failure would affect, and that need several ready instances. Their users expect
-/// them to survive a machine.
+/// The units with a failover problem that need more than one ready instance. Their users expect
+/// them to survive the loss of a machine, so even a mild problem is reported.
 async fn units_with_quorum(client: &Client, problems: &[Problem]) -> Vec<String> {
     let forecasts = problems
         .iter()
@@ -146,13 +150,13 @@ pub(crate) async fn check_machines(client: &Client) -> bool {
     messages.is_empty()
 }
 
-/// A warning for each fault and each risk, and a note for the first of the other problems. `--strict`
-/// counts the faults.
+/// Formats a warning for each fault and each risk, and notes for up to [`MAX_NOTES`] other
+/// problems. With `--strict`, a fault fails the command.
 pub(crate) fn lines(problems: &[Problem]) -> String {
     lines_with(problems, warnings::line)
 }
 
-/// The same after a change that has succeeded. What the checks find then does not fail the command.
+/// As [`lines`], but no fault fails the command. For use after a change that has succeeded.
 pub(crate) fn remarks(problems: &[Problem]) -> String {
     lines_with(problems, warnings::remark)
 }

@@ -1,7 +1,8 @@
 //! Asks for the warnings of a command before its first change.
 //!
-//! The server judges each request anyway. But a dry run makes none, and a command for several machines or
-//! units makes several, of which `--strict` must refuse all or none.
+//! The server also checks each request that changes something, but that is not enough. A dry run
+//! sends no such request. And `drain m1 m2` sends two, of which `--strict` must refuse both or
+//! neither.
 
 use anyhow::Context;
 use api_types::v2::Proposal;

@@ -131,8 +131,9 @@ struct Resolver<'a> {
 }
 
 impl<'a> Resolver<'a> {
-    /// Lets the units of one command refer to each other in their namespace. An unreadable file is
-    /// reported when its turn comes.
+    /// Creates a resolver. In a namespace, it first adds the local files of all arguments to the
+    /// scope, so that these units can refer to each other. An unreadable file is reported later,
+    /// when its argument is resolved.
     async fn new(
         client: &'a Client,
         replace_up_to: Option<DesiredState>,

@@ -10,7 +10,7 @@ use crate::unit_argument::{UnitArgument, is_template, parse_arguments};
 
 /// Maximum number of units to suggest.
 const MAX_SUGGESTIONS: usize = 3;
-/// Shorter names are all one typing error apart.
+/// The shortest name that is checked for typing errors. Shorter names resemble too many others.
 const MIN_LENGTH: usize = 3;
 
 /// The message of fleet 1.0, followed by similar units.
@@ -88,7 +88,7 @@ fn is_read_by_script() -> bool {
     !stderr().is_terminal() && out == err
 }
 
-/// The template with this name, which stands for its instances.
+/// Suggests `web@` for `web.service`, if the cluster has that template or an instance of it.
 fn template(name: &str, units: &[String]) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('.')?;
     let instances = format!("{stem}@*.{suffix}");

@@ -95,15 +95,19 @@ impl<'a> Submission<'a> {
         Some(plan)
     }
 
-    /// Returns the error, unless separate requests can stand in for the one that has failed. Only
-    /// the cluster can pause a deployment, or translate it to a namespace.
+    /// Handles the `error` of a deployment request. If the request is unsupported or too large,
+    /// prepares to apply the directory in separate requests. Otherwise returns the error.
+    ///
+    /// Canaries and namespaces have no such fallback, because only the cluster can pause a
+    /// deployment, or translate it to a namespace.
     async fn piecemeal(
         &'a self,
         set: &'a str,
         error: ClientError,
     ) -> anyhow::Result<Comparison<'a>> {
         let is_divisible = !self.request.canary && self.request.namespace.is_none();
-        // every release has applied a directory beyond the limit of its server
+        // earlier releases could apply a directory beyond the server's size limit, so this must
+        // work
         let is_too_large = error.code() == Some(413);
         match error {
             _ if is_divisible && (error.is_unsupported() || is_too_large) => {
@@ -143,7 +147,7 @@ async fn start_skipped(
     let mut wait = Wait::new(Goal::Started, blocking.block_attempts, &[]);
     wait.omits_skipped = true;
     for change in &changes {
-        wait.add(&change.before, None, change.settle_time, true);
+        wait.add(&change.before, None, change.settle_time, change.start_again);
     }
     Ok(wait.run(client, &mut watch).await?.is_empty())
 }

@@ -36,6 +36,7 @@ impl UnitArgument {
     pub(crate) fn new(namespace: &NamespaceChoice, text: &str) -> Self {
         let path = PathBuf::from(with_suffix(text));
         let file_name = path.file_name().and_then(|name| name.to_str());
+        // local files have no namespace in their names: `staging--web` is read from `web.service`
         let prefixed = file_name.filter(|name| namespace.plain(name) != *name);
         UnitArgument {
             text: text.to_owned(),
@@ -186,8 +187,8 @@ pub(crate) fn instances_argument(unit: &str) -> Option<String> {
     Some(format!("'{argument}'"))
 }
 
-/// Appends `.service` to a name without a type. No unit file can be a scope, but its name is
-/// complete. A Quadlet stands for its service.
+/// Completes a unit name: `web` and the Quadlet `web.container` become `web.service`. A name with a
+/// type stays as it is, including `.scope`, although no unit file can have that type.
 fn with_suffix(text: &str) -> String {
     let (stem, suffix) = text.rsplit_once('.').unwrap_or((text, ""));
     if let Some(kind) = QuadletKind::from_suffix(suffix) {

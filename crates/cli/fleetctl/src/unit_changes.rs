@@ -198,7 +198,8 @@ pub(crate) async fn wait_for_changes(
         let hash = change.file.as_ref().map(|file| file.hash().to_string());
         wait.add(&change.before, hash, change.settle_time, change.start_again);
     }
-    // a rollout does not tell the machines that skip a global unit from those that run it
+    // Report global units from their final statuses, because a rollout does not say which machines
+    // have skipped them.
     let mut global_updates = Vec::new();
     for change in changes
         .iter()
@@ -238,7 +239,9 @@ impl Sent {
         }
         result.warnings.iter().for_each(warnings::warn);
         let is_in_rollout = !result.rollout.is_empty();
-        // fleet 1.0 would have stopped the unit; scripts may read that
+        // fleet 1.0 prints "Unit ... inactive" for each submitted file, and scripts may read that.
+        // They get the line even in a rollout, except for a change with a settle time, which fleet
+        // 1.0 does not have.
         let is_terminal = std::io::stdout().is_terminal();
         let is_for_scripts = change.settle_time.is_none() && !is_terminal;
         let is_expected = !is_terminal || client.keeps_fleet_messages();
@@ -272,7 +275,7 @@ pub(crate) async fn send_changes(
         .context(goal.error_prefix())?;
     let (mut changes, mut sent) = (Vec::from_iter(to_send()), Sent::default());
     if rollout && changes.len() > BATCH_SIZE {
-        // the first request must begin the rollout that the units of the later ones join
+        // send running units first: the first batch must begin the rollout that later batches join
         changes.sort_by_key(|change| {
             !change
                 .before
@@ -300,8 +303,8 @@ pub(crate) async fn send_changes(
     Ok(sent)
 }
 
-/// Refuses an update that the rollout of an earlier release could not hold. The server learns the units in
-/// several requests, and would update those of the first ones.
+/// Refuses an update with more instances than a rollout of an earlier release can hold. The server
+/// would notice too late: it gets the units in batches, and would already update the first ones.
 async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow::Result<()> {
     let mut sizes: BTreeMap<UnitName, usize> = BTreeMap::new();
     for unit in updates
@@ -310,7 +313,7 @@ async fn check_rollout_size(client: &Client, updates: &[&UnitChange]) -> anyhow:
     {
         *sizes.entry(Rollout::service(&unit)).or_default() += 1;
     }
-    // the template is a target, too
+    // `>=`, because the template also takes a place in the rollout
     let Some((service, size)) = sizes.iter().find(|(_, size)| **size >= MAX_LISTED_TARGETS) else {
         return Ok(());
     };

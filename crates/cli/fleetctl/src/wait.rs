@@ -65,7 +65,7 @@ pub(crate) async fn statuses(
         .collect()
 }
 
-/// The time for the rules of `outcome`.
+/// The clock for the crate `outcome`, which has none of its own: the time since the first call.
 pub(crate) fn now() -> Duration {
     static START: LazyLock<Instant> = LazyLock::new(Instant::now);
     START.elapsed()

@@ -93,7 +93,7 @@ impl Proxy {
             .route(request, user)
             .await
             .unwrap_or_else(|(status, message)| text(status, message));
-        // set here, so that they also bind a compromised machine
+        // the proxy sets the security headers itself, so that a compromised fleetd cannot omit them
         for (name, value) in client::PAGE_HEADERS {
             response
                 .headers_mut()
@@ -207,7 +207,8 @@ fn check_site(request: &Request) -> Result<u16, Refusal> {
     }
 }
 
-/// Each port has a cookie of its own, so that the pages of several clusters can be open.
+/// The name of the session cookie, with its `=`. It includes the port, so that the pages of several
+/// clusters can be open.
 fn cookie_prefix(port: u16) -> String {
     format!("flotilla-{port}=")
 }

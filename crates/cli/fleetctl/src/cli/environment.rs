@@ -22,9 +22,11 @@ pub(crate) fn with_environment(arg: Arg) -> Arg {
     }
 }
 
-/// The variable that chooses the namespace, or else one that is set and empty.
+/// Returns the name of the first namespace variable that has a value. If none has, returns the
+/// first that is set but empty, so that a warning can name it.
 pub(super) fn namespace_variable() -> Option<&'static str> {
     let names = ["FLEETCTL_NAMESPACE", "FLEET_NAMESPACE"].into_iter();
     let set = names.filter_map(|name| Some((name, std::env::var_os(name)?)));
-    Some(set.min_by_key(|(_, value)| value.is_empty())?.0)
+    let (name, _) = set.min_by_key(|(_, value)| value.is_empty())?;
+    Some(name)
 }

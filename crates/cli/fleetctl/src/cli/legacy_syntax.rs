@@ -82,7 +82,8 @@ fn separate_ssh_command(mut args: Vec<OsString>, definition: &Command) -> Vec<Os
     args
 }
 
-/// Inserts `--` after the unit of `fleetctl exec`. All that follows belongs to the command.
+/// Inserts `--` after the unit of `fleetctl exec`: `exec web ls -l` becomes `exec web -- ls -l`.
+/// Changes nothing if the `--` is there already, or if an option directly follows the unit.
 fn separate_exec_command(mut args: Vec<OsString>, definition: &Command) -> Vec<OsString> {
     let exec = definition.find_subcommand("exec");
     let options = Options::of([definition].into_iter().chain(exec));
@@ -100,7 +101,8 @@ fn separate_exec_command(mut args: Vec<OsString>, definition: &Command) -> Vec<O
     args
 }
 
-/// The position of the command among the arguments.
+/// The position of the first argument after `args[0]` that is neither an option nor its value. In a
+/// whole command line, that is the command.
 fn command_position(args: &[OsString], options: &Options) -> Option<usize> {
     let mut position = 1;
     while args.get(position)?.to_str()?.starts_with('-') {

@@ -123,7 +123,8 @@ pub(crate) async fn run(
     outcome
 }
 
-/// `reported` gets the plan for `--output json`, even if a later step fails.
+/// Checks the directory, uploads the files that its units name, and sends it. Stores the plan for
+/// `--output json` in `reported`, where it remains if a later step fails.
 async fn apply(
     client: &Client,
     options: &Options,
@@ -131,7 +132,8 @@ async fn apply(
 ) -> anyhow::Result<ExitCode> {
     let path = options.directory.as_path();
     let Some((files, named, variables)) = checked_files(client, options).await else {
-        // `apply || undo` must not go back further; if this fails, the error below matters more
+        // Record the refusal, or `apply || undo` would undo the previous, good deployment. An error
+        // of this request is ignored, because the error below matters more.
         if !options.dry_run
             && let Ok(set) = set_name(client, options)
         {
@@ -217,7 +219,8 @@ async fn checked_files(
     Some((files, named, variables))
 }
 
-/// Refuses a directory that lacks values which the set was applied with.
+/// Refuses the directory if a variable would lose the value that it had in the last apply, for
+/// example because `--var-file` was forgotten.
 async fn check_variables(
     client: &Client,
     options: &Options,
@@ -238,6 +241,7 @@ async fn check_variables(
     Ok(())
 }
 
+/// Sends the request as a dry run or as a deployment, and prints the outcome.
 async fn send(
     client: &Client,
     set: &str,
@@ -255,7 +259,7 @@ async fn send(
         return deployment::report_dry_run(client, reported.insert(plan)).await;
     }
     if warnings::policy().strict {
-        // a server before 1.4.0 does not refuse for its warnings
+        // check the warnings of a dry run first, because a server before 1.4.0 ignores `--strict`
         let plan = submission.preview(set).await;
         if let Err(error) = plan.and_then(|plan| Ok(warnings::check(&plan.warnings)?)) {
             let _ = client.note_refusal(set).await;
@@ -287,7 +291,7 @@ fn set_name(client: &Client, options: &Options) -> anyhow::Result<String> {
     }
 }
 
-/// The absolute path of the directory, if a deployment has room for it.
+/// The absolute path of the directory. `None` if it is too long for the record of a deployment.
 fn full_path(directory: &Path) -> Option<String> {
     let path = std::fs::canonicalize(directory).ok()?.display().to_string();
     limits::MESSAGE.check(path.len()).ok().map(|()| path)

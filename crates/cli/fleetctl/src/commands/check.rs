@@ -66,7 +66,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut unchecked = None;
     for (directory, mut files) in read_paths(options)? {
         let mut quadlets = Quadlets::translate(client, directory, &mut files).await;
-        if !options.paths.iter().any(|path| path == directory) {
+        let is_whole_directory = options.paths.iter().any(|path| path == directory);
+        if !is_whole_directory {
             // single Quadlets were read with those beside them
             let is_named = |path: &Path| options.paths.contains(&directory.join(path));
             files.retain(|file| is_named(&file.path));
@@ -80,7 +81,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         result.add(directory, quadlets.advice().to_vec());
         output::print(&result.to_text());
         named.print_warnings(&options.variables.variable_files);
-        if !result.has_errors() && options.paths.iter().any(|path| path == directory) {
+        if !result.has_errors() && is_whole_directory {
             is_clean &= is_accepted(client, directory, files, set.as_deref()).await;
         }
         if result.unchecked.is_some() {
@@ -93,7 +94,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     Ok(exit_code(is_clean))
 }
 
-/// Prints why `apply` would refuse a directory, and its warnings. Those are no problem of the files.
+/// Returns whether `apply` would accept a directory, and prints the reasons if not. Warnings are
+/// printed too, but do not affect the result.
 async fn is_accepted(
     client: &Client,
     directory: &Path,
@@ -101,8 +103,9 @@ async fn is_accepted(
     set: Option<&str>,
 ) -> bool {
     let missing = missing_credentials(client, &files).await;
-    // a secret is often stored only just before the deployment
-    let stand_ins = missing.iter().map(|name| {
+    // A missing credential is only a warning, because secrets are often stored just before the
+    // deployment. An empty value takes its place in the dry run.
+    let empty_credentials = missing.iter().map(|name| {
         warnings::warn(
             &WarningKind::MissingCredential
                 .says(missing_credential(&client.namespace().qualify(name))),
@@ -114,9 +117,13 @@ async fn is_accepted(
         }
     });
     let request = ApplyRequest {
-        files: files.into_iter().map(Into::into).chain(stand_ins).collect(),
+        files: files
+            .into_iter()
+            .map(Into::into)
+            .chain(empty_credentials)
+            .collect(),
         namespace: client.namespace().get().cloned(),
-        // `apply` may get any name
+        // without `--set`, it is no error that the units belong to some other set
         take_over: set.is_none(),
         ..ApplyRequest::default()
     };
@@ -159,7 +166,7 @@ async fn missing_credentials(client: &Client, files: &[SourceFile]) -> BTreeSet<
         names.retain(|name| {
             stored
                 .iter()
-                .all(|unit| unit.name != client.namespace().qualify(name))
+                .all(|credential| credential.name != client.namespace().qualify(name))
         });
     }
     names
@@ -190,7 +197,8 @@ fn read_paths(options: &Options) -> anyhow::Result<BTreeMap<&Path, Vec<SourceFil
         if path.is_dir() {
             let (files, used) = read_source_files(path, variables)?;
             // a check often runs without the secrets
-            used.warn_of_unset(path, true);
+            let allow_empty = true;
+            used.warn_of_unset(path, allow_empty);
             directories.insert(path, files);
         } else {
             let parent = path.parent().unwrap_or(Path::new(""));

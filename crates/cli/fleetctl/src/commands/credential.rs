@@ -121,7 +121,7 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
     } else {
         format!("Credential {name} has this value already")
     });
-    // also if the value is the same: an earlier command may have been interrupted
+    // update the units even if the value is the same: an earlier command may have been interrupted
     let files = outdated_files(client, name, &change.version).await?;
     let is_complete = replace_files(client, files, &options.blocking).await?;
     Ok(exit_code(is_complete))
@@ -140,7 +140,8 @@ async fn erases_value(client: &Client, name: &str, value: &[u8]) -> anyhow::Resu
     {
         return Ok(false);
     }
-    let compared = client.set_credential(name, value, true).await;
+    let dry_run = true;
+    let compared = client.set_credential(name, value, dry_run).await;
     Ok(compared.with_context(failed)?.changed)
 }
 
@@ -156,7 +157,8 @@ fn read_value(options: &CredentialSet) -> anyhow::Result<Vec<u8>> {
         .with_context(|| format!("cannot read {}", path.display()))
 }
 
-/// The files of all units that name another version of a credential, with the given version.
+/// Finds the units that name another version of a credential, and returns their files with
+/// `version` in its place.
 async fn outdated_files(
     client: &Client,
     name: &str,

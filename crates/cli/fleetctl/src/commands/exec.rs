@@ -1,4 +1,4 @@
-//! `fleetctl exec UNIT [COMMAND...]`: runs a command as a unit runs.
+//! `fleetctl exec UNIT [COMMAND...]`: runs a command with the user and the environment of a unit.
 
 mod process;
 mod tty;
@@ -121,7 +121,8 @@ async fn mention_container(client: &Client, unit: &str) {
     }
 }
 
-/// After an error the input stays open: the command must not take a part for the whole.
+/// Copies stdin to the command, and then closes its input. After a read error the input stays open,
+/// so that the command does not mistake truncated input for complete.
 async fn send_input(input: &CommandInput) -> io::Result<()> {
     let (mut stdin, mut buffer) = (tokio::io::stdin(), vec![0; MAX_FRAME_BYTES]);
     while let length @ 1.. = stdin.read(&mut buffer).await? {
@@ -131,7 +132,8 @@ async fn send_input(input: &CommandInput) -> io::Result<()> {
     Ok(())
 }
 
-/// Returns the exit code. Writing does not block the runtime, which keeps the connection alive.
+/// Prints the output of the command, and returns its exit code. The writes are asynchronous, so
+/// that a slow reader does not hold up the pings that keep the connection alive.
 async fn print_output(command: &mut RunningCommand) -> anyhow::Result<u8> {
     let (mut stdout, mut stderr) = (tokio::io::stdout(), tokio::io::stderr());
     loop {

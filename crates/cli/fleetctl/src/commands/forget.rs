@@ -46,7 +46,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let mut ids = Vec::new();
     for text in &options.machines {
         let found = if options.powered_off {
-            // a claim may outlast the record of the loss; the server refuses live machines
+            // Search all machines, because one may still hold up a fenced unit when it is no longer
+            // listed as lost. The server refuses live machines.
             machines::select(&known.all, text)?
         } else {
             known.lost(text)?

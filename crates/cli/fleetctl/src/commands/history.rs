@@ -124,8 +124,8 @@ async fn list_versions(client: &Client, unit: &str, format: OutputFormat) -> any
     Ok(())
 }
 
-/// The version that a rollout has given to a unit and taken back, unless a later one has come since.
-/// The unit does not keep it.
+/// The row for a version that failed and was rolled back. It comes from the rollout, because the
+/// unit's `versions` do not include it. `None` if the unit has got a later version since.
 fn withdrawn_row(rollout: &Rollout, unit: &str, versions: &[UnitVersion]) -> Option<[String; 4]> {
     let (failure, present) = (rollout.failure.as_ref()?, versions.first()?);
     let target = rollout.units.iter().find(|target| {

@@ -165,7 +165,8 @@ async fn request(
             is_open_ended.then(|| os::time::unix_millis(SystemTime::now() - ACCESS_LOG_TIME))
         }),
         until: options.until,
-        // the API cannot combine lines with these, and needs at least one line
+        // The API cannot combine `lines` with `until`, `grep` or `domain`, and needs at least one
+        // line. `Printer` drops the surplus entries.
         lines: last_lines(options)
             .filter(|_| {
                 options.until.is_none() && options.grep.is_none() && options.domain.is_none()

@@ -63,7 +63,9 @@ const COLUMNS: [Column<Row>; 5] = [
 
 /// The columns for people.
 const OVERVIEW: [Column<Row>; 7] = [
-    ("machine", |row, _| MACHINE.1(row, false)),
+    ("machine", |row, _| {
+        machine_id(&row.machine.machine_id, false)
+    }),
     ("id", |row, full| {
         row.machine
             .machine_id
@@ -132,7 +134,7 @@ fn print(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
     }
     for row in &live {
         if let Some(unstable) = row.machine.unstable {
-            output::eprint(&unstable.describe(&MACHINE.1(row, full)));
+            output::eprint(&unstable.describe(&machine_id(&row.machine.machine_id, full)));
         }
     }
 }
@@ -162,13 +164,14 @@ async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyh
 }
 
 impl Row {
-    /// The loss of a machine that retains units.
+    /// The record of the machine's loss, if it retains units: they stay assigned to it, and wait
+    /// for its return.
     fn retaining(&self) -> Option<&LostMachine> {
         self.lost.as_ref().filter(|lost| lost.retained_units > 0)
     }
 }
 
-/// `usual` is the word for a machine that is simply online.
+/// The text of the column `state`. `usual` is the text for a machine that is simply online.
 fn state(row: &Row, usual: &str) -> String {
     let machine = &row.machine;
     match (row.retaining(), &machine.cordon, machine.unstable) {

@@ -126,7 +126,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     ))
 }
 
-/// While a machine runs 1.3.0, an operation has the name of its subject in place of a number.
+/// Accepts the number or the name of an operation. While a machine runs 1.3.0, operations have no
+/// numbers, and are named after their subjects.
 fn parse_name(text: &str) -> Result<String, &'static str> {
     text.contains(char::is_alphanumeric)
         .then(|| text.to_owned())

@@ -1,4 +1,6 @@
 //! `fleetctl promote SET`: continues a deployment that is paused at its canaries.
+//!
+//! A canary is the one instance of a changed template that gets the new version before the pause.
 
 use std::process::ExitCode;
 
@@ -52,7 +54,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     planned
         .units
         .retain(|unit| unit.progress != Progress::Unchanged);
-    // the server may not have seen the promotion yet
+    // keep waiting if the server still reports the pause, because it has not seen the promotion yet
     planned.canary = false;
     let succeeded = deployment::await_outcome(client, &planned, &options.blocking).await?;
     Ok(exit_code(succeeded))

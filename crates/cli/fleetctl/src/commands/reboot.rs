@@ -126,10 +126,11 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
              {REBOOT_JOB}\" has the output of a failed command."
         ));
     }
+    // a reboot that has stopped early is a success only for `--cancel`
     Ok(super::exit_code(options.cancel))
 }
 
-/// Nothing is rebooted if an argument names no machine.
+/// Returns the IDs of the machines in the arguments. Fails if any argument matches no machine.
 async fn named_machines(client: &Client, options: &Options) -> anyhow::Result<Vec<String>> {
     let selection = select_all(client, &options.machines, "reboot", Machines::known).await?;
     if !selection.complete {
@@ -142,11 +143,12 @@ async fn named_machines(client: &Client, options: &Options) -> anyhow::Result<Ve
         .collect())
 }
 
-/// Prints each step, and returns the reboot after its end.
+/// Prints each step, and returns the reboot after its end. With `no_block`, prints the present
+/// state and returns at once.
 async fn follow(
     client: &Client,
     mut reboot: Reboot,
-    is_once: bool,
+    no_block: bool,
     name: impl Fn(&str) -> String,
 ) -> anyhow::Result<Reboot> {
     let (mut done, mut last_line) = (0, String::new());
@@ -170,11 +172,11 @@ async fn follow(
             (machine, step, "") => format!("Machine {machine}: {step}"),
             (machine, step, awaited) => format!("Machine {machine}: {step}, waiting for {awaited}"),
         };
-        if line != last_line && (is_once || !reboot.awaited.is_empty()) {
+        if line != last_line && (no_block || !reboot.awaited.is_empty()) {
             output::eprint(&line);
             last_line = line;
         }
-        if is_once {
+        if no_block {
             return Ok(reboot);
         }
         let next = poll(client)

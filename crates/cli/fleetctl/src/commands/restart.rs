@@ -59,7 +59,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     Ok(exit_code(failed.is_empty() && sent.refused.is_empty()))
 }
 
-/// Scripts get the message of fleet 1.0, which would have submitted an unknown unit.
+/// Words the error for an argument that cannot be resolved. For an unknown unit, scripts get the
+/// message of fleet 1.0, which would have tried to submit it.
 async fn unresolved(client: &Client, error: anyhow::Error) -> anyhow::Error {
     let prefix = Goal::Submitted.error_prefix();
     match error.downcast::<UnknownUnit>() {
@@ -71,7 +72,8 @@ async fn unresolved(client: &Client, error: anyhow::Error) -> anyhow::Error {
     }
 }
 
-/// Reports a unit that is inactive. As in fleet 1.0, that is no failure.
+/// Whether a unit is loaded or launched. Reports an inactive one; as in fleet 1.0, that does not
+/// fail the command.
 fn may_restart(ResolvedUnit { name, status, .. }: &ResolvedUnit) -> bool {
     let is_scheduled = status.desired_state.known() > Some(DesiredState::Inactive);
     if !is_scheduled {

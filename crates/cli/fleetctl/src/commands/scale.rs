@@ -60,7 +60,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         pending_seconds: wait_limit(blocking.block_attempts).map_or(0, |limit| limit.as_secs()),
     };
     let scaled = client.scale(template.as_str(), &request).await;
-    // a viewer may ask for the present count
+    // a user who may change nothing still succeeds if the count is right already
     if let Err(ClientError::Api { code: 403, .. }) = scaled
         && let Ok(units) = client.unit_summaries().await
         && unit_directory::scale(&template, *count, &units)
@@ -86,7 +86,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     Ok(exit_code(succeeded))
 }
 
-/// Prints the lines of `fleetctl start` and `fleetctl destroy`, which scripts read.
+/// Waits for the scaling, and returns whether it has succeeded. Prints the same lines as
+/// `fleetctl start` and `fleetctl destroy`, because scripts read them.
 async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::Result<bool> {
     let (operation, no_block) = (&scaled.operation, options.blocking.no_block);
     let template = &operation.subject;

@@ -148,7 +148,8 @@ async fn show_on(
     machine: &MachineRef,
 ) -> anyhow::Result<u8> {
     let Connection { client, ssh } = cluster;
-    // colors of systemctl could not be told from those in the texts of users
+    // The report has no colors, and `print` adds them: the escape sequences of systemctl could not
+    // be told from those in a unit's own texts.
     match client.unit_report(unit, &machine.id).await {
         Ok(report) => {
             print(&report);

@@ -66,7 +66,7 @@ pub(crate) async fn run(
     let arguments = with_members(client, arguments, PodMembers::All).await?;
     let Some((units, watch)) = existing_units(client, &arguments).await? else {
         output::eprint("Units not found in registry");
-        // the command has not stopped the units that the records have lost
+        // fail if a machine still has one of the units although the registry has lost it
         let orphans = orphans::find(client, |name| {
             arguments.iter().any(|argument| argument.name == name)
         })
@@ -84,7 +84,7 @@ pub(crate) async fn run(
         .into_iter()
         .partition(|unit| goal == Goal::Stopped && runs_while_loaded(unit));
     let changes = Vec::from_iter(others.into_iter().filter_map(|unit| change(goal, unit)));
-    // a socket that is stopped, too, must not start its service again
+    // stop the activated services last, or a socket among the arguments could start them again
     let mut failed = apply_changes(client, goal, &changes, &options.blocking, watch).await?;
     let names = activated.iter().map(|unit| unit.name.clone()).collect();
     failed.extend(give_order(client, Verb::Stop, names, &options.blocking).await?);

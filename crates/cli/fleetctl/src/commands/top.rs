@@ -108,6 +108,7 @@ fn print_machines(load: &Load, name: impl Fn(&str) -> String) {
         }
     };
     let mut rows = Vec::from_iter(load.machines.iter().map(row));
+    // shorter names first, so that m2 precedes m10
     rows.sort_by_cached_key(|row| (row.cells[0].len(), row.cells[0].clone()));
     if !rows.is_empty() {
         terminal_table::print(&["MACHINE", "CPU", "MEMORY", "DISK FREE", "PRESSURE"], rows);
@@ -149,10 +150,10 @@ fn print_units(load: &Load, options: &Options, name: impl Fn(&str) -> String) {
 }
 
 impl Order {
-    /// The memory orders the many units that are idle.
+    /// The sort key of a unit. Memory breaks ties, as among the many idle units.
     fn key(self, figures: Figures) -> (u64, u64) {
         let figure = match self {
-            // what is shown as 0% is idle
+            // round to whole percent, so that all units that show 0% tie
             Order::Cpu => (u64::from(figures.cpu_millicores) + 5) / 10,
             Order::Memory => 0,
             Order::Pressure => figures.pressure.unwrap_or_default().highest().into(),

@@ -16,7 +16,7 @@ use tokio::process::Command;
 
 use crate::web_proxy::{Audience, Proxy};
 
-/// All users have the same port if possible, so that they can send each other the addresses of views.
+/// The port that is tried first. It is fixed so that users can send each other addresses of views.
 const DEFAULT_PORT: u16 = 7480;
 
 const HELP: &str = "\
@@ -62,7 +62,7 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
     if !options.no_browser
         && let Some(browser) = browser()
     {
-        // other users can read the arguments of a program
+        // limit this link to the present user, because others can read the browser's arguments
         let link = proxy.link(Audience::User(crate::web_proxy::this_user()));
         tokio::spawn(open(browser, link));
     }

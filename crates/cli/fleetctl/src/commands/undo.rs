@@ -95,7 +95,7 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         earlier_release::sets::check_undo(&request, cluster).with_context(failed)?;
     }
     if warnings::policy().strict && !options.dry_run {
-        // a server before 1.4.0 does not refuse for its warnings
+        // check the warnings of a dry run first, because a server before 1.4.0 ignores `--strict`
         let dry_run = UndoRequest {
             dry_run: true,
             ..request.clone()
@@ -144,6 +144,7 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
             warnings::check(&undo.warnings)?;
         }
     }
+    // with an earlier server, fleetctl plans the undo itself, and gets the `files` to send
     let (undo, files) = match client.undo_unit(name.as_str(), &request).await {
         Ok(undo) => (undo, None),
         Err(error) if error.is_unsupported() => {
@@ -163,6 +164,7 @@ async fn undo_unit(client: &Client, unit: &str, options: &Options) -> anyhow::Re
     };
     announce(&name, &undo);
     let is_complete = match files {
+        // the last change has failed and was rolled back, so there is nothing to undo
         _ if undo.withdrawn => true,
         Some(files) => replace_files(client, files, &options.blocking).await?,
         None => follow_replacements(client, undo.units, &options.blocking).await?,

@@ -64,7 +64,8 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
                 Some(Recheck::All),
             )
             .await;
-            // the explanation has the limits and the state of the unit
+            // leave out what the explanation says already: the unit's state, and the limits of its
+            // failover
             problems.retain(|problem| {
                 problem.is_fault()
                     || (problem.severity != Severity::Limit && problem.kind != ProblemKind::Cluster)
@@ -188,8 +189,8 @@ pub(super) fn placement(status: &UnitStatus, full: bool) -> String {
     )
 }
 
-/// What the health check has found, a line for each machine. The sentence about the placement has the
-/// output of a unit that is not global.
+/// The result of the health check, a line for each machine. Only the lines of a global unit include
+/// the check's output; for other units, [`placement`] has it.
 fn health(status: &UnitStatus, full: bool) -> String {
     let line = |state: &MachineUnitState| {
         let health = state.health.as_ref()?;

@@ -22,7 +22,8 @@ pub(super) async fn follow(client: &Client, plan: &Deployment) -> Result<bool, C
                 .take_while(|step| step.has_passed())
                 .count();
             for step in change.steps.iter().take(passed + 1) {
-                // the stream may skip the beginning of a step, and the leader's steps have no result
+                // Derive the opening line from the task, because the stream may first show a step
+                // when it has ended. Only a step with a backup has a line for its result.
                 let result = step.task.backup().map(|_| step.describe());
                 let beginning = DataStep::from(step.task.clone()).describe();
                 for line in [beginning].into_iter().chain(result) {

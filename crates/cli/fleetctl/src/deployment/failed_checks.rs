@@ -25,8 +25,8 @@ pub(super) async fn warn(client: &Client, deployment: &Deployment) {
     }
 }
 
-/// Adds up the checks of the units that have these versions. Beside a canary, and after a rollback,
-/// units have the previous one.
+/// Adds up the failed checks of each service. Counts only units that run the hash in `versions`:
+/// during a canary and after a rollback, some run the previous version.
 fn by_service(
     statuses: &[UnitStatus],
     versions: &BTreeMap<&str, &str>,

@@ -60,7 +60,8 @@ pub(super) fn format_order(deployment: &Deployment) -> String {
     format!("Order: {}", stages.collect::<Vec<_>>().join(", then "))
 }
 
-/// The words are those of 1.0.0, which scripts read. The reason tells the cases apart.
+/// The text of the column `ACTION`. Scripts read it, so later actions are mapped to the words of
+/// 1.0.0. The column `REASON` tells them apart.
 fn action(unit: &DeploymentUnit) -> String {
     match unit.action.known() {
         Some(Action::Run | Action::Retry) => Action::Restart.to_string(),

@@ -1,4 +1,5 @@
-//! The guards that a server before 1.5.0 leaves to its client. They see only the units that a command names.
+//! Admission checks that fleetctl makes itself, because a server before 1.5.0 does not. They see
+//! only the units that a command names.
 
 use std::collections::BTreeMap;
 
@@ -35,7 +36,7 @@ pub(crate) async fn warn_of_proposal(client: &Client, changes: &Proposal) {
             .describe_loss(&forgotten)
             .inspect(|loss| volumes::warn(loss));
     }
-    // a rebalance moves no sticky units
+    // check only a single move: several come from a rebalance, which moves no sticky units
     if let [(unit, to)] = Vec::from_iter(&changes.moves)[..]
         && let Ok(Some(leaving)) = client.explain(unit).await
         && leaving.status.machine_id != *to

@@ -1,4 +1,4 @@
-//! `scale` in a cluster whose leader may not carry it out.
+//! `fleetctl scale` for a cluster before 1.3.0: fleetctl starts and removes the instances itself.
 
 use anyhow::Context;
 use client::{Client, unit_file};

@@ -1,4 +1,5 @@
-//! Stops and restarts units in a cluster that takes no orders yet, by their desired states.
+//! Stops and restarts units in a cluster before 1.2.0, which knows no [orders](crate::orders). A
+//! restart sets the desired state to `loaded`, waits, and sets it to `launched`.
 //!
 //! fleet 1.0 does not wait until a unit has stopped, so that its restart often does nothing.
 
@@ -40,7 +41,8 @@ pub(crate) async fn carry_out(
     for unit in units {
         let name = &unit.name;
         if is_activated(unit) {
-            // only a launched unit can be stopped; it keeps running meanwhile
+            // The unit runs although it is only `loaded`. Launch it first, which keeps it running,
+            // so that the return to `loaded` stops it.
             if launch(client, unit.clone()).await? {
                 wait_until(client, name, |status, _| {
                     status.current_state == DesiredState::Launched
@@ -71,7 +73,7 @@ async fn restart(client: &Client, blocking: &Blocking, unit: &UnitStatus) -> any
         ..*blocking
     };
     if !bring_to(client, &waiting, name, Goal::Stopped).await? {
-        // its machine would stop the unit later, and leave it down
+        // take the stop back, or the machine would carry it out later and leave the unit down
         let (status, _) = watch(client, name).await?;
         if status.desired_state == DesiredState::Loaded {
             launch(client, status).await?;
@@ -132,7 +134,8 @@ async fn wait_until(
     Ok(())
 }
 
-/// API v1 has only the states of systemd for a global unit.
+/// Whether a global unit has stopped on all machines. A polled watch uses API v1, which reports
+/// only the states of systemd, so these count as well.
 fn is_down(status: &UnitStatus, watch: &UnitWatch) -> bool {
     let mut states = status.states.iter();
     !states.any(|state| state.awaits_stop() || watch.is_polled() && state.active_state().is_up())

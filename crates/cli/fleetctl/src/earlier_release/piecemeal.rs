@@ -56,12 +56,14 @@ impl<'a> Comparison<'a> {
             cluster,
             credentials: KnownCredentials::new(latest),
         };
-        let compared = comparison.find_versions(true).await;
+        let dry_run = true;
+        let compared = comparison.find_versions(dry_run).await;
         compared.context("Error comparing the credentials")?;
         Ok(comparison)
     }
 
-    /// Finds the versions of the directory's values. Without `dry_run`, it stores them.
+    /// Asks the cluster for the versions of the directory's credentials. Without `dry_run`, the
+    /// cluster also stores their values.
     async fn find_versions(&mut self, dry_run: bool) -> Result<(), ClientError> {
         let values = self.directory.credentials.iter();
         let values: Vec<(&str, &[u8])> = values.map(|(name, value)| (&**name, &**value)).collect();
@@ -114,7 +116,8 @@ impl<'a> Comparison<'a> {
         let deployment = &described.deployment;
         let new = credentials(deployment, CredentialAction::Set);
         if !new.is_empty() {
-            let stored = self.find_versions(false).await;
+            let dry_run = false;
+            let stored = self.find_versions(dry_run).await;
             stored.context("Unable to set the credentials")?;
             for name in new {
                 output::print(&format!("Credential {name} set"));
@@ -157,7 +160,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
         let (Ok(name), Ok(hash)) = (UnitName::parse(&unit.name), unit.hash.parse()) else {
             continue;
         };
-        // a unit in a rollout is submitted again, whichever file it has
+        // give a unit in a rollout a hash that no unit file has, so that the plan submits it again
         let (hash, file) = match unit.next_hash.as_str() {
             "" => (hash, files.remove(&name).map(Arc::new)),
             next => (Hash::of(next), files.remove(&name).map(Arc::new)),
@@ -173,6 +176,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
         cluster.apply(RecordChange::Unit(name.clone(), Some(record)));
         let target = MachineId::parse(&unit.machine_id).ok();
         cluster.apply(RecordChange::Target(name.clone(), target.clone()));
+        // the state of a unit without a machine of its own is kept under a made-up machine
         if let Some(machine) = target.or_else(|| MachineId::parse("global").ok())
             && let Some(state) = summarized_state(unit, hash)
         {
@@ -185,7 +189,7 @@ async fn read_cluster(client: &Client) -> Result<Cluster, ClientError> {
             .any(|requirements| requirements.managed_volumes().is_some())
     };
     if cluster.units.values().any(has_volumes) {
-        // only a volume that has a holder is backed up
+        // the plan backs up only volumes with a holder: a machine that has their valid data
         for volume in client
             .volumes()
             .await?

@@ -1,4 +1,5 @@
-//! Judges moves and drains for which the leader records no operation.
+//! Follows moves and drains by polling their units. A leader before 1.4.0 records no operation that
+//! fleetctl could watch.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -54,11 +55,11 @@ pub(crate) async fn until_moved(
             return outcome.map_err(|problem| anyhow!(failure(&problem, &now.status)));
         }
         let waited = started.elapsed().as_secs();
-        if now.status.machine_id == to
-            || now
-                .stop_wait
-                .is_some_and(|wait| waited < wait.limit_seconds)
-        {
+        let is_reassigned = now.status.machine_id == to;
+        let waits_for_budget = now
+            .stop_wait
+            .is_some_and(|wait| waited < wait.limit_seconds);
+        if is_reassigned || waits_for_budget {
             limit = waited + REASSIGNMENT_SECONDS;
         }
         ensure!(
@@ -101,7 +102,8 @@ pub(crate) async fn until_drained(
                     .into_iter()
                     .map(|unit| (unit, "another client has ended the drain".to_owned())),
             ),
-            // before 1.3.0, no leader keeps the time
+            // a leader before 1.3.0 knows no deadline, so fleetctl lifts the limit of the drain
+            // itself
             Some(cordon)
                 if cordon.deadline.is_none()
                     && deadline.is_some_and(|deadline| started.elapsed() >= deadline) =>
@@ -118,19 +120,15 @@ pub(crate) async fn until_drained(
             }
             Some(_) => {}
         }
+        // without a deadline, give up on a unit that has waited too long for the disruption budget
         waits.retain(|unit, _| status.drain_waits.contains_key(unit));
         for (unit, wait) in status
             .drain_waits
             .into_iter()
             .filter(|_| deadline.is_none())
         {
-            if waits
-                .entry(unit.clone())
-                .or_insert_with(Instant::now)
-                .elapsed()
-                .as_secs()
-                >= wait.limit_seconds
-            {
+            let waiting_since = waits.entry(unit.clone()).or_insert_with(Instant::now);
+            if waiting_since.elapsed().as_secs() >= wait.limit_seconds {
                 blocked.insert(
                     unit,
                     format!(

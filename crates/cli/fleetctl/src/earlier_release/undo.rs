@@ -19,7 +19,8 @@ pub(crate) async fn plan(
     Ok(history.undo(name, request))
 }
 
-/// `number` is that of the deployment which the command may name.
+/// Reads what the plan needs: the versions of the units, their rollout, and the deployments of
+/// their set. `number` is the value of `--to`, if that can be the number of a deployment.
 async fn history(
     client: &Client,
     name: &UnitName,

@@ -98,7 +98,7 @@ impl<'a> Installation<'a> {
                 (_, Source::Download(download)) => plan.downloads.push(download),
                 (Program::Caddy, Source::Distribution) => plan.gets_caddy = true,
                 (Program::Caddy, Source::Missing(lack)) => problems.push(lack),
-                // the package recommends it
+                // apt or dnf installs restic anyway, because Flotilla's package recommends it
                 (Program::Restic, Source::Distribution) => {}
                 (Program::Restic, Source::Missing(lack)) => output::eprint(&lack),
             }
@@ -139,7 +139,7 @@ impl<'a> Installation<'a> {
             .is_some_and(|kind| kind.has_manager())
     }
 
-    /// Whether a running fleetd restarts.
+    /// Whether Flotilla's package is to be installed, which restarts a running fleetd.
     pub(crate) fn has_package(&self) -> bool {
         self.package.is_some()
     }
@@ -177,7 +177,7 @@ impl<'a> Installation<'a> {
         Ok(())
     }
 
-    /// Runs a script on a file of this computer.
+    /// Copies a local file to the machine, and runs `script` on it there.
     async fn send(&self, doing: &str, path: &Path, script: &str) -> Result<()> {
         let content =
             std::fs::read(path).with_context(|| format!("Unable to read {}", path.display()))?;
@@ -199,7 +199,8 @@ impl Host {
         needed.filter(|(_, supply)| *supply != Supply::Good)
     }
 
-    /// The output of `offers.sh`. If the script fails, the installation shows what the distribution has.
+    /// Asks which versions of Caddy and restic the distribution offers. Empty if `offers.sh` fails;
+    /// both then count as available, and the installation shows whether they are.
     async fn offers(&self) -> String {
         let answer = self.shell.run(include_str!("offers.sh"), &[]).await;
         answer.unwrap_or_default()

@@ -40,7 +40,8 @@ pub(super) struct Processor {
 }
 
 impl Processor {
-    /// Reads the name of the kernel, which may be followed by that of Debian.
+    /// Parses `x86_64 amd64` or `x86_64`: the kernel's name for the processor, and optionally
+    /// Debian's.
     pub(super) fn parse(line: &str) -> Processor {
         let (machine, debian) = line.split_once(' ').unwrap_or((line, ""));
         let debian = match (debian, machine) {
@@ -88,7 +89,8 @@ impl Kind {
 }
 
 impl PackageOptions {
-    /// Returns the only package of the first kind that has one.
+    /// Returns the package for the first of `kinds` that has one. Several of that kind are an
+    /// error.
     pub(super) fn find(&self, kinds: &[Kind], processor: &Processor) -> Result<Package> {
         let (given, place) = (&self.package, self.package.display());
         let files = if given.is_file() {

@@ -5,7 +5,8 @@ use std::path::{Path, PathBuf};
 
 use super::package::Processor;
 
-/// How the files of their releases end, after the processor. The last is the program itself.
+/// The endings of release files such as `restic_0.17.3_linux_amd64.bz2`. A file without one is the
+/// unpacked program.
 const EXTENSIONS: [&str; 3] = [".tar.gz", ".bz2", ""];
 
 /// A program that Flotilla drives.

@@ -31,7 +31,9 @@ pub(super) fn about_this_machine(response: &JoinResponse, conf: &FleetConf) -> O
         .then(|| behind_nat("This machine", "here", seen))
 }
 
-/// The note about the member that was reached at `given`, if it gives the others another address.
+/// The note about the member through which this machine has joined. Either no member advertises the
+/// `given` address, which indicates NAT, or that address is private while others advertise public
+/// ones.
 pub(super) fn about_member(given: &[Endpoint], response: &JoinResponse) -> Option<String> {
     let [given] = given else { return None };
     let given = ip_of(&given.host_and_port())?;

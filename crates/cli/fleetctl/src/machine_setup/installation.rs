@@ -79,7 +79,8 @@ pub(crate) async fn complete(config: &Path) -> anyhow::Result<()> {
 async fn install(config: &Path) -> anyhow::Result<()> {
     let fleetctl = env::current_exe().context("cannot find the file of this program")?;
     let fleetd = find_fleetd(&fleetctl).await?;
-    // fleet.service cannot see home directories, and root must not run what another user can replace
+    // Copy the programs instead of using them where they are: fleet.service cannot see home
+    // directories, and root must not run what another user can replace.
     let layout = Layout::of_this_machine();
     let bin = Path::new(layout.bin);
     for (name, source) in [("fleetd", fleetd), ("fleetctl", fleetctl)] {
@@ -90,7 +91,7 @@ async fn install(config: &Path) -> anyhow::Result<()> {
         }
     }
     if !config.exists() {
-        // it may get a password for etcd
+        // only root may read the file, because a password for etcd may be added to it
         install_file(config, unitfile!("fleet.conf").as_bytes(), 0o600)?;
     }
     let is_unit = |(path, _): &&(&str, &str)| path.starts_with(UNIT_DIRECTORY);

@@ -122,7 +122,7 @@ async fn reconnect(
             }) => return Ok(false),
             Err(error) => return Err(explain(error, slice::from_ref(member))),
         }
-        // an earlier fleetd does not have it
+        // an earlier fleetd does not serve the list of accepted certificates
         if let Ok(list) = client.access_list().await {
             machine.save_access_list(&list)?;
         }
@@ -133,8 +133,9 @@ async fn reconnect(
     Ok(true)
 }
 
-/// Whether a member with another CA was one of this machine's cluster, which no longer works: a backup
-/// of another cluster was restored there.
+/// Whether this machine's cluster still lists `member`, and is no longer writable. For a member
+/// with another CA, this means that a backup of another cluster was restored there. This machine
+/// may then join it.
 async fn has_left_this_machine(global: &GlobalOptions, member: &Endpoint) -> bool {
     let status = async || anyhow::Ok(connect_to_this_machine(global)?.cluster_status().await?);
     let is_member = |known: &Member| {
@@ -256,7 +257,7 @@ async fn send(
     }
 }
 
-/// Whether a member that starts may cause the error.
+/// Whether the error may only mean that the member is still starting.
 fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
     match error {
         ClientError::Http(HttpError::Unreachable { source, .. }) => tls_error(source).is_none(),

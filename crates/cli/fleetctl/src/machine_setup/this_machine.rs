@@ -137,8 +137,8 @@ impl ThisMachine {
         systemctl(&["try-restart", "fleet.service"]).await
     }
 
-    /// Saves a member's list of the certificates that count, unless that of fleetd is newer. It also has
-    /// the present addresses.
+    /// Saves the access list from a member, unless the saved list is at least as new. It has the
+    /// certificates that the cluster accepts, and the present addresses of the members.
     ///
     /// # Errors
     /// If the file cannot be written.
@@ -177,21 +177,22 @@ impl ThisMachine {
 
     async fn wait_until_member(&self, client: &Client) -> anyhow::Result<()> {
         let deadline = Instant::now() + MEMBER_TIMEOUT;
-        let mut last_hope = Instant::now();
+        let mut lacks_voters_since = Instant::now();
         loop {
             match client.cluster_status().await {
                 Ok(status) if diagnosis::status::lacks_voters(&status) => ensure!(
-                    last_hope.elapsed() < VOTERS_TIMEOUT,
+                    lacks_voters_since.elapsed() < VOTERS_TIMEOUT,
                     "fleetd runs. {}",
                     diagnosis::status::verdict(&status, |id| short_id(id).to_owned())
                 ),
+                // this machine is locked out as a clone of a member, so waiting is useless
                 Err(error)
                     if MachineIdentity::copy_mark(&self.identity_directory()).is_some()
                         && matches!(error, ClientError::Api { .. }) =>
                 {
                     return Err(error.into());
                 }
-                _ => last_hope = Instant::now(),
+                _ => lacks_voters_since = Instant::now(),
             }
             let problem = match self.is_member(client).await {
                 Ok(true) => return Ok(()),

@@ -39,7 +39,7 @@ pub(crate) async fn write(
             present.has_version(&directory, unit)
         };
         if !is_present {
-            // the entry may describe files that were edited
+            // clear the cache, which may describe the edited files that are now replaced
             *present = LocalTrees::default();
             replace(client, export, digest).await?;
         }

@@ -98,6 +98,9 @@ pub(crate) fn possible_names(client: &Client, text: &str) -> Vec<String> {
     [argument.name].into_iter().chain(former).collect()
 }
 
+/// Chooses between an argument's present meaning (`db.target`) and its former one
+/// (`db.target.service`). A unit in the cluster outranks a local file, and the present meaning wins
+/// a tie. For a Quadlet, also looks up `ServiceName=`.
 async fn prefer_existing(client: &Client, argument: UnitArgument) -> UnitArgument {
     let Some(former) = argument.former().filter(|_| !argument.is_pattern()) else {
         return argument;

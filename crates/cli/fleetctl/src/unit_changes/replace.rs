@@ -47,7 +47,8 @@ pub(crate) async fn follow_replacements(
     .await
 }
 
-/// Sends the changes unless they have their `results` already, and waits for the units that run.
+/// Sends the changes, and waits for the units that run. If the server has made the changes already,
+/// reports its `results` instead of sending. Returns whether all have succeeded.
 async fn complete(
     client: &Client,
     by_state: BTreeMap<DesiredState, Vec<UnitChange>>,
@@ -89,7 +90,7 @@ fn replacements(
     let is_launched = |status: &UnitStatus| status.desired_state == DesiredState::Launched;
     let are_activated =
         !statuses.iter().any(is_launched) && statuses.iter().any(is_activated_service);
-    let of_instances = if are_activated {
+    let state_of_instances = if are_activated {
         DesiredState::Loaded
     } else {
         DesiredState::Launched
@@ -99,7 +100,7 @@ fn replacements(
         if status.differs_from(&file) {
             let desired = if is_template(&status.name) {
                 // it is updated together with its instances
-                of_instances
+                state_of_instances
             } else {
                 status.desired_state.known().unwrap_or_default()
             };

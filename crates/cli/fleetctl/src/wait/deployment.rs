@@ -1,4 +1,7 @@
 //! Follows a deployment, and prints what becomes of its units. The cluster judges them.
+//!
+//! A deployment changes its services in numbered stages, one stage after the other. A stand-in is
+//! the extra instance during an update with `UpdateOrder=start-first`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal;
@@ -24,7 +27,8 @@ use crate::unit_argument::{is_template, service_of};
 /// How long a command that does not wait gives the leader to begin.
 const BEGIN_LIMIT: Duration = Duration::from_secs(2);
 
-/// The progress of units whose turn has come. A line of the stream may skip some of them.
+/// The states of a unit whose turn has come. The stream may skip states, for example from `Waiting`
+/// to `Done`, so each of these can be the first sign of the turn.
 const BEGUN: [Progress; 5] = [
     Progress::InProgress,
     Progress::Done,
@@ -127,7 +131,7 @@ impl Subject for FollowedDeployment<'_> {
         let removing = self.names_with(&[Progress::Removing]);
         if !removing.is_empty() {
             let line = format!("Waiting for {}: not stopped yet", names(&removing));
-            self.once(line, output::eprint);
+            self.print_once(line, output::eprint);
         }
     }
 
@@ -170,6 +174,7 @@ impl<'a> FollowedDeployment<'a> {
         }
     }
 
+    /// Records the new progress of the units, and prints what has begun, finished or failed.
     async fn update(&mut self, change: &Deployment) {
         let mut changed: Vec<services::Change<'a>> = Vec::new();
         for unit in &change.units {
@@ -205,7 +210,7 @@ impl<'a> FollowedDeployment<'a> {
             } else {
                 format!("New unit {} removed again", unit.name)
             };
-            self.once(line, output::eprint);
+            self.print_once(line, output::eprint);
         }
         for unit in with(&[Progress::Removed]) {
             self.print_result(format!("Destroyed {}", unit.name));
@@ -222,7 +227,7 @@ impl<'a> FollowedDeployment<'a> {
     /// Prints a line about a unit, unless the line of its service says the same.
     fn print_result(&mut self, line: String) {
         if self.machines.is_none() {
-            self.once(line, output::print);
+            self.print_once(line, output::print);
         }
     }
 
@@ -235,7 +240,7 @@ impl<'a> FollowedDeployment<'a> {
                     && self.updated_services.contains(&unit.name));
             // omit the line on a terminal, where a person would take it for a failure
             if !is_in_rollout && !std::io::stdout().is_terminal() {
-                self.once(format!("Unit {} inactive", unit.name), output::print);
+                self.print_once(format!("Unit {} inactive", unit.name), output::print);
             }
         }
         for unit in units
@@ -270,7 +275,7 @@ impl<'a> FollowedDeployment<'a> {
                     };
                     machines.insert(&unit.name, place);
                 }
-                _ => self.once(success.describe(&unit.name, super::name), output::print),
+                _ => self.print_once(success.describe(&unit.name, super::name), output::print),
             }
         }
     }
@@ -319,8 +324,8 @@ impl<'a> FollowedDeployment<'a> {
     fn report_not_reached(&self) {
         let skipped = self.names_with(&[Progress::NotReached]).into_iter();
         let is_removal = |name: &&str| {
-            let action = self.units[name].0.action.known();
-            action.is_some_and(Action::is_removal)
+            let (unit, _) = self.units[name];
+            unit.action.known().is_some_and(Action::is_removal)
         };
         let (not_removed, not_changed): (Vec<&str>, Vec<&str>) = skipped.partition(is_removal);
         for (units, verb) in [(not_changed, "changed"), (not_removed, "removed")] {
@@ -358,7 +363,7 @@ impl<'a> FollowedDeployment<'a> {
         units.map(|(name, _)| *name).collect()
     }
 
-    fn once(&mut self, line: String, print: fn(&str)) {
+    fn print_once(&mut self, line: String, print: fn(&str)) {
         if !self.printed.contains(&line) {
             print(&line);
             self.printed.insert(line);

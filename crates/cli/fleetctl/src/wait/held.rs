@@ -14,7 +14,8 @@ use super::now;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// How many units are asked for. The leader admits them in order of name, so these are the last ones.
+/// How many units one poll asks about. It takes the last ones by name, because the leader admits
+/// restarts in that order, so these wait longest.
 const MAX_ASKED: usize = 3;
 
 /// What the server has said about the disruption budget.
@@ -23,6 +24,7 @@ pub(super) struct Held {
     /// The units that ran before the command.
     candidates: BTreeSet<String>,
     asked_at: Duration,
+    /// What a unit was waiting for at the last poll.
     awaited: Option<String>,
 }
 
@@ -34,7 +36,8 @@ impl Held {
         }
     }
 
-    /// Whether one of the `open` units waits. Prints what for.
+    /// Whether one of the `open` units waits for the budget. Asks the server at most once per
+    /// [`INTERVAL`], and prints the reason when it changes.
     pub(super) async fn is_waiting(
         &mut self,
         client: &Client,

@@ -1,4 +1,4 @@
-//! Prints what a program has written before its release failed.
+//! Prints the last journal lines of a unit that has failed in a deployment.
 
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use unitfile::UnitName;
 
 use crate::journal_format::{Formatter, JournalMode};
 
-/// Enough for a stack trace.
+/// How many lines are printed: enough for a stack trace.
 const LINES: usize = 30;
-/// Those of systemd and podman are among the entries that are read.
+/// How many entries are requested. More than [`LINES`], because those of systemd are dropped.
 const READ_ENTRIES: u64 = 100;
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -67,9 +67,9 @@ async fn read(
         let time = fields["__REALTIME_TIMESTAMP"]
             .as_str()
             .and_then(|micros| micros.parse().ok());
-        if fields["_PID"] != "1"
-            && time.map(Duration::from_micros) >= Some(Duration::from_secs(began))
-        {
+        let is_from_systemd = fields["_PID"] == "1";
+        let is_recent = time.map(Duration::from_micros) >= Some(Duration::from_secs(began));
+        if !is_from_systemd && is_recent {
             let message = JournalEntry::parse(&entry)
                 .map(|parsed| formatter.format(&entry, &parsed))
                 .unwrap_or_default();

@@ -7,7 +7,8 @@ use client::Client;
 use model::{Activity, DesiredState};
 use tokio::time::sleep;
 
-/// A unit without a machine gets its previous version at once, and starts a moment later.
+/// How often the units are checked before they count as down. One check is not enough: a unit
+/// without a machine is rolled back at once, but starts a moment later.
 const ATTEMPTS: u32 = 25;
 const INTERVAL: Duration = Duration::from_millis(200);
 

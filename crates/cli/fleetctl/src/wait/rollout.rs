@@ -1,4 +1,7 @@
 //! Prints what becomes of the units in the rollouts that a command has requested.
+//!
+//! A rollout gives the running units of one service a new version in turns, or restarts or reloads
+//! them. Each unit must then run without a failure for the settle time (`UpdateSettleSec=`).
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -26,7 +29,7 @@ pub(super) struct FollowedRollouts {
     pub(super) failed: HashSet<String>,
     /// The units whose success is not printed.
     pub(super) unreported: HashSet<String>,
-    /// The order that the units get; none if they get a version.
+    /// Whether the units are restarted or reloaded. `None` if they get a new version.
     verb: Option<Verb>,
     /// Whether the units are loaded, and their sockets start them.
     is_loaded: bool,
@@ -89,6 +92,7 @@ impl FollowedRollouts {
                 self.services.remove(&rollout.service);
             }
             self.verb = rollout.verb.known();
+            // only restarts and reloads have a time limit for each turn
             self.turn_began = self.verb.and(self.last_change);
             self.settle_time = self
                 .settle_time

@@ -20,7 +20,8 @@ pub(super) fn lines<'a>(
 ) -> Vec<String> {
     let mut by_service: BTreeMap<String, Vec<Change<'_>>> = BTreeMap::new();
     for change in changes {
-        let service = by_service.entry(service_of(&change.0.name));
+        let (unit, _) = change;
+        let service = by_service.entry(service_of(&unit.name));
         service.or_default().push(change);
     }
     let width = by_service
@@ -51,11 +52,12 @@ fn describe(mut changes: Vec<Change<'_>>, machines: &BTreeMap<&str, String>) -> 
 
 /// Describes the units of a service that stay, or those that are removed.
 fn describe_units(changes: &[Change<'_>], machines: &BTreeMap<&str, String>) -> Option<String> {
-    // a new instance beside updated ones is part of the update
-    let (model, _) = changes
+    // One unit chooses the verbs for all. Prefer one that is not new, so that a service with a new
+    // instance beside updated ones is "updating".
+    let (typical, _) = changes
         .iter()
         .min_by_key(|(unit, _)| unit.action == Action::Add)?;
-    let (ongoing, finished) = verbs(model);
+    let (ongoing, finished) = verbs(typical);
     let count = |progress| {
         changes
             .iter()
@@ -66,7 +68,7 @@ fn describe_units(changes: &[Change<'_>], machines: &BTreeMap<&str, String>) -> 
         count(Progress::Done) + count(Progress::Removed),
         changes.len(),
     );
-    let is_instance = service_of(&model.name) != model.name;
+    let is_instance = service_of(&typical.name) != typical.name;
     Some(match () {
         () if count(Progress::RollingBack) > 0 => "failed, rolling back".to_owned(),
         () if count(Progress::RolledBack) > 0 => "rolled back".to_owned(),

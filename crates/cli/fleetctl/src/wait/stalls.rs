@@ -62,16 +62,20 @@ impl Stalls {
             });
         let mut tracked: BTreeMap<String, TrackedUnit> = tracked.collect();
         self.report(&mut tracked);
-        // a unit beside a stand-in may still run the old version
-        let service = |name: &str| {
-            UnitName::parse(name)
-                .ok()
-                .map(|name| (name.prefix().to_owned(), stand_in::has_name(&name)))
-        };
-        let services = BTreeSet::from_iter(tracked.keys().filter_map(|name| service(name)));
-        let has_stand_in = |name| {
-            service(name).is_some_and(|(prefix, is_stand_in)| {
-                !is_stand_in && services.contains(&(prefix, true))
+        // A stand-in is the extra instance of `UpdateOrder=start-first`. While a service has one,
+        // its other units may still run the old version, so they are not reported as watched.
+        let parse = |name: &str| UnitName::parse(name).ok();
+        let stand_ins: Vec<UnitName> = tracked
+            .keys()
+            .filter_map(|name| parse(name))
+            .filter(stand_in::has_name)
+            .collect();
+        let has_stand_in = |name: &str| {
+            parse(name).is_some_and(|name| {
+                !stand_in::has_name(&name)
+                    && stand_ins
+                        .iter()
+                        .any(|other| other.prefix() == name.prefix())
             })
         };
         let settling = tracked

@@ -16,8 +16,9 @@ use tokio::time::timeout;
 use crate::args::Blocking;
 use crate::unit_argument::{UnitArgument, is_selected};
 
-/// How long a deployment may make no progress until a command for existing units goes ahead: it may be
-/// the remedy. Longer than the default of `UpdateSettleSec=`.
+/// How long a command for existing units waits for a deployment that makes no progress. It then
+/// goes ahead, because it may be what repairs the deployment. Longer than the default of
+/// `UpdateSettleSec=`.
 const PATIENCE: Duration = Duration::from_secs(15);
 
 /// How long a command that only reads waits for a deployment.
@@ -55,7 +56,8 @@ pub(crate) async fn until_created(client: &Client, units: &[UnitArgument]) {
     }
 }
 
-/// Waits until no deployment is about to set a credential, which would replace a value from now.
+/// Waits for the deployments that include a credential. They would overwrite a value that is set
+/// now.
 pub(crate) async fn after_deployments_of_credential(
     client: &Client,
     name: &str,
@@ -118,6 +120,7 @@ struct OpenUnit {
     progress: Option<Progress>,
 }
 
+/// Waits until one deployment has changed these units, has ended, or has stalled.
 async fn after(
     client: &Client,
     Deployment { set, number, .. }: &Deployment,
@@ -142,19 +145,24 @@ async fn after(
                 Some(Progress::Waiting | Progress::InProgress)
             )
         });
-        // a command that also names a unit in progress may be what ends a hanging deployment
-        let is_missing = open.values().any(|unit| unit.is_new)
+        // Wait without a limit for a unit that does not exist yet, but only while none of the units
+        // is in progress: the command may be meant to stop a unit on which the deployment hangs.
+        let awaits_creation = open.values().any(|unit| unit.is_new)
             && open
                 .values()
                 .all(|unit| unit.progress == Some(Progress::Waiting));
-        if open.is_empty() || (wait_for == WaitFor::Creation && !is_missing) {
+        if open.is_empty() || (wait_for == WaitFor::Creation && !awaits_creation) {
             return Ok(());
         }
         let watch = match &mut watch {
             Some(watch) => watch,
             None => watch.insert(follow(client, set, *number).await?),
         };
-        let limit = if is_missing { Duration::MAX } else { PATIENCE };
+        let limit = if awaits_creation {
+            Duration::MAX
+        } else {
+            PATIENCE
+        };
         let Ok(changes) = timeout(limit, watch.next()).await else {
             return Ok(());
         };

@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The kernel's list of sockets. TCP has no equivalent of `SO_PEERCRED`.
 const SOCKETS: &str = "/proc/net/tcp";
-/// The list can skip a socket if others are closed while it is read.
+/// How often the list is read. It can skip a socket if others are closed meanwhile.
 const ATTEMPTS: usize = 3;
 /// The state of an open connection. A socket that its program has closed is listed as root's.
 const ESTABLISHED: &str = "01";
@@ -25,11 +25,14 @@ pub(super) fn user_of(peer: SocketAddr, local: SocketAddr) -> User {
     let wanted = [&*notation(peer)?, &*notation(local)?, ESTABLISHED];
     let owner = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
+        // fields 1 to 3 are the socket's own address, its remote address and its state; 7 is the
+        // UID
         (fields.get(1..4)? == wanted).then_some(fields.get(7)?.parse().ok()?)
     };
     (0..ATTEMPTS).find_map(|_| fs::read_to_string(SOCKETS).ok()?.lines().find_map(owner))
 }
 
+/// Writes an address as the list does. On x86, `127.0.0.1:80` is `0100007F:0050`.
 fn notation(address: SocketAddr) -> Option<String> {
     let IpAddr::V4(ip) = address.ip() else {
         return None;

@@ -43,8 +43,10 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Makes machines members, unless one of them must be refused. `gets_front`: the front is about to be
-/// enabled.
+/// Installs what the hosts lack, and joins them to the cluster. Changes no host if one belongs to
+/// another cluster, or has the machine ID of another member that is online.
+///
+/// `gets_front` says that the front is about to be enabled, so that the hosts need Caddy.
 pub(super) async fn admit(
     client: &Client,
     hosts: &[Host],
@@ -56,7 +58,9 @@ pub(super) async fn admit(
         .await
         .context("Unable to get the state of the cluster")?
         .members;
-    let ((_, token), mut new) = (new_token(client).await?, Vec::new());
+    // this token only serves to recognize the cluster's CA
+    let (_, token) = new_token(client).await?;
+    let mut new = Vec::new();
     for host in hosts {
         let online = members
             .iter()

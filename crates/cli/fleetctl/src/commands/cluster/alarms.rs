@@ -89,6 +89,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Returns the argument, or the next line of standard input if the argument is `-`.
 fn secret(argument: &str) -> Result<String> {
     if argument != "-" {
         return Ok(argument.to_owned());

@@ -1,5 +1,7 @@
 //! `fleetctl cluster backup FILE`: writes all records of the cluster and the files of its units
 //! to a file.
+//!
+//! A manifest lists the files (`Files=`) of one version of a unit.
 
 use std::collections::{BTreeMap, HashSet};
 use std::fs::File;
@@ -163,7 +165,7 @@ async fn read_records(
     client: &Client,
     options: &Options,
 ) -> anyhow::Result<(Vec<u8>, Vec<ManifestCopies>)> {
-    // a version may be added or dropped while the records are read
+    // list the manifests before and after, because versions may come and go in between
     let before = list_manifests(client, options).await;
     let records = client.backup().await.context("Unable to get a backup")?;
     let after = list_manifests(client, options).await;
@@ -199,6 +201,7 @@ async fn list_manifests(
     client.manifests().await
 }
 
+/// Downloads the manifests and their files into the backup. Equal files are stored once.
 async fn add_files(
     client: &Client,
     manifests: &[ManifestCopies],
@@ -218,9 +221,9 @@ async fn add_files(
             |content: &Content| !writer.has(&content.digest) && seen.insert(content.digest);
         let new = Vec::from_iter(manifest.contents().filter(is_new));
         let add = |part: Part<'_>| {
-            let before = written >> 20;
+            let mebibytes_before = written >> 20;
             written += part.bytes.len() as u64;
-            if written >> 20 > before {
+            if written >> 20 > mebibytes_before {
                 let size = format_size(written);
                 output::set_status_line(&format!("Backing up the {subject} ({size} in all)"));
             }

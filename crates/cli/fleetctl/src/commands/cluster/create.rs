@@ -1,4 +1,8 @@
 //! `fleetctl cluster create HOST...`: makes a cluster of fresh machines, over SSH.
+//!
+//! Two files in `~/.config/fleetctl` let an interrupted command continue. `NAME.unfinished` has the
+//! token with which the cluster is created, and is deleted after the network step. `NAME.json` is
+//! the login of the user admin, and exists once the first machine is set up.
 
 use std::fs::{self, File};
 use std::io::{IsTerminal, Read};
@@ -59,7 +63,8 @@ belong to another cluster are refused.
 Example:
   fleetctl cluster create --front root@a root@b root@c";
 
-/// The token only marks the cluster as ours: the other machines get tokens that expire soon.
+/// Creates the cluster with the token on stdin, and revokes that token at once. It only serves to
+/// recognize the cluster later; the other machines join with tokens that expire soon.
 const INIT: &str = r#"fleetctl cluster init --token "$(cat)"; fleetctl cluster token --revoke"#;
 
 const ADD_USER: &str = r#"work=$(mktemp -d -p /run); trap 'rm -r "$work"' EXIT
@@ -95,7 +100,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
         }
     }
     let client = new_client(global, Servers::of_user_file(&file)?, connector)?;
-    // as a context, the advice for a fleetd that is down would replace this one
+    // not `.context()`: `main` would find the client's error, and print only its general advice
     let unreachable = |error| {
         anyhow::anyhow!(
             "Unable to reach the cluster of {shown}: {error}\nOpen its port for this computer, or add --tunnel USER@BASTION. For a new cluster, delete that file or choose a --name."
@@ -108,7 +113,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
             .any(|member| member.machine_id == host.machine_id)),
         "{shown} is a cluster of other machines: choose another --name, or use \"fleetctl cluster add\""
     );
-    // first, so that machines behind NAT can join
+    // enable the network before the other machines join, because those behind NAT need it
     if unfinished.exists() {
         if !options.no_network {
             let request = NetworkRequest {
@@ -153,7 +158,8 @@ fn own_token(path: &Path) -> Result<JoinToken> {
     Ok(fs::read_to_string(path)?.parse()?)
 }
 
-/// Creates the cluster on one machine, unless any of them would be refused later.
+/// Creates the cluster on the first host, or on the host where an interrupted command has begun it.
+/// Returns the login of the user admin. Changes nothing if a host belongs to another cluster.
 async fn init_first(hosts: &[Host], token: &JoinToken, options: &Options) -> Result<UserFile> {
     let mut first = hosts.first().context("no machine is named")?;
     for host in hosts {

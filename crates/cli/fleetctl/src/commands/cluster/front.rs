@@ -167,6 +167,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             output::print(&format!("Site {host} changed"));
             output::eprint(&domains::problem_lines(&front));
         }
+        // an empty change only reads the directives
         Command::Cat { host } => output::print(
             &client
                 .change_site(&host_name(host)?, &SiteChange::default())
@@ -243,21 +244,15 @@ pub(super) async fn enable(client: &Client, new: &Settings) -> Result<()> {
     Ok(())
 }
 
-/// Joins files; none if there are none.
+/// Returns the texts of the files, joined with newlines. `None` if `paths` is empty.
 fn read(paths: &[PathBuf]) -> Result<Option<String>> {
     let texts = paths.iter().map(|path| {
         std::fs::read(path)
             .map(|bytes| unitfile::decode_lossy(&bytes))
             .with_context(|| format!("cannot read {}", path.display()))
     });
-    Ok(Some(
-        texts
-            .collect::<Result<Vec<_>>>()?
-            .join("\n")
-            .trim_end()
-            .to_owned(),
-    )
-    .filter(|_| !paths.is_empty()))
+    let joined = texts.collect::<Result<Vec<_>>>()?.join("\n");
+    Ok((!paths.is_empty()).then(|| joined.trim_end().to_owned()))
 }
 
 fn describe(front: &FrontStatus) -> String {

@@ -8,7 +8,7 @@ use std::str::FromStr;
 use anyhow::{Context, anyhow};
 use backup::KeyError;
 
-/// Far more than any list of keys.
+/// How much of a file is read. That is far more than any list of keys needs.
 const MAX_BYTES: u64 = 1 << 20;
 
 /// Returns the keys of all files that were given with `option`.

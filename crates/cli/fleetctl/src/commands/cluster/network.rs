@@ -1,4 +1,8 @@
 //! `fleetctl cluster network`: shows, enables and disables the cluster's network.
+//!
+//! A new network begins with a trial of the paths between the machines. If they work, it becomes
+//! *active*, which closes the ports that units declare. A *closed* network also closes the
+//! undeclared ports on which units listen.
 
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -21,8 +25,9 @@ use crate::args::OutputFormat;
 const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long a path is tried after the last machine was set up. Until then, the others may have probed in
-/// vain, and WireGuard replaces a session without answers only after 15 seconds.
+/// How long a broken path is tolerated after the last machine was set up. The other machines may
+/// have tried to reach it too early, and WireGuard replaces a session without answers only after 15
+/// seconds.
 const PATH_PATIENCE: Duration = Duration::from_secs(20);
 
 /// Connect the machines with WireGuard, and close the ports of units
@@ -73,7 +78,7 @@ Examples:
   fleetctl cluster network status";
 
 pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()> {
-    // the machines look again who listens on them
+    // refresh the machines' lists of listening ports
     crate::problems::find(client, &[], None, Some(Recheck::Needs)).await;
     let status = client
         .network()
@@ -89,7 +94,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         Some(Command::Enable { range, closed, yes }) => {
             let title =
                 "These ports close to everything but the cluster; PublicPort= keeps a port open:";
-            let closing = chosen_ports(&status, !is_active(&status), closed && !is_closed(&status));
+            let closes_declared = !is_active(&status);
+            let closes_undeclared = closed && !is_closed(&status);
+            let closing = chosen_ports(&status, closes_declared, closes_undeclared);
             confirm_ports(&closing, title, yes)?;
             output::print(&enable(client, &NetworkRequest { range, closed }).await?);
             crate::problems::check_machines(client).await;
@@ -107,8 +114,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
-/// Waits until the network is active, and returns a line that says so. Withdraws a network whose trial
-/// fails.
+/// Enables the network, waits until it is active, and returns a line that says so. Disables the
+/// network again if its trial fails.
 pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow::Result<String> {
     if request.closed {
         client
@@ -120,6 +127,7 @@ pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow:
         .enable_network(request)
         .await
         .context("Unable to enable the network")?;
+    // `wait` first calls `has_result` when all machines are set up, which starts this clock
     let all_set_up = OnceLock::new();
     let has_result = |status: &NetworkStatus| {
         let has_failed = status
@@ -206,6 +214,7 @@ fn closed_ports(status: &NetworkStatus) -> UnitPorts {
     chosen_ports(status, is_active(status), is_closed(status))
 }
 
+/// Returns the `declared` ports of each unit, the `undeclared` ones, or both.
 fn chosen_ports(status: &NetworkStatus, declared: bool, undeclared: bool) -> UnitPorts {
     let mut all = if declared {
         status.private_ports.clone()

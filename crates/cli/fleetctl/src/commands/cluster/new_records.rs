@@ -21,10 +21,10 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) async fn wait(client: &Client) -> anyhow::Result<()> {
     output::set_status_line("Waiting for fleetd to start with the new store");
     let deadline = Instant::now() + TIMEOUT;
-    let mut state = check(client).await;
+    let mut state = is_ready(client).await;
     while !matches!(state, Ok(true)) && Instant::now() < deadline {
         sleep(CHECK_INTERVAL).await;
-        state = check(client).await;
+        state = is_ready(client).await;
     }
     output::set_status_line("");
     let problem = match state {
@@ -38,7 +38,7 @@ pub(super) async fn wait(client: &Client) -> anyhow::Result<()> {
     )
 }
 
-async fn check(client: &Client) -> Result<bool, ClientError> {
+async fn is_ready(client: &Client) -> Result<bool, ClientError> {
     // the previous fleetd still answers, but cannot read the machines
     let machines = client.machines().await?;
     Ok(client.cluster_status().await?.writable && !machines.is_empty())

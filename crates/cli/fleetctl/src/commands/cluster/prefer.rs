@@ -10,7 +10,7 @@ use model::address::IpNetwork;
 use terminal::{format, output};
 use tokio::time::{Instant, sleep};
 
-/// A machine looks at its address every five seconds.
+/// How long to wait for the new addresses. Each machine checks its address every five seconds.
 const PATIENCE: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 

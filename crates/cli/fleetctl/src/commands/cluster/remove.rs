@@ -37,7 +37,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .await
         .context("Unable to list the members")?
         .members;
-    // a wrong name removes no machine
+    // find all machines first, so that a mistyped name fails before any is removed
     let found = options.machines.iter().map(|text| find(&members, text));
     let found = found.collect::<anyhow::Result<BTreeSet<_>>>()?;
     let changes = Proposal {

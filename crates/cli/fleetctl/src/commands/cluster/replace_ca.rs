@@ -1,4 +1,7 @@
 //! `fleetctl cluster replace-ca`: gives the cluster a new CA, and each machine a new key.
+//!
+//! The caller's own certificate ends with the old CA. Its successor is saved beside the user file
+//! as `FILE.new`, and replaces that file when the cluster has finished.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -40,7 +43,7 @@ Example:
   fleetctl cluster replace-ca";
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// Time after which the machines are named that a phase waits for.
+/// How long a phase may take before fleetctl prints which machines it waits for.
 const PATIENCE: Duration = Duration::from_secs(10);
 /// Time without an answer after which fleetctl no longer waits.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -48,7 +51,7 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
 pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Result<()> {
     let connection = connect(global).await?;
     let (client, user_file) = (connection.client, Servers::select(global)?.user_file);
-    // a link stays a link
+    // resolve symbolic links, so that the final rename replaces the file and not a link to it
     let user_file = user_file.map(std::fs::canonicalize).transpose()?;
     user_file.as_deref().map(check_writable).transpose()?;
     let status = client.cluster_status().await;
@@ -72,7 +75,8 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
             .map(new_path)
             .filter(|path| path.exists()),
     };
-    // the old certificate works with a machine until that switches, and the new one from then on
+    // Use both certificates: a machine accepts the old one until it switches to the new CA, and the
+    // new one from then on.
     let mut clients = vec![client];
     if let Some(path) = &new_file {
         let servers = Servers::of_user_file(path)?;
@@ -85,7 +89,7 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> anyhow::Re
         output::print(&format!("{} has your new certificate", old.display()));
     }
     let users = clients[0].users().await;
-    // the rest of the output must not depend on it
+    // ignore an error, which only leaves out the advice about the front
     let front = clients[0].front().await.unwrap_or_default();
     print_what_is_left(&status, &users.context("Unable to list the users")?, &front);
     Ok(())

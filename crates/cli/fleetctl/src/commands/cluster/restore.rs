@@ -42,8 +42,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     let identities = read_keys("--identity", &options.identity)?;
     let backup = Backup::open(&options.file, &identities);
     let mut backup = backup.with_context(|| format!("cannot read {path}"))?;
+    // how many machines have a copy of the store now, and are members in the backup too
     let mut returning_copies = 0;
-    // an earlier fleetd cannot tell, and the restore itself reports a damaged backup
+    // ignore errors: an earlier fleetd lacks this route, and the restore reports a damaged backup
     if let Ok(summary) = client.inspect_backup(backup.records.clone()).await {
         show(client, &summary).await;
         let copies = new_records::machines_with_copy(client).await;
@@ -62,7 +63,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         .await
         .context("Unable to restore the backup")?;
     new_records::wait(client).await?;
-    // after the records: the cluster that they replace may have been unable to take an upload
+    // upload the files last, because the cluster may have been too broken to take them before
     let restored = restore_files(client, &mut backup, &options.file).await;
     output::set_status_line("");
     restored.context("The records are restored, but not all files of units; repeat the command")?;

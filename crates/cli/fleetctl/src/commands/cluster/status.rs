@@ -56,7 +56,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     Ok(())
 }
 
-/// Without a leader, the records cannot be read, and the versions are not known.
+/// Whether the server could read the registry, which needs a leader. The versions of the members
+/// show that, because they are unknown otherwise.
 fn has_records(status: &ClusterStatus) -> bool {
     status
         .members
@@ -89,7 +90,7 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
         diagnosis::status::verdict(status, name),
         lines(&diagnosis::status::faults(status, name))
     );
-    text.extend(status.members.iter().flat_map(describe_copies));
+    text.extend(status.members.iter().flat_map(describe_clones));
     text.extend(status.members.iter().filter_map(describe_instability));
     if let Some(note) = releases::describe_mixture(&status.members) {
         text += &format!("{note}\n");
@@ -105,7 +106,7 @@ fn describe(status: &ClusterStatus, full: bool) -> String {
 }
 
 /// One line for each machine that is kept out because it has the ID of a member.
-fn describe_copies(member: &Member) -> impl Iterator<Item = String> {
+fn describe_clones(member: &Member) -> impl Iterator<Item = String> {
     let (id, original) = (format::short_id(&member.machine_id), &member.address);
     member.copies.iter().map(move |copy| {
         warnings::line(&WarningKind::ClusterProblem.says(format!(

@@ -51,7 +51,8 @@ pub(super) async fn run(client: anyhow::Result<Client>, options: &Options) -> an
     created.map(drop)
 }
 
-/// Returns the new token, unless it was printed.
+/// Revokes all tokens, or creates one. Returns the new token only for `--output json`; otherwise
+/// prints the result.
 async fn change(client: &Client, options: &Options) -> anyhow::Result<Option<Token>> {
     if options.revoke {
         client
@@ -83,7 +84,7 @@ pub(super) async fn print_join_command(
         "Run this command on each machine that is to join, within {}:",
         format_time_span(valid_seconds)
     ));
-    // the output of a provisioning tool goes to logs and consoles
+    // hide a token that the user has chosen: provisioning tools write this output to logs
     let token = chosen.map_or(created.token.as_str(), |_| "TOKEN");
     output::print(&format!(
         "fleetctl cluster join {} {token}",

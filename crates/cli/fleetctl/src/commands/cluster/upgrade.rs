@@ -61,7 +61,9 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     });
     let mut turns = hosts::all_or_errors(turns.collect())?;
     hosts::remember(&hosts);
-    // First those that an earlier attempt may have broken. The leader is last, so that the lead moves once.
+    // Begin with the machines that an earlier attempt may have broken: those that are down, then
+    // those that have the package already. The leader follows the others, so that the lead moves
+    // only once.
     turns.sort_by_key(|(member, _, installation, _)| {
         (is_up(member), installation.has_package(), member.leader)
     });
@@ -86,7 +88,8 @@ fn destinations(members: &[Member]) -> Result<Vec<String>> {
     members.iter().map(find).collect()
 }
 
-/// A restart while another machine is away could leave the store without a majority.
+/// Fails unless all members but `host` are online and up to date. Restarting `host` could otherwise
+/// leave the store without a majority.
 async fn require_others(client: &Client, host: &Host) -> Result<()> {
     for other in members(client).await? {
         ensure!(
@@ -98,6 +101,7 @@ async fn require_others(client: &Client, host: &Host) -> Result<()> {
     Ok(())
 }
 
+/// Waits until the cluster lists the host as online and up to date, with the installed version.
 async fn until_back(client: &Client, host: &Host) -> Result<()> {
     let version = host.step("waiting for fleetd", AWAIT_FLEETD, &[]).await?;
     let is_back = |member: &Member| {

@@ -177,7 +177,8 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         .put_user(name, &request)
         .await
         .with_context(|| format!("Unable to add user {name}"))?;
-    // the key of a user without the limit is never saved
+    // An earlier server ignores `--namespaces`, and has added a user for the whole cluster. Remove
+    // that user, and do not save the key.
     if options.namespaces != created.namespaces {
         let removed = client.remove_user(name).await;
         removed.with_context(|| format!("Unable to remove user {name} again"))?;

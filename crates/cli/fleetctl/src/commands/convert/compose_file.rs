@@ -110,7 +110,8 @@ impl Project for Directory {
     }
 
     fn is_public_text(&self, path: &str) -> bool {
-        is_public_text(&self.path.join(path), &mut { MAX_TEXT_ENTRIES })
+        let mut budget = MAX_TEXT_ENTRIES;
+        is_public_text(&self.path.join(path), &mut budget)
     }
 
     fn uses_front(&self) -> bool {
@@ -139,7 +140,7 @@ impl Directory {
                     .and_then(|()| fs::write(target.join(".gitkeep"), ""));
             }
             Output::Copy(source) if is_secret => fs::read(self.path.join(source))?,
-            // a mount of its directory has brought it already
+            // the file was already copied with a directory that contains it
             Output::Copy(_) if target.exists() => return Ok(()),
             Output::Copy(source) => {
                 return copy(
@@ -155,7 +156,8 @@ impl Directory {
     }
 }
 
-/// `budget` is the number of entries that may still be looked at.
+/// Whether `path` is a world-readable text file without a private key, or a directory with only
+/// such files. Each entry uses up one of `budget`; the answer is no when that runs out.
 fn is_public_text(path: &Path, budget: &mut usize) -> bool {
     let Some((rest, found)) = budget.checked_sub(1).zip(path.symlink_metadata().ok()) else {
         return false;

@@ -86,7 +86,7 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
     let conversion =
         procfile::convert(&Directory(project), settings).map_err(|problem| anyhow!("{problem}"))?;
     written.record_options(options.arguments())?;
-    // the lists of ignored files come first, so that no secret is ever without them
+    // extend files such as `.gitignore` first, so that they cover each secret when it is written
     for (path, text) in &conversion.additions {
         let path = source.join(path);
         append(&path, text).with_context(|| format!("Error writing {}", path.display()))?;
@@ -97,7 +97,8 @@ pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) ->
 }
 
 impl Options {
-    /// The options on which data and visitors depend.
+    /// The names of the given options. A later conversion must repeat them, or the application
+    /// would lose its data or its domain.
     fn arguments(&self) -> Vec<&'static str> {
         let all = [
             ("--domain", !self.domain.is_empty()),

@@ -40,7 +40,7 @@ pub(crate) fn warn_if_outdated(directory: &Path) {
     }
 }
 
-/// Ignores the kind of line ends, which git may change.
+/// The digest of a file without its carriage returns, because git may change line ends.
 fn digest_of(source: &Path) -> Option<Digest> {
     let mut bytes = local_file::read_found(source, MAX_SOURCE_BYTES).ok()?;
     bytes.retain(|byte| *byte != b'\r');
@@ -66,7 +66,8 @@ impl Written {
         })
     }
 
-    /// Refuses to drop an earlier option: the application would lose its database or its uploads.
+    /// Records the options of this conversion. Fails if one of the last conversion is missing: the
+    /// application would lose its database or its uploads.
     pub(super) fn record_options(&mut self, options: Vec<&str>) -> Result<()> {
         self.options
             .retain(|earlier| !options.contains(&earlier.as_str()));
@@ -108,11 +109,14 @@ impl Written {
         self.save()
     }
 
+    /// Writes a file, unless the user has edited or deleted it since the last conversion.
     fn write(&mut self, name: &str, text: &str) -> Result<()> {
         let (path, new) = (self.directory.join(name), Digest::of(text.as_bytes()));
         let is_secret = Path::new(name).starts_with(CREDENTIALS);
         let present = os::file::if_exists(fs::read(&path))?.map(|bytes| Digest::of(&bytes));
-        let kept = match (self.files.get(name).copied(), present) {
+        // `None`: never written; `Some(None)`: a credential, whose digest is not recorded
+        let recorded = self.files.get(name).copied();
+        let reason_to_keep = match (recorded, present) {
             (_, Some(present)) if present == new => return Ok(()),
             (Some(Some(written)), _) if written == new => return Ok(()),
             (None, None) => None,
@@ -122,7 +126,7 @@ impl Written {
             (_, Some(_)) if is_secret => Some("edit it to change a value"),
             (_, Some(_)) => Some("you have edited it; convert to a new directory to compare"),
         };
-        if let Some(reason) = kept {
+        if let Some(reason) = reason_to_keep {
             output::eprint(&format!("Left {} alone: {reason}", path.display()));
             return Ok(());
         }

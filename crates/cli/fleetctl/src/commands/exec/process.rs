@@ -27,16 +27,18 @@ pub(super) async fn find(client: &Client, missing: &str) -> Result<Option<String
         if !is_usable || model::Namespace::of(&file).as_ref() != client.namespace().get() {
             continue;
         }
+        // `my-shop-web` has the endings `shop-web` and `web`
         let mut endings = name
             .prefix()
             .match_indices('-')
             .map(|(dash, _)| &name.prefix()[dash + 1..]);
         let is_process = endings
             .any(|ending| client.namespace().qualify(&format!("{ending}.service")) == missing);
+        let is_stopped = unit.current_state != "launched";
         if name.prefix() == process {
-            instances.push((unit.current_state != "launched", name));
+            instances.push((is_stopped, name));
         } else if is_process && model::files::project(&file).is_some() {
-            of_projects.push((unit.current_state != "launched", name));
+            of_projects.push((is_stopped, name));
         }
     }
     let candidates = if instances.is_empty() {
@@ -44,7 +46,8 @@ pub(super) async fn find(client: &Client, missing: &str) -> Result<Option<String
     } else {
         instances
     };
-    // only numbered instances are alike
+    // `web@1` and `web@2` are interchangeable and count as one choice; `web@eu` and `web@us` are
+    // two
     let choices = BTreeSet::from_iter(candidates.iter().map(|(_, name)| {
         let is_numbered = name
             .instance()

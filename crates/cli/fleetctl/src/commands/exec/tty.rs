@@ -8,7 +8,8 @@ use rustix::termios::{OptionalActions, Termios, tcgetattr, tcgetwinsize, tcsetat
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::JoinHandle;
 
-/// Returns the terminal if it is both input and output. It would change the bytes of a redirection.
+/// Returns the type and size of the terminal. `None` if stdin or stdout is redirected, because a
+/// remote terminal would alter the bytes that pass through it.
 pub(super) fn describe() -> Option<Terminal> {
     (stdin().is_terminal() && stdout().is_terminal()).then(|| Terminal {
         name: std::env::var("TERM").unwrap_or_else(|_| "dumb".to_owned()),

@@ -1,4 +1,5 @@
-//! Prints journal entries, of the past ones only the last.
+//! Prints journal entries. With `--lines=N`, past entries are buffered until all have arrived, and
+//! only the last N are printed.
 
 use std::collections::VecDeque;
 use std::io::IsTerminal;
@@ -92,8 +93,8 @@ impl Printer {
         text
     }
 
-    /// The note that journalctl prints between the entries of two boots. Boots of several machines
-    /// overlap.
+    /// Returns journalctl's line `-- Boot ID --` if `entry` begins another boot. Returns nothing
+    /// once a second machine has appeared, because the boots of several machines overlap.
     fn note_boot(&mut self, entry: &client::JournalEntry) -> Vec<u8> {
         if self.has_several_machines || !self.formatter.mode.has_notes() {
             return Vec::new();

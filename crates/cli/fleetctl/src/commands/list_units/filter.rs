@@ -44,7 +44,8 @@ impl Filter {
         let (mut states, mut activities) = (Vec::new(), options.activity.clone());
         for state in &options.state {
             match state.parse() {
-                // a word of systemd keeps its meaning
+                // `--state` also takes activities, but a word that is both means the state of
+                // systemd
                 Ok(activity) if !is_systemd_state(state) => activities.push(activity),
                 _ => states.push(state.clone()),
             }
@@ -95,8 +96,8 @@ fn is_systemd_state(state: &str) -> bool {
         || SUB_STATE_GROUPS.split(' ').any(|known| known == group)
 }
 
-/// A misspelt state selects nothing, which looks like good news. It is no error, because later versions
-/// of systemd add states.
+/// Warns of an unknown state, because the empty list of `--state=faild` would look like good news.
+/// It is no error, because later versions of systemd add states.
 fn warn_if_unknown(state: &str) {
     if state != PENDING && !is_systemd_state(state) {
         let activities = Activity::ALL.map(Activity::as_str).into_iter();

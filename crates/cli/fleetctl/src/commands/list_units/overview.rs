@@ -32,6 +32,7 @@ const COLUMNS: [Column<Row>; 9] = [
 pub(super) fn print(mut rows: Vec<Row>, options: &TableOptions) {
     rows.sort_by_cached_key(|row| {
         let (state, color) = (&row.state, color(row));
+        // red rows first, then yellow ones, then the rest
         let urgency = (color.is_none(), color != Some(Color::Red));
         (urgency, state.name.clone(), state.machine_id.clone())
     });

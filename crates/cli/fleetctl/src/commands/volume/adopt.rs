@@ -1,4 +1,8 @@
-//! `fleetctl volume adopt`: lets a unit continue with a state that a machine has, or without data.
+//! `fleetctl volume adopt`: starts a unit on older data, or on empty volumes.
+//!
+//! A candidate is one state of a volume's data on one machine: a replica, the directory at the
+//! volume's own path ("in place"), or a directory that a restore, adoption or failover has set
+//! aside.
 
 use anyhow::{Context, ensure};
 use api_types::v2::{VolumeAction, VolumeCandidate};
@@ -54,7 +58,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 }
 
 async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result<()> {
-    if options.returns() {
+    if options.wants_set_aside() {
         client
             .capabilities()
             .await?
@@ -62,7 +66,7 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
     }
     let all = match client.volume_candidates(unit).await {
         // an earlier release has no such list, and the request itself reports a wrong unit
-        Err(_) if !options.returns() && !options.dry_run => Vec::new(),
+        Err(_) if !options.wants_set_aside() && !options.dry_run => Vec::new(),
         listed => listed?.candidates,
     };
     print_candidates(unit, all.clone());
@@ -93,7 +97,7 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
     } else if options.empty || !chosen.is_empty() {
         output::eprint(&format!("Letting {unit} continue {data}"));
     }
-    let action = match chosen.first().filter(|_| options.returns()) {
+    let action = match chosen.first().filter(|_| options.wants_set_aside()) {
         Some(first) => {
             machine.clone_from(&first.machine_id);
             let paths = chosen
@@ -122,11 +126,12 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
 
 impl Options {
     /// Whether the command names data that was set aside.
-    fn returns(&self) -> bool {
+    fn wants_set_aside(&self) -> bool {
         self.previous || !self.from.is_empty()
     }
 
-    /// Returns the state of each volume that the options select. All are on one machine.
+    /// Returns one candidate for each volume. All are on one machine: `machine` if it is not empty,
+    /// else the machine that the cluster prefers, or that has the wanted data.
     fn choose<'a>(
         &self,
         all: &'a [VolumeCandidate],
@@ -138,25 +143,27 @@ impl Options {
                 .as_ref()
                 .is_some_and(|path| self.from.contains(path))
                 && !is_in_place(state);
-            (machine.is_empty() || state.machine_id == machine)
-                && (!self.returns() || is_named || (self.previous && state.previous))
+            let is_previous = self.previous && state.previous;
+            let is_on_machine = machine.is_empty() || state.machine_id == machine;
+            is_on_machine && (!self.wants_set_aside() || is_named || is_previous)
         };
         let mut chosen = Vec::from_iter(all.iter().filter(is_selected));
         let preferred = chosen
             .iter()
-            .find(|state| state.preferred && !self.returns());
-        let on = preferred
+            .find(|state| state.preferred && !self.wants_set_aside());
+        let chosen_machine = preferred
             .or(chosen.first())
             .map(|state| state.machine_id.clone());
-        chosen.retain(|state| Some(&state.machine_id) == on.as_ref());
-        // a machine that is named takes what an operator has put at the volume's path
+        chosen.retain(|state| Some(&state.machine_id) == chosen_machine.as_ref());
+        // Keep the first candidate of each volume, which is the newest. With `--machine`, the
+        // directory in place comes first, because an operator may have put the data there.
         chosen.sort_by_key(|state| (&state.volume, machine.is_empty() || !is_in_place(state)));
         chosen.dedup_by_key(|state| &state.volume);
         let volumes = all
             .chunk_by(|one, other| one.volume == other.volume)
             .count();
         ensure!(
-            !self.returns() || chosen.len() == volumes.max(1),
+            !self.wants_set_aside() || chosen.len() == volumes.max(1),
             "no machine that is online has set that data aside; \"fleetctl volume list\" shows \
              what there is"
         );

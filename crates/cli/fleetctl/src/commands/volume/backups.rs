@@ -177,7 +177,8 @@ impl Remove {
     }
 }
 
-/// Returns the backups of a unit, the oldest first.
+/// Returns the backups of a unit, the oldest first. With an empty `unit`, returns the latest backup
+/// of each unit. With an empty `machine`, the cluster chooses the machine that answers.
 pub(super) async fn fetch(
     client: &Client,
     unit: &str,
@@ -199,7 +200,8 @@ pub(super) async fn fetch(
     Ok(backups)
 }
 
-/// The last column appears only if another cluster has made one of the backups.
+/// Formats backups as a table. The column `SERIES` tells clusters apart, and appears only if
+/// another cluster has made one of the backups.
 pub(super) fn table(backups: &[VolumeBackup]) -> String {
     let series = table::title_if(backups.iter().any(|backup| backup.foreign), "SERIES");
     let header = ["BACKUP", "TIME", "PLACE", "PATHS", series];

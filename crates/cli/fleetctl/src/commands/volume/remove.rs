@@ -90,6 +90,7 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume
         options.volume.trim_end_matches('/'),
         volumes::list_with_sizes(client).await?.volumes,
     );
+    // only a directory that was set aside has a `path`
     if let Some(old) = all.iter().find(|volume| volume.path == text) {
         bail!(
             "it was set aside; use \"fleetctl volume remove --old {}\"",
@@ -98,18 +99,17 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume
     }
     all.retain(|volume| volume.name == text && (!options.old || !volume.path.is_empty()));
     if let Some(machine) = &options.machine {
-        // a machine that was removed is only in the list
+        // a removed machine is unknown to the cluster, but its ID may still be in the list of
+        // volumes
         let found = machines::find_known(client, machine)
             .await
             .map(|known| known.id);
-        let is_listed = |_: &_| {
-            !machine.is_empty()
-                && all
-                    .iter()
-                    .any(|volume| volume.machine_id.starts_with(machine))
-        };
+        let is_listed = !machine.is_empty()
+            && all
+                .iter()
+                .any(|volume| volume.machine_id.starts_with(machine));
         let id = found.or_else(|error| {
-            if is_listed(&error) {
+            if is_listed {
                 Ok(machine.clone())
             } else {
                 Err(error)

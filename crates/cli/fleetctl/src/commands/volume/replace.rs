@@ -14,7 +14,9 @@ use crate::volumes;
 const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Sends a request, and waits for the start that follows it: the next command of a script needs the unit.
+/// Sends a request, and waits until the unit has started or failed, because the next command of a
+/// script needs it. If the request `restarts` the unit, a start from before the request does not
+/// count.
 pub(super) async fn replace_data(
     client: &Client,
     unit: &str,
@@ -26,11 +28,13 @@ pub(super) async fn replace_data(
         .await
         .map(|starts| if restarts { starts } else { BTreeSet::new() });
     let result = volumes::request(client, action, machine).await?;
+    let has_no_new_start = |now: BTreeSet<(String, u64)>| {
+        before
+            .as_ref()
+            .is_some_and(|earlier| earlier.is_superset(&now))
+    };
     let restarted = async {
-        while starts(client, unit)
-            .await
-            .is_some_and(|now| before.iter().any(|earlier| earlier.is_superset(&now)))
-        {
+        while starts(client, unit).await.is_some_and(has_no_new_start) {
             sleep(POLL_INTERVAL).await;
         }
     };

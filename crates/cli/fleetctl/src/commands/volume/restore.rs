@@ -23,7 +23,8 @@ use super::backups;
 use crate::unit_argument::{find_argument, whole_name};
 use crate::{machines, timestamp, volumes};
 
-/// How many backups of each series are shown before a restore.
+/// How many backups of each series are shown before a restore. A series is the backups that one
+/// cluster has made of a unit.
 const CANDIDATES: usize = 3;
 
 /// How long the server may be away while a restore continues.
@@ -149,7 +150,9 @@ async fn restores(client: &Client, unit: &str) -> Option<Vec<Operation>> {
     Some(all)
 }
 
-/// Returns the outcome of the one restore since the `earlier` ones; none if the records do not tell.
+/// Finds the outcome of a restore after its connection was lost, by polling the list of operations.
+/// `None` if the server stays away, or if there is not exactly one restore after the `earlier`
+/// ones.
 async fn follow_record(
     client: &Client,
     unit: &str,
@@ -183,7 +186,7 @@ async fn follow_record(
 /// Returns the backup whose ID begins with `id`. Without an ID, it shows the candidates, and returns the one
 /// that the cluster would choose.
 async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Option<VolumeBackup> {
-    // the unit's machine may reach backups that this server does not
+    // a failure here does not end the restore: the unit's machine may still reach the backups
     let listed = backups::fetch(client, unit, machine).await;
     if !id.is_empty() {
         let mut matching = listed
@@ -213,7 +216,8 @@ async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Op
     all.into_iter().find(|backup| backup.latest)
 }
 
-/// Unpacks the archive with tar. A directory that is left after a failure may be incomplete.
+/// Downloads a backup, and unpacks it into a new directory with tar. A directory that is left after
+/// a failure may be incomplete.
 async fn export(
     client: &Client,
     action: VolumeAction,
@@ -225,7 +229,8 @@ async fn export(
     let mut tar = command!("tar");
     tar.args(["-x", "-p", "--numeric-owner", "-f", "-", "-C"])
         .arg(directory);
-    // bsdtar restores these with -p, and BusyBox cannot
+    // only GNU tar needs options for ACLs and attributes: bsdtar restores them with -p, BusyBox
+    // never
     let version = command!("tar", "--version").run_blocking(NO_LIMIT);
     if version.is_ok_and(|version| version.starts_with("tar (GNU")) {
         tar.args(["--acls", "--xattrs", "--xattrs-include=*"]);
@@ -239,7 +244,7 @@ async fn export(
     let messages = tokio::task::spawn_blocking(|| tar.wait(NO_LIMIT));
     let result = volumes::request_with(client, action, machine, unpack).await;
     let ended = messages.await??;
-    // fails unless nothing has arrived
+    // `remove_dir` succeeds only if the directory is still empty
     if result.is_err() && std::fs::remove_dir(directory).is_ok() {
         return result;
     }

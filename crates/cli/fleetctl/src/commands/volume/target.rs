@@ -90,10 +90,10 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Sets the target, which the cluster tests first. Only that test tells whether `--ca-file` is meant for
-/// the server of the backups, or just for the API.
+/// Sets the target, which the cluster tests first. If the test fails with `--ca-file`, tries again
+/// without it: that option may be meant only for the API, and not for the server of the backups.
 async fn set(client: &Client, mut wanted: BackupTarget) -> anyhow::Result<BackupTarget> {
-    let with_ca = match client.backup_target(Some(&wanted)).await {
+    let error_with_ca = match client.backup_target(Some(&wanted)).await {
         Err(error) if matches!(error.code(), Some(400 | 409)) && !wanted.ca.is_empty() => {
             error.to_string()
         }
@@ -107,14 +107,17 @@ async fn set(client: &Client, mut wanted: BackupTarget) -> anyhow::Result<Backup
             );
             Ok(target)
         }
-        Err(error) if error.to_string() == with_ca => Err(error.into()),
-        Err(error) => anyhow::bail!("{with_ca}\nWithout --ca-file: {error}"),
+        Err(error) if error.to_string() == error_with_ca => Err(error.into()),
+        Err(error) => anyhow::bail!("{error_with_ca}\nWithout --ca-file: {error}"),
     }
 }
 
 /// The present target, if it is outside of the cluster and there are backups.
 async fn earlier_location(client: &Client) -> Option<String> {
-    super::backups::fetch(client, "", "").await.ok()?.first()?;
+    let backups = super::backups::fetch(client, "", "").await.ok()?;
+    if backups.is_empty() {
+        return None;
+    }
     let location = client.backup_target(None).await.ok()?.repository;
     Some(location).filter(|location| !location.is_empty())
 }

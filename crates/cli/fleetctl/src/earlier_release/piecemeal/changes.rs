@@ -54,9 +54,12 @@ pub(crate) async fn make_changes(
     Ok(false)
 }
 
-/// Creates and changes units, and waits for them. Those that others start come first. No machine can
-/// have a follower (`MachineOf=`) of a unit that is only started now, such as the service of a timer,
-/// so followers are waited for at the end. Returns whether all succeeded.
+/// Creates and changes units, and waits for them. Returns whether all succeeded.
+///
+/// Units that are only submitted or loaded come first, because the started units may need them. A
+/// follower is a loaded unit with `MachineOf=`, such as `backup.service` beside `backup.timer`. It
+/// gets a machine only when the timer has one, so it is sent before the starts, and waited for
+/// after them.
 async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow::Result<bool> {
     let (followers, others): (Vec<&Put>, Vec<&Put>) =
         puts.iter().partition(|put| put.is_follower());
@@ -76,12 +79,12 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
         .unzip();
     let mut restored = Vec::new();
     for (name, starter) in zip(names, client.statuses_of(&starters).await?) {
-        let has_returned = others.iter().any(|put| put.is_rolled_back(&starter));
-        // the follower returns as well: otherwise the two might wait for each other
-        if has_returned && let Some(file) = previous.remove(name) {
+        let starter_is_rolled_back = others.iter().any(|put| put.is_rolled_back(&starter));
+        // roll the follower back as well: otherwise the two might wait for each other
+        if starter_is_rolled_back && let Some(file) = previous.remove(name) {
             restored.push((name.to_owned(), file));
         }
-        if has_returned || starter.skipped {
+        if starter_is_rolled_back || starter.skipped {
             changes.retain(|change| change.before.name != name);
         }
     }
@@ -122,7 +125,7 @@ async fn prepare(client: &Client, puts: &[&Put]) -> anyhow::Result<(Vec<UnitChan
 impl Put {
     fn goal(&self) -> Goal {
         if self.name.is_template() {
-            // if its instances get their previous files back, it does, too
+            // send a template together with its instances, so that a rollback includes it
             Goal::Started
         } else {
             self.state.into()

@@ -53,7 +53,8 @@ pub struct Check {
     pub problems: BTreeSet<FileProblem>,
     /// Why systemd has not checked the files.
     pub unchecked: Option<String>,
-    /// The places of the warnings with which `fleetctl check` succeeds, as it did before it had them.
+    /// The paths and lines of invalid values in templates. These warnings fail `fleetctl check`
+    /// only with `--strict`, because earlier releases accepted such files.
     tolerated: BTreeSet<(String, usize)>,
 }
 
@@ -187,7 +188,8 @@ fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
     (paths, request)
 }
 
-/// Adds what systemd says about lines that have no problem yet.
+/// Adds systemd's errors, and its warnings about lines that have no problem yet. `paths` maps the
+/// paths in the request to those in the operator's directory.
 fn add_problems(
     problems: &mut BTreeSet<FileProblem>,
     from_systemd: Vec<FileProblem>,

@@ -1,5 +1,8 @@
 //! The files that travel with units (`Files=`); see [`model::files`].
 //!
+//! A *manifest* lists the files of one version of a unit, and its digest names that version. A
+//! *content* is the bytes of one file, named by their digest.
+//!
 //! | file | content |
 //! |---|---|
 //! | `scan` | lists what `Files=` names, and refuses what must not reach a machine |
@@ -67,7 +70,7 @@ pub struct LocalTree {
     private: Vec<String>,
     /// Where each content is.
     sources: HashMap<Digest, PathBuf>,
-    /// Keeps the temporary files among them.
+    /// Keeps the temporary files among `sources` from being deleted.
     _copies: Vec<Arc<TempPath>>,
 }
 
@@ -127,8 +130,11 @@ impl LocalTrees {
         Ok(tree)
     }
 
-    /// Keeps the files of a unit as 1.2.0 has sent them, with unchanged modules of Python, if the cluster
-    /// has only that version of them. Otherwise an unchanged directory would restart its units.
+    /// Reads the files of a unit in the form that the cluster has, and caches them for later calls.
+    ///
+    /// fleetctl rewrites the headers of compiled Python modules, but 1.2.0 sent them unchanged. If
+    /// the cluster has only the unchanged form, that form is kept. Otherwise applying the same
+    /// directory would give another digest, and restart its units.
     pub async fn keep_stored(&mut self, client: &Client, directory: &Path, file: &UnitFile) {
         let paths = named_paths(file);
         let is_valid = !paths.is_empty() && paths.iter().all(|it| check_path(it).is_ok());

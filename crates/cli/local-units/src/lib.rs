@@ -1,5 +1,8 @@
 //! Reads unit files on this computer, checks them, and prepares them for a cluster.
 //!
+//! To *pin* is to write the exact version of an image, of files or of a credential into the unit
+//! file. A change to any of them then makes a new version of the unit.
+//!
 //! This crate does the reading and asks the cluster. [`unit_directory`] decides what the files mean.
 //!
 //! | step | module |

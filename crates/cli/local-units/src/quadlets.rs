@@ -51,7 +51,8 @@ pub struct Quadlets {
     report: QuadletReport,
     /// The units of the cluster, if the directory has Quadlets.
     present: BTreeMap<UnitName, PresentUnit>,
-    /// Why they could not be read. Without them, a group could move and an image change.
+    /// Why `present` could not be read. Nothing may be submitted then, because a group of Quadlets
+    /// could move to another machine, and a tag could get another image.
     error: Option<ClientError>,
 }
 
@@ -74,7 +75,7 @@ impl Quadlets {
         }
         let around = Surroundings {
             look: &|path| look(&Path::new(".").join(root), path),
-            is_used: &|path| is_used(&Path::new(".").join(root).join(path)),
+            is_used: &|path| is_private_to_other_user(&Path::new(".").join(root).join(path)),
             present: &quadlets.present,
             outside: &outside,
         };
@@ -111,7 +112,7 @@ impl Quadlets {
         });
     }
 
-    /// Prints on stderr what needs no change of the Quadlets in a directory.
+    /// Prints the [advice](Self::advice) on stderr, with paths that begin with `directory`.
     pub fn print_advice(&self, directory: &Path) {
         for mut advice in self.advice().iter().cloned() {
             advice.path = directory.join(&advice.path).display().to_string();
@@ -119,7 +120,7 @@ impl Quadlets {
         }
     }
 
-    /// Returns what needs no change of the Quadlets.
+    /// Returns the remarks about the Quadlets that do not count as problems.
     pub fn advice(&self) -> &[FileProblem] {
         &self.report.advice
     }
@@ -151,6 +152,7 @@ impl Quadlets {
         let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
         let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
         let mut sender = sending::Sender::new(client, &self.present, is_dry_run);
+        // each step parses the file again, because the step before may have rewritten it
         for file in files {
             if let Some((unit, quadlet)) = quadlet_of(file) {
                 sender
@@ -200,7 +202,7 @@ fn quadlet_of(file: &SourceFile) -> Option<(UnitName, Quadlet)> {
     Some((name.clone(), Quadlet::of(&file.parse().ok()?)?))
 }
 
-/// Reads a source by itself, without its drop-ins.
+/// Parses one file of a Quadlet by itself: the main file, or a drop-in.
 fn parse_source(file: &SourceFile) -> Option<Quadlet> {
     let name = file
         .path
@@ -222,7 +224,8 @@ fn parse_source(file: &SourceFile) -> Option<Quadlet> {
     })
 }
 
-/// The paths beside a source that it mounts. They have data, and no units.
+/// The relative paths that a Quadlet's file mounts. They contain data, and are not searched for
+/// units.
 pub(crate) fn mounted_paths(file: &SourceFile) -> Vec<String> {
     let mounts = parse_source(file).into_iter().flat_map(|it| it.mounts());
     let paths = mounts.filter_map(|mount| match mount.source {
@@ -281,11 +284,15 @@ async fn all_units(client: &Client) -> Result<Units, ClientError> {
     Ok(units.collect())
 }
 
-fn is_used(directory: &Path) -> bool {
+/// Whether a directory is not world-readable, and has another owner than its parent. That is
+/// typical after a container has kept its data there.
+fn is_private_to_other_user(directory: &Path) -> bool {
     let (own, outer) = (fs::metadata(directory), fs::metadata(directory.join("..")));
     own.is_ok_and(|own| own.mode() & 0o004 == 0 && outer.is_ok_and(|it| it.uid() != own.uid()))
 }
 
+/// Returns what is at a path below `root`: the content of a file, or the names in a directory
+/// without those that `.fleetignore` excludes.
 fn look(root: &Path, path: &Path) -> Found {
     let path = &root.join(path);
     if let Ok(entries) = fs::read_dir(path) {

@@ -79,7 +79,8 @@ pub fn read_source_files(
                     local_file::read(&path, MAX_SOURCE_BYTES).with_context(cannot_read(&path))?;
                 substitution.apply_to(file);
             } else {
-                // an empty file would be a volume or a network
+                // a NUL marks it as no Quadlet; an empty file would be a valid `.volume` or
+                // `.network`
                 file.content = vec![0];
             }
         }
@@ -132,7 +133,7 @@ fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
 fn find_files(root: &Path, mut substitution: Substitution) -> anyhow::Result<Vec<SourceFile>> {
     let (mut files, mut data) = (Vec::new(), BTreeSet::new());
     let mut searched = BTreeSet::new();
-    // the directory that is being read, after those that contain it
+    // a stack: the root first, and the directory that is being read last
     let mut directories = vec![OpenDirectory::read(root, PathBuf::new())?];
     while let Some(directory) = directories.last_mut() {
         let Some(name) = directory.names.pop() else {
@@ -143,7 +144,8 @@ fn find_files(root: &Path, mut substitution: Substitution) -> anyhow::Result<Vec
         // a link without a target is an error only if the file's content is needed
         let is_directory = root.join(&path).is_dir();
         if is_hidden(&name) {
-            // as by systemd: a repository has its history there, and editors their copies
+            // Skip hidden entries such as `.git` and the copies of editors, as systemd does. Only
+            // hidden credentials are kept, because a unit may name them.
             let file = SourceFile::new(path).ok().filter(|_| !is_directory);
             files.extend(file.filter(is_optional));
         } else if is_directory {
@@ -216,8 +218,8 @@ fn is_hidden(name: &OsStr) -> bool {
 struct OpenDirectory {
     /// The path below the root.
     below: PathBuf,
-    /// The device and the number. Links to the directory have the same, unlike its path, and deep paths
-    /// are expensive to resolve.
+    /// The device and inode numbers, which reveal a cycle of links. Canonical paths would too, but
+    /// deep paths are expensive to resolve.
     identity: (u64, u64),
     names: Vec<OsString>,
 }

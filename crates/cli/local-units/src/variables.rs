@@ -1,4 +1,8 @@
 //! The options `--var` and `--var-file`.
+//!
+//! A placeholder is a `{{NAME}}` in a file. Without either option, placeholders stay as they are.
+//! The cluster remembers which variables a set was applied with, so that a forgotten option does
+//! not replace a password with `{{PASSWORD}}`.
 
 mod comments;
 
@@ -39,9 +43,11 @@ pub struct VariableOptions {
 pub(crate) struct Substitution {
     /// None if the files are taken literally.
     variables: Option<Variables>,
-    /// The names from `--var`. A file of variables may serve several directories.
+    /// The names from `--var`, which get a warning if no file uses them. Those from `--var-file` do
+    /// not, because that file may serve several directories.
     expected: BTreeSet<String>,
     used: UsedVariables,
+    /// The placeholders without a value: errors if variables are given, and otherwise a warning.
     missing: Vec<Placeholder>,
     /// The values that systemd would alter, each with the reason.
     altered: Vec<(Placeholder, &'static str)>,
@@ -105,7 +111,8 @@ impl UsedVariables {
         }
     }
 
-    /// Returns an error for each gap that the set has had a value for.
+    /// Returns an error for each placeholder whose variable is `known` from the last apply, and
+    /// that now stays unreplaced or leaves a credential empty.
     pub fn forgotten(
         &self,
         known: &VariableNames,
@@ -292,6 +299,7 @@ pub fn read_file(path: &Path, variables: &mut Variables) -> anyhow::Result<Strin
 }
 
 impl Substitution {
+    /// Replaces the placeholders in a file, and collects the problems for [`Self::finish`].
     pub(crate) fn apply_to(&mut self, file: &mut SourceFile) {
         let is_credential = matches!(file.kind, FileKind::Credential(_));
         if is_credential {

@@ -27,7 +27,7 @@ const PASSWORD_ATTEMPTS: usize = 3;
 /// Separates the input of a script from the password, and its output from what the login has printed.
 const BEGINNING: &str = "fleetctl-script-begins";
 
-/// One login serves all scripts, and a silent machine ends it.
+/// Options of ssh: all scripts share one connection, which ends if the machine stops answering.
 const OPTIONS: [&str; 6] = [
     "ControlMaster=auto",
     "ControlPersist=30",
@@ -139,7 +139,8 @@ impl RootShell {
             None if ended.status.code() == Some(SUDO_REFUSES) => {
                 Err(io::Error::other(SudoRefusal(errors.trim().to_owned())))
             }
-            // images of clouds answer root with the name of their user
+            // the script has not begun; include stdout, where cloud images tell root which user to
+            // log in as
             None => Err(io::Error::other((output + &errors).trim())),
         }
     }

@@ -13,6 +13,7 @@ use crate::output;
 
 static POLICY: OnceLock<WarningPolicy> = OnceLock::new();
 
+/// The kinds of the warnings that have refused the command.
 static REFUSING: Mutex<BTreeSet<WarningKind>> = Mutex::new(BTreeSet::new());
 
 static PRINTED: Mutex<BTreeSet<Warning>> = Mutex::new(BTreeSet::new());
@@ -35,7 +36,8 @@ pub fn warn(warning: &Warning) {
     }
 }
 
-/// Prints the warnings in the headers of a response, unless the command has asked for them beforehand.
+/// Prints the warnings in the headers of a response. Prints nothing if all that have a kind were
+/// printed before, as when the command has asked for its warnings in advance.
 pub fn warn_of_response(warnings: &[Warning]) {
     if warnings
         .iter()
@@ -45,7 +47,8 @@ pub fn warn_of_response(warnings: &[Warning]) {
     }
 }
 
-/// Counts a warning, and returns its line with a newline. Empty if the warning is allowed.
+/// Returns the line of a warning with a newline, or nothing if `--allow` names it. With `--strict`,
+/// also records that the warning refuses the command.
 pub fn line(warning: &Warning) -> String {
     if policy().refuses(warning) {
         refusing().extend(warning.kind);
@@ -69,7 +72,8 @@ pub fn is_refused() -> bool {
     !refusing().is_empty()
 }
 
-/// Prints those warnings of a dry run that refuse the command.
+/// Fails if `--strict` refuses the command, and prints the `expected` warnings that cause this.
+/// With an empty list, checks only the warnings so far.
 ///
 /// # Errors
 /// One of them, or an earlier warning, refuses the command.

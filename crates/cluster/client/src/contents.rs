@@ -1,4 +1,7 @@
 //! The files of units: uploads, downloads, and their copies on the machines.
+//!
+//! A *content* is the bytes of one file, named by their SHA-256. A *manifest* lists the files of
+//! one version of a unit.
 
 mod download;
 mod upload;
@@ -84,11 +87,13 @@ impl Retry {
         use TransferError::{Blocked, Client, Interrupted};
         let patience = match &error {
             Client(ClientError::Http(_)) if self.has_begun => PATIENCE,
+            // a timeout, a damaged upload, too many requests, or an unavailable cluster
             Client(ClientError::Api { code, .. }) if [408, 422, 429, 503].contains(code) => {
                 PATIENCE
             }
             Interrupted => PATIENCE,
-            // the report may be older than the remedy: machines try again every 5 s
+            // the cause may be gone already; wait for the machines' next attempt, which comes every
+            // 5 s
             Blocked(_) => Duration::from_secs(8),
             _ => return Err(error),
         };

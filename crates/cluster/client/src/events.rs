@@ -9,6 +9,8 @@ use crate::{Client, ClientError, Request, Watch};
 /// A query parameter of `GET /fleet/v2/events`.
 type Parameter = (&'static str, String);
 
+/// Resumes a stream without losing or repeating events. Several events may share a revision: after
+/// two events of revision 7, it asks for all events after revision 6, and skips the first two.
 struct EventCursor {
     client: Client,
     query: Vec<Parameter>,
@@ -74,13 +76,16 @@ impl Cursor for EventCursor {
 
     fn read(&mut self, lines: &[u8]) -> Vec<Event> {
         let mut events: Vec<Event> = decode_lines(lines);
-        self.repeated -= events.drain(..self.repeated.min(events.len())).count();
+        let skipped = self.repeated.min(events.len());
+        events.drain(..skipped);
+        self.repeated -= skipped;
         for event in &events {
             let same = self.position.filter(|it| it.revision == event.revision);
             self.position = Some(Position {
                 revision: event.revision,
                 returned: same.map_or(1, |position| position.returned + 1),
             });
+            // a reopened stream must send all missed events, not only the last few
             self.query.retain(|(name, _)| *name != "lines");
         }
         events

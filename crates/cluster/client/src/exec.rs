@@ -1,4 +1,7 @@
-//! Runs a command as a unit runs.
+//! The client of `fleetctl exec`: runs a command with the user and the environment of a unit.
+//!
+//! The bodies of one request and its response carry frames in both directions. At most
+//! `INPUT_WINDOW` bytes of input are unread at a time; each `Frame::Read` allows more.
 
 use std::io;
 use std::sync::Arc;

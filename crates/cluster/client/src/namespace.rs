@@ -9,7 +9,7 @@ use model::namespace::InvalidNamespace;
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct NamespaceChoice {
     namespace: Option<Namespace>,
-    /// The environment variable that has chosen, if no option has.
+    /// The environment variable from which the choice comes, if `--namespace` was not given.
     pub variable: Option<&'static str>,
     /// Whether the value was empty, as that of a shell variable which is not set.
     pub is_empty: bool,
@@ -27,7 +27,7 @@ impl NamespaceChoice {
             .map_or_else(|| name.to_owned(), |it| it.qualify(name))
     }
 
-    /// The name that the file of a unit has.
+    /// The name without the prefix of the namespace: `web.service` for `staging--web.service`.
     pub fn plain<'a>(&self, name: &'a str) -> &'a str {
         self.get().map_or(name, |it| it.plain(name))
     }

@@ -112,6 +112,7 @@ impl<T> Request<T> {
         self
     }
 
+    /// Adds [`SLOW`] to the time limit, and time for sending the body. Set the body first.
     pub(crate) fn slow(self) -> Self {
         let bytes = self
             .message
@@ -121,7 +122,7 @@ impl<T> Request<T> {
         self.taking(SLOW + Duration::from_secs((bytes / BYTES_PER_SECOND) as u64))
     }
 
-    /// Names the protocol that a server without this route lacks.
+    /// Sets the protocol version that added the route, for the error if the server lacks it.
     pub(crate) fn since(mut self, protocol: u32) -> Self {
         self.since = Some(protocol);
         self
@@ -156,22 +157,24 @@ impl<T> Request<T> {
         Ok(body)
     }
 
+    /// Turns an unsuccessful response into an error.
     pub(crate) fn check(&self, status: StatusCode, body: &[u8]) -> Result<(), ClientError> {
         if status.is_success() {
             return Ok(());
         }
         let (code, message) = (status.as_u16(), error_message(body));
         Err(match (code, message.is_empty(), self.since) {
-            // a route of API v2 always sends a message
+            // the server lacks the route: an existing route of API v2 sends a message with its 404
             (404, true, Some(protocol)) | (405, _, Some(protocol)) => {
                 Unsupported::by_server(protocol, "this request").into()
             }
-            // such a machine cannot name the cause itself
+            // a server before 1.4.0 rejects users who are limited to namespaces, and cannot say why
             (401, false, _) if self.client.namespace().get().is_some() => {
                 let hint = "a user who is limited to namespaces also needs fleetd 1.4.0 or later on the server";
                 self.wording.error(code, &format!("{message}; {hint}"), "")
             }
-            // these routes work without the store, so their 503 may have other causes
+            // keep the message, which `Wording` would replace for a 503: these routes work without
+            // the store
             (_, false, _) if self.message.path.starts_with("/fleet/v2/cluster/members") => {
                 ClientError::Api { code, message }
             }

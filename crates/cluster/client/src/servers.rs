@@ -90,7 +90,7 @@ impl Servers {
                         self.preferred.store(connection.server, Ordering::Relaxed);
                         return Ok(connection);
                     }
-                    // also if other servers are off: no server accepts the certificate for long
+                    // this error outranks earlier ones: soon no server will accept the certificate
                     Err(error) if AuthorityReplaced::has_caused(&error) => {
                         first_error = Some(io::Error::other(AuthorityReplaced));
                         attempts.extend(untried.next());
@@ -151,6 +151,8 @@ impl Servers {
     "the connection was accepted, but TLS got no answer within {seconds}s (--request-timeout): fleetd \
      hangs, or the network loses large packets (MTU)"
 )]
+/// The TLS handshake has timed out. The server has accepted the connection, so its address and port
+/// are right.
 pub struct HandshakeTimeout {
     seconds: f64,
 }

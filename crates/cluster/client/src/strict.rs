@@ -6,8 +6,8 @@ use api_types::warning::{ALLOW_HEADER, STRICT_HEADER, WarningKind, names};
 use hyper::header::HeaderValue;
 use hyper::{HeaderMap, Method};
 
-/// The endings of the `POST` routes with which a refused command finds its other warnings, and
-/// reports its refusal.
+/// The endings of the `POST` routes that stay allowed after a refusal. The command needs them to
+/// find its other warnings, and to report the refusal.
 const HARMLESS: [&str; 8] = [
     "/check",
     "/image",
@@ -28,6 +28,8 @@ pub struct Strict {
 }
 
 impl Strict {
+    /// Whether a request must not be sent: it changes something, and a warning has refused the
+    /// command.
     pub(crate) fn withholds(&self, method: &Method, path: &str) -> bool {
         let is_harmless = method == Method::POST && HARMLESS.iter().any(|it| path.ends_with(it));
         !method.is_safe() && !is_harmless && (self.is_refused)()

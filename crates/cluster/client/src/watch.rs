@@ -18,7 +18,8 @@ const RETRY_LIMIT: Duration = Duration::from_secs(10);
 
 /// The items of a stream. For a record: its present state, which may be repeated, and its changes.
 pub struct Watch<T> {
-    /// A stream continues to reconnect when the caller interrupts its wait.
+    /// The source of the items. It keeps a reconnection in progress, so that cancelling a wait does
+    /// not lose it.
     batches: BoxStream<'static, Result<Vec<T>, ClientError>>,
     received: VecDeque<T>,
 }
@@ -60,7 +61,8 @@ impl<T: DeserializeOwned + Send + 'static> Request<T> {
         Ok(Lines::new(self.open(None).await?))
     }
 
-    /// Follows a record. The cluster has accepted the work, so a server that fails gets time to return.
+    /// Opens a watch on a record. Retries even the first request, because the cluster has already
+    /// accepted the work that the caller waits for.
     pub(crate) async fn follow(self) -> Result<Watch<T>, ClientError> {
         let (client, request) = (self.client.clone(), self.flag("follow", true));
         let lines = match request.lines().await {

@@ -52,10 +52,11 @@ pub(super) async fn problems(
             launched.push(name);
             continue;
         };
-        // no error: units that the cluster has, but not these files, may tie the two together
+        // Only a warning: two units may share an address if they are tied to one machine, and a
+        // unit outside of these files may tie them.
         problems.insert(place(conflict.ip(), conflict.to_string()));
     }
-    // the request for systemd's check reports a cluster that does not answer
+    // ask the cluster about its machines' addresses; if it is down, systemd's check reports that
     if !request.addresses.is_empty()
         && let Ok(result) = client.check(&request).await
     {

@@ -1,4 +1,5 @@
-//! Fenced services that run containers which the machine cannot end.
+//! Finds services with `Fence=yes` whose containers may outlive them. Fencing stops the unit, but
+//! an engine such as Docker runs the container outside of it.
 
 use model::Requirements;
 use quadlet::engine_commands;

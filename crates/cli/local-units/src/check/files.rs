@@ -22,7 +22,7 @@ const MAX_PER_KIND: usize = 5;
 /// A message about an option of a unit.
 type Finding<'a> = (&'a UnitOption, String);
 
-/// The files that cannot travel as errors, and all else as warnings.
+/// Returns an error for each unit whose files cannot be shipped, and warnings for other mistakes.
 pub(super) async fn problems(
     client: &Client,
     places: &Places<'_>,
@@ -30,7 +30,8 @@ pub(super) async fn problems(
 ) -> BTreeSet<FileProblem> {
     let mut problems = BTreeSet::new();
 
-    let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(tree)) if tree.types.values().any(|kind| matches!(kind, FileType::Program(_))));
+    let is_program = |kind: &FileType| matches!(kind, FileType::Program(_));
+    let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(tree)) if tree.types.values().any(is_program));
     let mut machines = Vec::new();
     if files.units.values().any(has_programs) {
         // the request for systemd's check reports a cluster that does not answer
@@ -66,6 +67,7 @@ fn files_option(file: &UnitFile) -> Option<&UnitOption> {
         .find(|option| [FILES, PROJECT].contains(&option.name.as_str()))
 }
 
+/// Warns of private keys, scripts with CRLF, and links that lead nowhere.
 fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {
     let types = tree.types.iter();
     let keys = types.filter(|(_, found)| **found == FileType::PrivateKey);
@@ -102,7 +104,8 @@ fn is_executable(tree: &LocalTree, path: &str) -> bool {
     )
 }
 
-/// A process stays in the directory of the version with which it was started.
+/// Warns of a `WorkingDirectory=` among the shipped files with `UpdateMode=reload`. After a reload,
+/// the process would still be in the directory of the old version.
 fn about_working_directory<'a>(file: &UnitFile, uses: &[Use<'a>]) -> Option<Finding<'a>> {
     let mode = file.values(SECTION, "UpdateMode").last().map(str::trim);
     let found = uses.iter().find(|it| it.option.name == "WorkingDirectory");
@@ -129,8 +132,10 @@ pub(crate) fn possible_machines<'a>(
     machines.iter().filter(is_possible).collect()
 }
 
+/// Warns of programs that are built for another processor than one of the `machines` has.
+///
 /// Each program that the unit names must run on all machines. If it names none, a script may choose
-/// among the executable ones, and one of them is enough.
+/// between `app-amd64` and `app-arm64`, so one matching executable for each machine is enough.
 fn about_processors<'a>(
     tree: &LocalTree,
     uses: &[Use<'a>],

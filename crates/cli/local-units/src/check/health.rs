@@ -35,8 +35,9 @@ fn names_the_cluster(check: &str) -> bool {
     host.is_some_and(|host| host.trim_end_matches('.').ends_with(&format!(".{DOMAIN}")))
 }
 
-/// Returns the first operator of a shell that is a word of a command, outside of quotes, and is
-/// followed by a program. In `awk -F | ...` it is a separator.
+/// Returns the first unquoted word that begins with `|` or is `&&`, if a program follows it, as in
+/// `curl localhost | grep ok`. The `|` in `awk -F | ...` is the value of an option, and does not
+/// count.
 fn shell_operator(command: &str) -> Option<&str> {
     let (mut quote, mut is_escaped) = (None, false);
     let words = command.split(|c: char| {

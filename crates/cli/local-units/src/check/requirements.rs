@@ -20,8 +20,9 @@ pub(super) fn read(files: &[SourceFile]) -> Result<Units, BTreeSet<FileProblem>>
     read_once(files, true).map_err(|first| all_problems(files.to_vec(), first))
 }
 
-/// The parser and the rules stop at the first problem of a file. The files are therefore checked again
-/// without the lines that have a problem, until no further one appears.
+/// Returns the problems that were `found`, and those that they hide. The parser and the rules stop
+/// at the first problem of a file, so the files are checked again without the faulty lines, until
+/// no further problem appears.
 fn all_problems(
     mut files: Vec<SourceFile>,
     mut found: BTreeSet<FileProblem>,

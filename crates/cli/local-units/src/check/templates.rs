@@ -19,6 +19,9 @@ pub(super) fn problems(places: &Places<'_>, units: &Units) -> Vec<FileProblem> {
 }
 
 /// Describes the values of a template that are invalid whatever the name of the instance is.
+///
+/// A line that expands equally for the instances 1 and 2 does not depend on the name. Each such
+/// line is validated by itself, as the file of instance 1.
 pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
     let instance = |id: u8| UnitName::parse(&format!("{}@{id}.{}", name.prefix(), name.suffix()));
     let (true, Ok(one), Ok(other)) = (name.is_template(), instance(1), instance(2)) else {
@@ -28,7 +31,7 @@ pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
         expand_specifiers(&line.value, &one) == expand_specifiers(&line.value, &other)
     };
     let mistake = |line: &UnitOption| {
-        // a health check may name an automatic port
+        // keep the automatic ports beside the line, because a health check may name one
         let ports = file.section(SECTION).filter(|option| {
             option.name == "Port"
                 && model::requirements::standard_spelling(&option.name, &option.value)
@@ -37,7 +40,8 @@ pub fn template_mistakes(name: &UnitName, file: &UnitFile) -> Vec<String> {
         let alone = UnitFile::from_options(ports.chain([line]).cloned().collect()).ok()?;
         let error = validate(&one, &alone).err()?;
         let is_of_line = matches!(&error, RequirementsError::Value { option, .. } | RequirementsError::Expression { option, .. } if *option == line.name);
-        // the template has passed the rules that apply to it, with all of its lines
+        // The whole template has passed validation. If this line alone fails as a template too, it
+        // only lacks the other lines.
         (is_of_line && validate(name, &alone).is_ok())
             .then(|| format!("{error}; the cluster refuses instances with this value"))
     };

@@ -1,7 +1,8 @@
 //! Gives the units of a directory the digests of their manifests.
 //!
-//! Each gets a drop-in that sorts after all others. That of an instance replaces that of its template,
-//! as in systemd.
+//! A manifest lists the files that a unit ships with `Files=`. Its digest goes into a generated
+//! drop-in that sorts after all others. As in systemd, the drop-in of an instance replaces the
+//! template's drop-in of the same name.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -90,16 +91,19 @@ impl DirectoryFiles {
         super::upload(client, by_digest.into_values().collect()).await
     }
 
+    /// The drop-in with the digest of a unit's files. An instance without files gets one that only
+    /// clears its template's digest. Other units without files get none.
     fn drop_in(&self, name: &UnitName) -> Option<SourceFile> {
         let digest = |name: &UnitName| match self.units.get(name)?.tree.as_ref()? {
             Ok(tree) => Some(tree.digest),
-            // lets the other checks proceed
+            // a dummy digest lets the other checks proceed
             Err(_) => Some(Digest::of(&[])),
         };
         let mut text = format!("[{SECTION}]\n{FILES_VERSION}=\n");
-        match digest(name) {
-            Some(digest) => text += &format!("{FILES_VERSION}={digest}\n"),
-            None => drop(digest(&name.template()?)?),
+        if let Some(digest) = digest(name) {
+            text += &format!("{FILES_VERSION}={digest}\n");
+        } else {
+            let _inherited = digest(&name.template()?)?;
         }
         let file = SourceFile::new(format!("{name}.d/{DROP_IN}").into()).ok()?;
         let content = text.into_bytes();

@@ -1,4 +1,6 @@
 //! Finds services that mount file systems, which `Files=` would hide from their machine.
+//!
+//! A service with `Files=` gets a mount namespace of its own, unless it sets `PrivateMounts=no`.
 
 use unitfile::UnitFile;
 
@@ -53,6 +55,8 @@ pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
     ))
 }
 
+/// Returns the first of [`COMMANDS`] that a command line or a script runs: `rclone mount` for
+/// `sh -c 'exec /usr/bin/rclone mount a: /mnt'`.
 fn mounting_command(text: &str) -> Option<String> {
     let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
     let mut commands = lines.flat_map(|line| line.split([';', '&', '|', '(']));

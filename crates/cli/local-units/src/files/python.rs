@@ -1,7 +1,8 @@
 //! Keeps the compiled modules of Python valid on the machines.
 //!
-//! A module is valid for a source with a certain time or a certain hash (PEP 552). Files do not keep their
-//! times, so a module that is valid here by its time travels with the hash instead.
+//! The header of a `.pyc` file identifies its source by modification time and size, or by hash (PEP
+//! 552). Shipped files lose their times, so Python would ignore a module of the first kind.
+//! fleetctl ships a copy with the hash instead.
 
 use std::fs;
 use std::io::{self, Write as _};
@@ -15,12 +16,13 @@ use tempfile::{NamedTempFile, TempPath};
 const HEADER_SIZE: usize = 16;
 /// The flags of a module that Python compares with the hash of its source.
 const CHECKED_HASH: u32 = 0b11;
-/// The magic numbers of Python 3.7, which knows hashes, and of 3.11, which has another function.
+/// The magic number of Python 3.7, the first version that knows hashes.
 const FIRST_WITH_HASH: u16 = 3394;
+/// The first magic number of Python 3.11, which hashes with `SipHasher13`.
 const FIRST_WITH_FEWER_ROUNDS: u16 = 3450;
 
-/// Returns a copy of a file with the hash of its source; none unless it is a module that is valid by
-/// its time.
+/// Returns a copy of a compiled module with the hash of its source in the header. `None` for other
+/// files, and for a module whose header does not have the present time and size of its source.
 pub(super) fn with_hash(module: &Path) -> io::Result<Option<TempPath>> {
     let Some((source, found)) =
         source_of(module).and_then(|it| Some((it.clone(), it.metadata().ok()?)))
@@ -28,7 +30,7 @@ pub(super) fn with_hash(module: &Path) -> io::Result<Option<TempPath>> {
         return Ok(None);
     };
     let mut bytes = fs::read(module)?;
-    // Python keeps the lower 32 bits
+    // the expected header after the magic number: no flags, and the lower 32 bits of time and size
     let timed = [0, found.mtime() as u32, found.len() as u32].map(u32::to_le_bytes);
     let [low, high, b'\r', b'\n', ..] = bytes[..] else {
         return Ok(None);

@@ -84,9 +84,11 @@ pub(super) fn scan(
     }
     for path in &named {
         let source = locate(&root, path)?;
-        // a directory above it may exclude the path
-        if !listing.entries.contains_key(*path) && !listing.files.iter().any(|it| it.path == *path)
-        {
+        // With `Files=app app/dist`, the second path is usually listed already. If `.fleetignore`
+        // has excluded it from `app`, naming it adds it.
+        let is_listed = listing.entries.contains_key(*path)
+            || listing.files.iter().any(|file| file.path == *path);
+        if !is_listed {
             let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
             if parents
                 .clone()
@@ -103,7 +105,7 @@ pub(super) fn scan(
             })?;
         }
     }
-    // an image gets the files as they are
+    // adapt Python's compiled modules, except in the build context of an image
     if *context == BuildContext::default() && !summaries.keeps_modules {
         summaries.adapt_modules(&mut listing.files)?;
     }
@@ -236,7 +238,7 @@ impl Listing {
     }
 }
 
-/// The entries of a directory, the first name last.
+/// The entries of a directory in descending order, so that popping them yields ascending order.
 fn children(path: &str, source: &Path) -> anyhow::Result<Vec<(String, PathBuf)>> {
     let mut children = Vec::new();
     for entry in fs::read_dir(source).with_context(cannot_read(path))? {
@@ -248,6 +250,6 @@ fn children(path: &str, source: &Path) -> anyhow::Result<Vec<(String, PathBuf)>>
         }
         children.push((child, entry.path()));
     }
-    children.sort_unstable_by(|a, b| b.0.cmp(&a.0));
+    children.sort_unstable_by(|(one, _), (other, _)| other.cmp(one));
     Ok(children)
 }

@@ -136,9 +136,11 @@ fn summarize(path: &Path, buffer: &mut Vec<u8>) -> io::Result<Summary> {
     }
 }
 
+/// Recognizes a file by its first bytes.
 fn file_type(start: &[u8]) -> Option<FileType> {
     match *start {
         [0x7f, b'E', b'L', b'F', _, byte_order, ..] => {
+            // the field `e_machine` of the ELF header
             let number: [u8; 2] = start.get(18..20)?.try_into().ok()?;
             let number = match byte_order {
                 1 => u16::from_le_bytes(number),
@@ -147,7 +149,9 @@ fn file_type(start: &[u8]) -> Option<FileType> {
             let known = PROCESSORS.iter().find(|(known, _)| *known == number);
             known.map(|(_, name)| FileType::Program(name))
         }
+        // a 64-bit Mach-O program
         [0xcf, 0xfa, 0xed, 0xfe, ..] => Some(FileType::Program("macOS")),
+        // a magic number of Python 3, and no flags
         [_, 0x0d..=0x0f, b'\r', b'\n', 0, 0, 0, 0, ..] => Some(FileType::TimedModule),
         _ => {
             let text = start.utf8_chunks().next()?.valid();

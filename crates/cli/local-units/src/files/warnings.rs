@@ -93,15 +93,13 @@ fn about_interpreters(tree: &LocalTree, file: &UnitFile) -> Option<String> {
     ))
 }
 
-/// Whether a unit follows the advice for a script: it runs a program from the script's directory, such as
-/// `venv/bin/python3`, and never the script itself.
+/// Whether the `#!` line of a script does not matter: the unit runs a program from the script's
+/// directory, such as `venv/bin/python3`, and never the script itself.
 fn has_own_interpreter(tree: &LocalTree, file: &UnitFile, script: &str) -> bool {
+    /// Returns `bin/app` for `/opt/fleet/%N/bin/app`.
     fn shipped(word: &str) -> Option<&str> {
-        let (_, path) = word
-            .split_once(DIRECTORY)?
-            .1
-            .strip_prefix('/')?
-            .split_once('/')?;
+        let (_, below) = word.split_once(DIRECTORY)?;
+        let (_, path) = below.strip_prefix('/')?.split_once('/')?;
         Some(path.trim_end_matches(['"', '\'', ';']))
     }
     let options = file
@@ -119,7 +117,10 @@ fn has_own_interpreter(tree: &LocalTree, file: &UnitFile, script: &str) -> bool 
     mentioned.any(is_interpreter) && !programs.any(|program| program == script)
 }
 
-/// pip writes the path that an environment has on the computer where it is made.
+/// Whether a machine is likely to have the interpreter of a `#!` line.
+///
+/// A path such as `/opt/build/venv/bin/python` does not count if the unit ships `venv/bin/python`:
+/// pip has written the path that the environment had on the computer where it was made.
 fn may_exist(tree: &LocalTree, interpreter: &str) -> bool {
     let mut endings = interpreter
         .match_indices('/')

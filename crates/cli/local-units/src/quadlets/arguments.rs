@@ -61,6 +61,7 @@ impl LocalQuadlets {
         quadlets.into_keys().collect()
     }
 
+    /// Returns the Quadlets in the directory of `path`, and their unit files. Reads them only once.
     async fn beside(&mut self, client: &Client, path: &Path) -> &mut (Quadlets, Vec<SourceFile>) {
         let directory = path.parent().unwrap_or(Path::new(""));
         if !self.directories.contains_key(directory) {
@@ -103,7 +104,9 @@ impl LocalQuadlets {
             return Ok(None);
         };
         quadlets.require_present()?;
-        if let Some(pinned) = Sender::new(client, &quadlets.present, true)
+        // only find the digest here; `prepare` sends the image
+        let is_dry_run = true;
+        if let Some(pinned) = Sender::new(client, &quadlets.present, is_dry_run)
             .pin(&name, &quadlet)
             .await?
         {
@@ -147,7 +150,8 @@ impl LocalQuadlets {
             bail!("podman rejects a Quadlet");
         }
         for (quadlets, files) in self.directories.values() {
-            let mut sender = Sender::new(client, &quadlets.present, false);
+            let is_dry_run = false;
+            let mut sender = Sender::new(client, &quadlets.present, is_dry_run);
             for (unit, quadlet) in files.iter().filter_map(quadlet_of) {
                 sender.pin(&unit, &quadlet).await?;
             }

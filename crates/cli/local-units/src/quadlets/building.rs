@@ -70,7 +70,8 @@ impl Build<'_> {
         Ok(())
     }
 
-    /// Every user of the cluster can read an image, and `COPY . .` takes all that is not ignored.
+    /// Fails if `secret` is inside the project, and the engine's ignore file does not exclude it.
+    /// `COPY . .` would put it into the image, which every user of the cluster can read.
     fn ensure_ignored(&self, recipe: &str, secret: &Path) -> Result<()> {
         let (project, found) = (
             self.project.canonicalize()?,
@@ -95,7 +96,8 @@ impl Build<'_> {
         // unlike git, the engines anchor each pattern at the top, and the last one that matches any parent decides
         let mut is_ignored = false;
         for line in unitfile::decode_lossy(&text).lines() {
-            // the engines expand no braces, and podman keeps a slash that follows a space
+            // Skip patterns that would match here, but not in the engine: the engines expand no
+            // braces, and podman keeps a slash that follows a space.
             if line.contains('{') || line.contains(" /") && !line.contains('!') {
                 continue;
             }

@@ -1,7 +1,9 @@
 //! Keeps a project that is converted again from starting without its data.
 //!
-//! A relative directory becomes a volume when a second container gets it; 1.3.0 did that in fewer cases.
-//! `convert` does not know the cluster, so it names the directory in the first line of the volume.
+//! `fleetctl convert` turns a directory such as `./data` into a named volume when two containers
+//! mount it; 1.3.0 did that in fewer cases. A unit that has written to `./data` would then start on
+//! an empty volume. `convert` does not know the cluster, so it names the directory in the first
+//! line of the `.volume` file, and this module compares that with the cluster's units.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -53,7 +53,8 @@ pub(super) async fn problems(client: &Client, files: &[&SourceFile]) -> Vec<File
     problems
 }
 
-/// The generator quotes the name of an option that it does not know.
+/// The line of the first option whose name `message` has in quotes, as the generator writes an
+/// unknown option.
 fn line_of(message: &str, file: &SourceFile) -> Option<usize> {
     let lines = parse_source(&file.content).ok()?;
     let line = lines

@@ -16,6 +16,8 @@ use unitfile::UnitName;
 
 /// The status of the answer that no machine has podman.
 const NO_PODMAN: u16 = 409;
+/// How much of a digest is printed.
+const SHORT_DIGEST_LENGTH: usize = "sha256:".len() + 12;
 
 /// How often the progress is printed as a line of its own, for logs.
 const LINE_INTERVAL: Duration = Duration::from_secs(10);
@@ -32,7 +34,8 @@ pub enum Pulls {
 }
 
 impl Pulls {
-    /// A dry run pulls only on request: a viewer may make it.
+    /// Chooses by `--pull` and `--dry-run`. A dry run pulls only on request, so that it also works
+    /// for a user with the role viewer.
     pub fn new(is_requested: bool, is_dry_run: bool) -> Pulls {
         match (is_requested, is_dry_run) {
             (true, _) => Pulls::All,
@@ -42,7 +45,8 @@ impl Pulls {
     }
 }
 
-/// Returns the names with digests, by the names with tags.
+/// Has machines pull the images that `pulls` selects. Returns a map from each image with a tag to
+/// its pin: the name of the same image with `@sha256:...`.
 pub(super) async fn resolve(
     client: &Client,
     units: &[(UnitName, Quadlet)],
@@ -54,9 +58,9 @@ pub(super) async fn resolve(
         .iter()
         .filter_map(|(name, _)| pin_of(present.get(name)?));
     let mut pins = BTreeMap::from_iter(known);
-    let pulling = units
-        .iter()
-        .filter_map(|unit| Some((unit.1.tagged_image(&unit.0)?.reference, unit)));
+    let pulling = units.iter().filter_map(|(unit, quadlet)| {
+        Some((quadlet.tagged_image(unit)?.reference, (unit, quadlet)))
+    });
     for (image, (unit, quadlet)) in BTreeMap::from_iter(pulling) {
         let known = pins.get(&image);
         if pulls == Pulls::None || (pulls == Pulls::New && known.is_some()) {
@@ -83,7 +87,7 @@ pub(super) async fn resolve(
         };
         let digest = pin
             .split_once('@')
-            .and_then(|(_, digest)| digest.get(..19))
+            .and_then(|(_, digest)| digest.get(..SHORT_DIGEST_LENGTH))
             .unwrap_or(&pin);
         let state = if known == Some(&pin) {
             "is still"
@@ -102,7 +106,8 @@ pub(super) fn pin_of(unit: &PresentUnit) -> Option<(String, String)> {
     Some((quadlet.moving_image()?, quadlet.pinned_image()?.to_owned()))
 }
 
-/// Returns `None` if no machine has podman. The unit then waits for one, and has no digest.
+/// Has a machine pull an image, prints the progress, and returns the name with the digest. `None`
+/// if no machine has podman; the unit then waits for one, and has no digest.
 async fn pull(
     client: &Client,
     image: &str,

@@ -1,4 +1,7 @@
 //! Reads an image from this computer's podman or Docker.
+//!
+//! The image is shipped like the files of a unit. Its manifest lists the configuration as `0000`,
+//! and the layers from `0001` on.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fs::{self, File};
@@ -52,15 +55,17 @@ impl<'a> LocalImage<'a> {
         })
     }
 
-    /// Docker always writes all layers, and so does a podman in a virtual machine.
+    /// Whether [`Self::save_changes`] can skip layers. Docker always writes all of them, and so
+    /// does a podman in a virtual machine.
     pub(super) fn can_omit_layers(&self) -> bool {
         self.engine == "podman" && cfg!(target_os = "linux")
     }
 
     /// Returns the same manifest as [`save`](Self::save), but does not write the contents of `earlier`.
     ///
-    /// podman skips a layer if an OCI layout has a file with its name, and reads only the size of that
-    /// file. Such a placeholder is never a source of the tree.
+    /// Each content of `earlier` gets a sparse placeholder file. podman skips a layer if an OCI
+    /// layout has a file with its name, and reads only the size of that file. Placeholders are
+    /// never uploaded.
     pub(super) async fn save_changes(
         &self,
         earlier: &Manifest,
@@ -86,7 +91,8 @@ impl<'a> LocalImage<'a> {
         .run(NO_LIMIT)
         .await?;
         if !path_of(self.id).exists() {
-            // `save` has converted a configuration in Docker's format, which drops HEALTHCHECK
+            // `podman save` has converted the configuration from Docker's format, which drops
+            // HEALTHCHECK; `push` writes the original
             command!(
                 self.engine,
                 "push",

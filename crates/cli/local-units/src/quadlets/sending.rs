@@ -23,7 +23,7 @@ use crate::files::{LocalTree, read_manifest, upload};
 /// How long the cluster may look for the list of an earlier image's layers, which it may have lost.
 const MANIFEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What images call the processors that the machines call otherwise.
+/// The processors with two names: first the name in images, then the name that machines report.
 const PROCESSORS: [(&str, &str); 4] = [
     ("amd64", "x86_64"),
     ("arm64", "aarch64"),
@@ -71,12 +71,8 @@ impl<'a> Sender<'a> {
             return Ok(());
         };
         let project = root.join(path).with_file_name(project);
-        if self
-            .built
-            .insert(image.to_owned(), project.clone())
-            .as_ref()
-            == Some(&project)
-        {
+        let built_from = self.built.insert(image.to_owned(), project.clone());
+        if built_from.as_ref() == Some(&project) {
             return Ok(());
         }
         let machines = self.client.machine_summaries().await?;
@@ -93,7 +89,9 @@ impl<'a> Sender<'a> {
         built.with_context(|| format!("{unit}: cannot build {image}"))
     }
 
-    /// Returns the file of a Quadlet with its image; none without `ImageFrom=`.
+    /// Sends the local image of a Quadlet, and returns the unit file pinned to it. If this computer
+    /// lacks the image, the unit keeps the one that it has in the cluster. `None` without
+    /// `ImageFrom=`.
     pub(super) async fn pin(
         &mut self,
         unit: &UnitName,
@@ -199,7 +197,7 @@ impl<'a> Sender<'a> {
         }
     }
 
-    /// Returns the digest of the manifest.
+    /// Uploads the files of an image, except in a dry run. Returns the digest of their manifest.
     async fn upload(&self, tree: &LocalTree) -> Result<Digest> {
         if !self.is_dry_run {
             upload(self.client, vec![tree]).await?;

@@ -1,6 +1,8 @@
 //! Keeps a comment in a file of variables from shortening a value that a set has.
 //!
-//! Up to 1.2.0, ` # ` was part of the value, as it may be in a password.
+//! The line `PASSWORD=abc # def` means `abc`, but up to 1.2.0 it meant `abc # def`. If the cluster
+//! has the longer value, applying the same file again would change the password, so that is an
+//! error.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -93,15 +95,18 @@ impl Comments {
                 continue;
             };
             let name = client.namespace().qualify(name);
-            // none for a viewer, who cannot compare values
+            // Whether these variables give another value than the stored one. `None` if the
+            // comparison fails, as for a user with the role viewer.
             let differs = async |variables: &Variables| {
                 let mut file = file.clone();
                 variables.substitute(&mut file).ok()?;
-                let compared = client.set_credential(&name, &file.content, true).await;
+                let dry_run = true;
+                let compared = client.set_credential(&name, &file.content, dry_run).await;
                 Some(compared.ok()?.changed)
             };
-            // Another change of the credential hides the value. A set that remembers no variable may
-            // have been applied with 1.2.0, which kept the comment.
+            // If neither reading matches, the credential has changed elsewhere too, and the old
+            // value is unknown. Then warn if the set remembers no variables: it may have been
+            // applied with 1.2.0.
             let may_be_of_1_2 = known.filled.is_empty()
                 && known.empty.is_empty()
                 && stored.iter().any(|it| it.name == name && it.set == set);

@@ -118,7 +118,7 @@ where
             Upload::Incomplete { missing, bytes } => {
                 self.send(&missing, self.sent.saturating_add(bytes)).await?;
             }
-            // the server has waited before it answered
+            // no pause is needed, because the server has waited before it answered
             Upload::Copying { copies, required } => {
                 self.retry.made_progress();
                 (self.progress)(UploadProgress::Copying { copies, required });
@@ -156,13 +156,15 @@ where
         let path = format!("/contents/{}/upload", self.content.digest);
         let started = Instant::now();
         let result = self.client.post::<()>(&path).body(body).slow().await;
+        // send full requests after a success within two seconds, and otherwise small ones
         self.batch_bytes = match started.elapsed().as_secs() {
             0..2 if result.is_ok() => REQUEST_BODY.max,
             _ => MAX_PART as usize,
         };
 
         if let Err(ClientError::Api { code: 422, .. }) = result {
-            // if the files are as they were, the server had a damaged beginning and starts again
+            // The server has got other bytes than it expected. Fail if a local file has changed.
+            // Otherwise the server's partial copy was damaged, and the retry sends it again.
             contents.iter().try_for_each(|it| self.verify(*it))?;
         }
         result?;
@@ -190,6 +192,7 @@ where
         }
     }
 
+    /// Reads a local content again, and fails if it no longer has its digest.
     fn verify(&mut self, content: Content) -> Result<(), TransferError> {
         let mut hasher = Hasher::default();
         for (_, offset) in parts_of(&MissingContent::new(content, 0)) {

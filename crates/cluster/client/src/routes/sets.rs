@@ -110,7 +110,7 @@ impl Client {
             .await
     }
 
-    /// A set may have any name, including `..`.
+    /// A request for a path below a set. Dots are encoded, because a set may even be named `..`.
     fn set<T>(&self, method: Method, set: &str, rest: &str) -> Request<T> {
         let path = format!("/sets/{}{rest}", percent_encode(set).replace('.', "%2E"));
         self.v2(method, &path).since(DEPLOYMENTS)

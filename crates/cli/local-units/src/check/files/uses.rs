@@ -42,8 +42,11 @@ impl Use<'_> {
     }
 }
 
-/// Finds the uses. For a unit without files, only `%N` counts: its machines may have a directory of
-/// their own there.
+/// Finds the paths in a unit's options that lead to its shipped files.
+///
+/// With `has_files`, `/opt/fleet/web` counts for `web.service` as `/opt/fleet/%N` does, and
+/// `/opt/fleet/web.service` is a wrong directory. Otherwise only `%N` counts, because the machines
+/// may have a directory `/opt/fleet/web` of their own.
 pub(super) fn find<'a>(unit: &UnitName, file: &'a UnitFile, has_files: bool) -> Vec<Use<'a>> {
     let expand = |text: &str| match unit.instance() {
         Some(_) if !unit.is_template() => expand_specifiers(text, unit),
@@ -74,16 +77,16 @@ pub(super) fn find<'a>(unit: &UnitName, file: &'a UnitFile, has_files: bool) -> 
                 continue;
             };
             let is_first = before.trim_start_matches(EXEC_PREFIXES).is_empty();
+            let is_in_list = before.ends_with(':') || rest[word.len()..].starts_with(':');
+            let is_path_variable = before
+                .rsplit_once('=')
+                .is_some_and(|(variable, _)| variable.ends_with("PATH"));
             uses.push(Use {
                 option,
                 target,
                 is_program: is_first && option.name.starts_with("Exec"),
                 is_optional: before.ends_with('-') || option.name.starts_with("Condition"),
-                is_searched: option.name == "Environment"
-                    && (before.ends_with(':') || rest[word.len()..].starts_with(':'))
-                    && before
-                        .rsplit_once('=')
-                        .is_some_and(|(variable, _)| variable.ends_with("PATH")),
+                is_searched: option.name == "Environment" && is_in_list && is_path_variable,
             });
         }
     }

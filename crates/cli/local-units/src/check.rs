@@ -66,9 +66,12 @@ impl Check {
 
     /// Whether `fleetctl check` succeeds without `--strict`.
     pub fn is_clean(&self) -> bool {
-        self.problems
-            .iter()
-            .all(|it| !it.error && self.tolerated.contains(&(it.path.clone(), it.line)))
+        self.problems.iter().all(|problem| {
+            !problem.error
+                && self
+                    .tolerated
+                    .contains(&(problem.path.clone(), problem.line))
+        })
     }
 
     /// Adds problems whose paths are below a directory.
@@ -94,8 +97,9 @@ impl Check {
 
     /// The problems, one per line.
     pub fn to_text(&self) -> String {
-        let line =
-            |it: &FileProblem| format_problem(it, if it.error { "error" } else { "warning" });
+        let line = |problem: &FileProblem| {
+            format_problem(problem, if problem.error { "error" } else { "warning" })
+        };
         self.problems.iter().map(line).collect()
     }
 
@@ -149,7 +153,7 @@ pub async fn check(
     check.tolerated = check
         .problems
         .iter()
-        .map(|it| (it.path.clone(), it.line))
+        .map(|problem| (problem.path.clone(), problem.line))
         .collect();
     for request in batches::split(&request) {
         match client.check(&request).await {

@@ -115,7 +115,7 @@ impl LocalTrees {
     ) -> anyhow::Result<Arc<LocalTree>> {
         let read =
             |path: &str| local_file::read_found(&directory.join(path), MAX_SOURCE_BYTES).ok();
-        let context = Quadlet::of(file).map(|it| BuildContext::read(&it, read));
+        let context = Quadlet::of(file).map(|quadlet| BuildContext::read(&quadlet, read));
         let key = Selection {
             context: context.unwrap_or_default(),
             project: shipped_project(file).map(|path| directory.join(path)),
@@ -149,11 +149,15 @@ impl LocalTrees {
             return;
         }
         let stored = client.manifests().await.unwrap_or_default();
-        let is_stored = |tree: &LocalTree| stored.iter().any(|it| it.manifest == tree.digest);
+        let is_stored =
+            |tree: &LocalTree| stored.iter().any(|copies| copies.manifest == tree.digest);
         if !is_stored(&adapted) {
             self.trees.remove(&key);
             self.summaries.keeps_modules = true;
-            let unchanged = self.read(directory, file).ok().filter(|it| is_stored(it));
+            let unchanged = self
+                .read(directory, file)
+                .ok()
+                .filter(|tree| is_stored(tree));
             self.summaries.keeps_modules = false;
             self.trees.insert(key, unchanged.unwrap_or(adapted));
         }
@@ -207,7 +211,10 @@ impl LocalTrees {
         units: impl IntoIterator<Item = &'a UnitFile>,
     ) -> anyhow::Result<()> {
         let mut needed: BTreeSet<Digest> = units.into_iter().flat_map(manifests).collect();
-        let trees = self.trees.values().filter(|it| needed.remove(&it.digest));
+        let trees = self
+            .trees
+            .values()
+            .filter(|tree| needed.remove(&tree.digest));
         upload(client, trees.map(|tree| &**tree).collect()).await
     }
 }

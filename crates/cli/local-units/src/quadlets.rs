@@ -83,7 +83,7 @@ impl Quadlets {
         quadlets.report = translate_quadlets(files, &around);
         let hiding = converted
             .iter()
-            .filter_map(|it| it.hidden_data(files, &quadlets.present));
+            .filter_map(|volume| volume.hidden_data(files, &quadlets.present));
         quadlets.report.problems.extend(hiding);
         quadlets
     }
@@ -147,7 +147,7 @@ impl Quadlets {
         self.require_present()?;
         let login = files
             .iter()
-            .find(|it| it.kind == FileKind::Credential(REGISTRY_LOGIN.to_owned()));
+            .find(|file| file.kind == FileKind::Credential(REGISTRY_LOGIN.to_owned()));
         let login = login.map(|file| String::from_utf8_lossy(&file.content).into_owned());
         let units = Vec::from_iter(files.iter().filter_map(quadlet_of));
         let pins = images::resolve(client, &units, &self.present, pulls, login).await?;
@@ -172,9 +172,12 @@ impl Quadlets {
                     .into_bytes();
             }
             if let Some((unit, quadlet)) = quadlet_of(file).filter(|_| pulls != Pulls::None) {
-                let present = self.present.get(&unit).and_then(|it| Quadlet::of(&it.file));
-                let key = |it: &Quadlet| (it.image(&unit), it.mounts());
-                if present.is_none_or(|it| key(&it) != key(&quadlet)) {
+                let present = self
+                    .present
+                    .get(&unit)
+                    .and_then(|stored| Quadlet::of(&stored.file));
+                let key = |version: &Quadlet| (version.image(&unit), version.mounts());
+                if present.is_none_or(|stored| key(&stored) != key(&quadlet)) {
                     image_volumes::warn(client, &unit, &quadlet).await;
                 }
             }
@@ -207,7 +210,7 @@ fn parse_source(file: &SourceFile) -> Option<Quadlet> {
     let name = file
         .path
         .file_name()
-        .and_then(|it| QuadletName::parse(it.to_str()?));
+        .and_then(|name| QuadletName::parse(name.to_str()?));
     let directory = || {
         file.path
             .parent()?
@@ -227,7 +230,9 @@ fn parse_source(file: &SourceFile) -> Option<Quadlet> {
 /// The relative paths that a Quadlet's file mounts. They contain data, and are not searched for
 /// units.
 pub(crate) fn mounted_paths(file: &SourceFile) -> Vec<String> {
-    let mounts = parse_source(file).into_iter().flat_map(|it| it.mounts());
+    let mounts = parse_source(file)
+        .into_iter()
+        .flat_map(|quadlet| quadlet.mounts());
     let paths = mounts.filter_map(|mount| match mount.source {
         MountSource::Relative(path) => Some(path),
         _ => None,
@@ -288,7 +293,9 @@ async fn all_units(client: &Client) -> Result<Units, ClientError> {
 /// typical after a container has kept its data there.
 fn is_private_to_other_user(directory: &Path) -> bool {
     let (own, outer) = (fs::metadata(directory), fs::metadata(directory.join("..")));
-    own.is_ok_and(|own| own.mode() & 0o004 == 0 && outer.is_ok_and(|it| it.uid() != own.uid()))
+    own.is_ok_and(|own| {
+        own.mode() & 0o004 == 0 && outer.is_ok_and(|parent| parent.uid() != own.uid())
+    })
 }
 
 /// Returns what is at a path below `root`: the content of a file, or the names in a directory
@@ -299,13 +306,15 @@ fn look(root: &Path, path: &Path) -> Found {
         let mut names = Vec::from_iter(
             entries
                 .flatten()
-                .flat_map(|it| it.file_name().into_string()),
+                .flat_map(|entry| entry.file_name().into_string()),
         );
         let mut excludes = crate::files::Excludes::below(root);
         names.retain(|name| {
             let path = path.join(name);
             // with invalid rules, nothing travels by mistake
-            excludes.excludes(&path, path.is_dir()).is_ok_and(|it| !it)
+            excludes
+                .excludes(&path, path.is_dir())
+                .is_ok_and(|is_excluded| !is_excluded)
         });
         names.sort();
         Found::Directory(names)

@@ -73,7 +73,7 @@ pub fn read_source_files(
             let path = root.join(&file.path);
             // a large file with such a name is something else, such as the image of a disk
             if fs::metadata(&path)
-                .is_ok_and(|it| it.is_file() && it.len() <= MAX_SOURCE_BYTES as u64)
+                .is_ok_and(|found| found.is_file() && found.len() <= MAX_SOURCE_BYTES as u64)
             {
                 file.content =
                     local_file::read(&path, MAX_SOURCE_BYTES).with_context(cannot_read(&path))?;
@@ -119,8 +119,8 @@ fn lacking_credentials(files: &[SourceFile]) -> BTreeSet<String> {
         match &file.kind {
             FileKind::Credential(name) => drop(present.insert(name.clone())),
             _ => {
-                let used = file.parse().map(|it| used_credentials(&it));
-                named.extend(used.into_iter().flatten().map(|it| it.name));
+                let used = file.parse().map(|unit| used_credentials(&unit));
+                named.extend(used.into_iter().flatten().map(|credential| credential.name));
                 named.extend(crate::quadlets::named_credentials(file));
             }
         }
@@ -156,7 +156,10 @@ fn find_files(root: &Path, mut substitution: Substitution) -> anyhow::Result<Vec
                 continue;
             }
             let opened = OpenDirectory::read(root, path)?;
-            if directories.iter().any(|it| it.identity == opened.identity) {
+            if directories
+                .iter()
+                .any(|outer| outer.identity == opened.identity)
+            {
                 let link = opened.below.display();
                 bail!("{link}: the link leads back to a directory that contains it");
             }
@@ -200,13 +203,17 @@ fn named_by_units(root: &Path, directory: &Path, substitution: &mut Substitution
 pub(crate) fn list_with_drop_ins(root: &Path, directory: &Path) -> Vec<SourceFile> {
     let list = |below: &Path| {
         let entries = fs::read_dir(root.join(below)).into_iter().flatten();
-        let names = entries.flatten().map(|it| it.file_name());
-        Vec::from_iter(names.filter(|it| !is_hidden(it)).map(|it| below.join(it)))
+        let names = entries.flatten().map(|entry| entry.file_name());
+        Vec::from_iter(
+            names
+                .filter(|name| !is_hidden(name))
+                .map(|name| below.join(name)),
+        )
     };
     let (drop_ins, mut paths): (Vec<_>, _) = list(directory)
         .into_iter()
-        .partition(|it| is_drop_in_directory(it));
-    paths.extend(drop_ins.iter().flat_map(|it| list(it)));
+        .partition(|path| is_drop_in_directory(path));
+    paths.extend(drop_ins.iter().flat_map(|path| list(path)));
     paths.into_iter().flat_map(SourceFile::new).collect()
 }
 
@@ -230,7 +237,8 @@ impl OpenDirectory {
         let path: PathBuf = root.join(&below).components().collect();
         let metadata = fs::metadata(&path).with_context(cannot_read(&path))?;
         let entries = fs::read_dir(&path).with_context(cannot_read(&path))?;
-        let names: io::Result<Vec<OsString>> = entries.map(|it| Ok(it?.file_name())).collect();
+        let names: io::Result<Vec<OsString>> =
+            entries.map(|entry| Ok(entry?.file_name())).collect();
         Ok(OpenDirectory {
             below,
             identity: (metadata.dev(), metadata.ino()),

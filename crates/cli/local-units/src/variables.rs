@@ -88,7 +88,7 @@ impl UsedVariables {
         self.unset.extend(
             found
                 .into_iter()
-                .map(|(line, it)| ((file.path.clone(), line), it)),
+                .map(|(line, unset)| ((file.path.clone(), line), unset)),
         );
     }
 
@@ -103,7 +103,7 @@ impl UsedVariables {
     /// Warns of the placeholders that the set has had a value for, and that are empty.
     pub fn warn_of_emptied(&self, known: &VariableNames, directory: &Path) {
         let emptied = self.emptied_parts.iter();
-        for placeholder in emptied.filter(|it| known.filled.contains(&it.name)) {
+        for placeholder in emptied.filter(|empty| known.filled.contains(&empty.name)) {
             let (place, name) = (place(directory, placeholder), &placeholder.name);
             warnings::warn(&WarningKind::EmptyVariable.says(format!(
                 "{place}: {{{{{name}}}}} is empty, but had a value in the last apply"
@@ -119,7 +119,10 @@ impl UsedVariables {
         directory: &Path,
         allow_empty: bool,
     ) -> Vec<String> {
-        let literal = self.literal.iter().filter(|it| known.contains(&it.name));
+        let literal = self
+            .literal
+            .iter()
+            .filter(|placeholder| known.contains(&placeholder.name));
         let literal = literal.map(|placeholder| {
             (
                 placeholder,
@@ -130,7 +133,7 @@ impl UsedVariables {
         let emptied = self
             .emptied
             .iter()
-            .filter(|it| !allow_empty && known.filled.contains(&it.name));
+            .filter(|placeholder| !allow_empty && known.filled.contains(&placeholder.name));
         let emptied = emptied.map(|placeholder| {
             (
                 placeholder,
@@ -181,7 +184,7 @@ pub async fn keep_values(
     }
     // a server without this list has no sets either
     let units = client.unit_summaries().await.unwrap_or_default();
-    let Some(own) = units.iter().find(|it| it.name == unit.as_str()) else {
+    let Some(own) = units.iter().find(|summary| summary.name == unit.as_str()) else {
         return Ok(file);
     };
     let known = remembered_variables(client, |set| set == own.set).await?;
@@ -192,7 +195,7 @@ pub async fn keep_values(
     let file = fill_from_stored(&file, &stored, |name| known.contains(name));
     if let Some(Placeholder { name, .. }) = placeholders_of(&file)
         .iter()
-        .find(|it| known.contains(&it.name))
+        .find(|placeholder| known.contains(&placeholder.name))
     {
         warnings::warn(&WarningKind::LiteralPlaceholder.says(format!(
             "{unit}: {{{{{name}}}}} is taken literally, but had a value in the last apply of set {}; \
@@ -206,7 +209,7 @@ pub async fn keep_values(
 /// The placeholders of a file, without the words of Go's templates.
 fn own_placeholders(file: &SourceFile) -> Vec<Placeholder> {
     let mut found = placeholders(file);
-    found.retain(|it| !GO_KEYWORDS.contains(&it.name.as_str()));
+    found.retain(|placeholder| !GO_KEYWORDS.contains(&placeholder.name.as_str()));
     found
 }
 
@@ -236,15 +239,15 @@ fn environment_files(files: &[SourceFile]) -> Vec<&SourceFile> {
     }
     for unit in files
         .iter()
-        .filter(|it| !is_credential(it))
+        .filter(|file| !is_credential(file))
         .flat_map(SourceFile::parse)
     {
         let values = unit.values("Service", "EnvironmentFile");
-        let named = values.filter_map(|it| it.trim().trim_start_matches('-').strip_prefix("%d/"));
+        let named =
+            values.filter_map(|value| value.trim().trim_start_matches('-').strip_prefix("%d/"));
         names.extend(named.map(str::to_owned));
     }
-    let is_named =
-        |it: &&SourceFile| matches!(&it.kind, FileKind::Credential(name) if names.contains(name));
+    let is_named = |file: &&SourceFile| matches!(&file.kind, FileKind::Credential(name) if names.contains(name));
     files.iter().filter(is_named).collect()
 }
 
@@ -305,15 +308,19 @@ impl Substitution {
         if is_credential {
             self.used.comments.note(file);
         }
-        match self.variables.as_ref().map(|it| it.substitute(file)) {
+        match self
+            .variables
+            .as_ref()
+            .map(|values| values.substitute(file))
+        {
             Some(Ok(found)) => {
                 let names = &mut self.used.names;
                 names
                     .filled
-                    .extend(found.filled.into_iter().map(|it| it.name));
+                    .extend(found.filled.into_iter().map(|filled| filled.name));
                 names
                     .empty
-                    .extend(found.empty.iter().map(|it| it.name.clone()));
+                    .extend(found.empty.iter().map(|empty| empty.name.clone()));
                 if is_credential && file.content.trim_ascii().is_empty() {
                     self.used.emptied.extend(found.empty);
                 } else {
@@ -331,7 +338,7 @@ impl Substitution {
                 let found = own_placeholders(file);
                 let suspect = found
                     .iter()
-                    .find(|it| !is_credential || stands_for_secret(file, it));
+                    .find(|placeholder| !is_credential || stands_for_secret(file, placeholder));
                 self.missing.extend(suspect.cloned());
                 self.used.literal.extend(found);
             }
@@ -342,12 +349,16 @@ impl Substitution {
     fn warn_of_alterations(&self, directory: &Path, files: &[SourceFile]) {
         let environments = environment_files(files);
         let is_parsed = |path: &PathBuf| {
-            let is_credential = |it: &SourceFile| matches!(it.kind, FileKind::Credential(_));
-            environments.iter().any(|it| it.path == *path)
-                || !SourceFile::new(path.clone()).is_ok_and(|it| is_credential(&it))
+            let is_credential = |file: &SourceFile| matches!(file.kind, FileKind::Credential(_));
+            environments.iter().any(|file| file.path == *path)
+                || !SourceFile::new(path.clone()).is_ok_and(|file| is_credential(&file))
         };
         let mut warnings = BTreeSet::new();
-        for (placeholder, reason) in self.altered.iter().filter(|(it, _)| is_parsed(&it.path)) {
+        for (placeholder, reason) in self
+            .altered
+            .iter()
+            .filter(|(altered, _)| is_parsed(&altered.path))
+        {
             let (place, name) = (place(directory, placeholder), &placeholder.name);
             warnings.insert(format!(
                 "{place}: systemd alters the value of {{{{{name}}}}}: {reason}"
@@ -381,17 +392,18 @@ impl Substitution {
         self.warn_of_alterations(directory, files);
         for file in files
             .iter()
-            .filter(|it| matches!(it.kind, FileKind::Credential(_)))
+            .filter(|file| matches!(file.kind, FileKind::Credential(_)))
         {
             self.used
                 .note_unset(file, Unset::in_credential(&file.content));
         }
-        self.missing.sort_by_key(|it| (it.path.clone(), it.line));
-        let place = |it: &Placeholder| place(directory, it);
+        self.missing
+            .sort_by_key(|placeholder| (placeholder.path.clone(), placeholder.line));
+        let place = |placeholder: &Placeholder| place(directory, placeholder);
         for name in self
             .expected
             .iter()
-            .filter(|it| !self.used.names.contains(it))
+            .filter(|name| !self.used.names.contains(name))
         {
             warnings::warn(&WarningKind::UnusedVariable.says(format!(
                 "--var {name} has no effect: no file has {{{{{name}}}}}"

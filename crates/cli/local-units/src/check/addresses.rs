@@ -30,12 +30,17 @@ pub(super) async fn problems(
         .collect();
     let units: BTreeMap<&UnitName, &Requirements> = desired.keys().zip(&requirements).collect();
     let machines = client.machines().await.unwrap_or_default().into_iter();
-    let machines = machines.map(|it| (it.id, it.metadata)).collect();
+    let machines = machines
+        .map(|machine| (machine.id, machine.metadata))
+        .collect();
     let (mut problems, mut launched) = (BTreeSet::new(), Vec::new());
     let mut request = CheckRequest::default();
-    for (&name, unit) in units.iter().filter(|(_, it)| !it.addresses.is_empty()) {
+    for (&name, unit) in units
+        .iter()
+        .filter(|(_, needs)| !needs.addresses.is_empty())
+    {
         let place = |ip: IpAddr, message| {
-            let mut addresses = unit.addresses.iter().filter(|it| it.ip() == ip);
+            let mut addresses = unit.addresses.iter().filter(|address| address.ip() == ip);
             let value = addresses.next().map(ToString::to_string);
             let option = format!("Address={}", value.unwrap_or_default());
             places.warning(name, message, named_in(&option))

@@ -25,15 +25,20 @@ pub(super) fn split(request: &CheckRequest) -> Vec<CheckRequest> {
     let mut batches: Vec<Batch<'_>> = Vec::new();
     for unit in units.difference(&instantiated) {
         let own = [Some(unit.clone()), unit.template()].into_iter().flatten();
-        let drop_ins = drop_in_targets(unit).into_iter().map(|it| it + ".d");
+        let drop_ins = drop_in_targets(unit)
+            .into_iter()
+            .map(|target| target + ".d");
         let sources = own.map(|name| name.to_string()).chain(drop_ins);
         let needed = Vec::from_iter(
             sources
-                .filter_map(|it| files.get(it.as_str()))
+                .filter_map(|source| files.get(source.as_str()))
                 .flatten()
                 .copied(),
         );
-        if batches.last().is_none_or(|it| !it.has_room_for(&needed)) {
+        if batches
+            .last()
+            .is_none_or(|batch| !batch.has_room_for(&needed))
+        {
             batches.push(Batch::default());
         }
         if let Some(batch) = batches.last_mut() {

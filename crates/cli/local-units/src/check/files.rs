@@ -75,8 +75,8 @@ fn about_contents(tree: &LocalTree) -> impl Iterator<Item = String> {
         format!("{path} has a private key, but every user can read files; use LoadCredential=")
     });
     let scripts = tree.types.iter();
-    let scripts =
-        scripts.filter(|(path, it)| **it == FileType::ScriptWithCrlf && is_executable(tree, path));
+    let scripts = scripts
+        .filter(|(path, kind)| **kind == FileType::ScriptWithCrlf && is_executable(tree, path));
     let scripts = scripts.take(MAX_PER_KIND).map(|(path, _)| {
         format!("{path} has the line ends of Windows (CRLF), and cannot be run; convert it with dos2unix")
     });
@@ -108,7 +108,9 @@ fn is_executable(tree: &LocalTree, path: &str) -> bool {
 /// the process would still be in the directory of the old version.
 fn about_working_directory<'a>(file: &UnitFile, uses: &[Use<'a>]) -> Option<Finding<'a>> {
     let mode = file.values(SECTION, "UpdateMode").last().map(str::trim);
-    let found = uses.iter().find(|it| it.option.name == "WorkingDirectory");
+    let found = uses
+        .iter()
+        .find(|used| used.option.name == "WorkingDirectory");
     let message = format!(
         "with UpdateMode=reload, the working directory keeps the previous files; use paths that \
          begin with {DIRECTORY}/%N"

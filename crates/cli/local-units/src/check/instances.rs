@@ -20,12 +20,12 @@ pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Uni
     let mut names = Vec::from_iter(desired.keys().cloned());
     if names
         .iter()
-        .any(|it| it.is_template() && !templates_with_instances.contains(it))
+        .any(|name| name.is_template() && !templates_with_instances.contains(name))
     {
         // if the server does not answer, the check itself says so
         let mut units = client.unit_summaries().await.unwrap_or_default();
         units.retain(|unit| unit.desired_state != DesiredState::Inactive);
-        let present = units.iter().flat_map(|it| UnitName::parse(&it.name));
+        let present = units.iter().flat_map(|unit| UnitName::parse(&unit.name));
         names.extend(present.filter(|name| {
             name.template()
                 .is_some_and(|template| !templates_with_instances.contains(&template))
@@ -33,7 +33,10 @@ pub(super) async fn to_check(client: &Client, places: &Places<'_>, desired: &Uni
     }
     let mut alike: BTreeMap<UnitName, usize> = BTreeMap::new();
     names.retain(|name| {
-        let Some(template) = name.template().filter(|it| desired.contains_key(it)) else {
+        let Some(template) = name
+            .template()
+            .filter(|its_template| desired.contains_key(its_template))
+        else {
             return false;
         };
         if places.has_own(name) {

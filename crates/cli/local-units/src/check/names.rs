@@ -28,8 +28,8 @@ pub(super) fn problems(file: &SourceFile) -> Vec<FileProblem> {
     let options = parse_source(&file.content).unwrap_or_default();
     let source = options
         .iter()
-        .rfind(|it| it.option.section == SECTION && it.option.name == QUADLET);
-    if let Some(quadlet) = source.and_then(|it| QuadletName::parse(&it.option.value)) {
+        .rfind(|line| line.option.section == SECTION && line.option.name == QUADLET);
+    if let Some(quadlet) = source.and_then(|line| QuadletName::parse(&line.option.value)) {
         sections.extend([quadlet.kind.section(), QUADLET].map(str::to_owned));
     }
     let mut seen = BTreeSet::new();
@@ -78,9 +78,10 @@ pub(super) fn most_similar<'a>(
     name: &str,
     known: impl Iterator<Item = &'a str>,
 ) -> Option<&'a str> {
-    let similarity = |it: &str| strsim::jaro_winkler(&it.to_lowercase(), &name.to_lowercase());
+    let similarity =
+        |candidate: &str| strsim::jaro_winkler(&candidate.to_lowercase(), &name.to_lowercase());
     let best = known.max_by(|a, b| similarity(a).total_cmp(&similarity(b)));
-    best.filter(|it| similarity(it) > SIMILAR)
+    best.filter(|candidate| similarity(candidate) > SIMILAR)
 }
 
 fn unknown_section(section: &str, known: &[String]) -> Option<String> {

@@ -53,9 +53,9 @@ fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<
         Ok(directory) => desired_units(&directory).map_err(|errors| {
             let real = errors
                 .iter()
-                .filter(|it| !follows_from_others(it, is_complete));
+                .filter(|error| !follows_from_others(error, is_complete));
             let places = Places::new(files);
-            real.map(|it| unit_problem(it, &places)).collect()
+            real.map(|error| unit_problem(error, &places)).collect()
         }),
         Err(errors) => {
             let follows_from_removal = |error: &&DirectoryError| {
@@ -66,7 +66,7 @@ fn read_once(files: &[SourceFile], is_complete: bool) -> Result<Units, BTreeSet<
             };
             let real = errors
                 .iter()
-                .filter(|it| is_complete || !follows_from_removal(it));
+                .filter(|error| is_complete || !follows_from_removal(error));
             Err(real.map(directory_problem).collect())
         }
     }
@@ -140,7 +140,7 @@ fn unit_problem(error: &DesiredUnitError, places: &Places<'_>) -> FileProblem {
     let FileProblem { path, line, .. } = places.warning(name, String::new(), named_in(&message));
     if let DesiredUnitError::Requirements { source, .. } = error
         && let RequirementsError::UnknownOption(unknown) = source
-        && let Some(similar) = most_similar(unknown, OPTIONS.iter().map(|it| it.name))
+        && let Some(similar) = most_similar(unknown, OPTIONS.iter().map(|option| option.name))
     {
         message += &format!("; did you mean {similar}=?");
     }

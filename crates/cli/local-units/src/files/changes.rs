@@ -35,7 +35,7 @@ pub async fn describe_changes(
     let compared: Vec<[Content; 2]> = shown.iter().filter_map(compared_contents).collect();
     let mut bytes: HashMap<Digest, Vec<u8>> = HashMap::new();
     for (side, manifest) in [from, to].into_iter().enumerate() {
-        let mut contents: BTreeSet<Content> = compared.iter().map(|it| it[side]).collect();
+        let mut contents: BTreeSet<Content> = compared.iter().map(|pair| pair[side]).collect();
         contents.retain(|content| !bytes.contains_key(&content.digest));
         let keep = |part: Part<'_>| {
             let known = bytes.entry(part.content.digest).or_default();
@@ -53,7 +53,7 @@ pub async fn describe_changes(
     };
     let describe = |difference: &Difference<'_>| {
         let path = difference.path;
-        let contents = compared_contents(difference).filter(|it| printed.insert(*it));
+        let contents = compared_contents(difference).filter(|pair| printed.insert(*pair));
         match contents.map(|contents| contents.map(text)) {
             Some([Some(old), Some(new)]) => format!(
                 "--- {path}\tfile of {unit}\n+++ {path}\tfile of {unit}\n{}",
@@ -71,7 +71,11 @@ pub async fn describe_changes(
 
 /// The old and the new content of a file that has changed, if both are small.
 fn compared_contents(difference: &Difference<'_>) -> Option<[Content; 2]> {
-    let small = |entry: Option<&Entry>| entry?.content().filter(|it| it.size <= MAX_TEXT_BYTES);
+    let small = |entry: Option<&Entry>| {
+        entry?
+            .content()
+            .filter(|content| content.size <= MAX_TEXT_BYTES)
+    };
     let (old, new) = (small(difference.old)?, small(difference.new)?);
     (old != new).then_some([old, new])
 }

@@ -74,7 +74,8 @@ impl DirectoryFiles {
             }
         }
         sources.retain(|source| {
-            source.kind != FileKind::Other || !source.path.ancestors().any(|it| named.contains(it))
+            source.kind != FileKind::Other
+                || !source.path.ancestors().any(|parent| named.contains(parent))
         });
         sources.extend(found.units.keys().filter_map(|name| found.drop_in(name)));
         found
@@ -87,7 +88,8 @@ impl DirectoryFiles {
     pub async fn upload(&self, client: &Client) -> anyhow::Result<()> {
         let trees = self.units.values();
         let trees = trees.filter_map(|unit| unit.tree.as_ref()?.as_deref().ok());
-        let by_digest: BTreeMap<Digest, &LocalTree> = trees.map(|it| (it.digest, it)).collect();
+        let by_digest: BTreeMap<Digest, &LocalTree> =
+            trees.map(|tree| (tree.digest, tree)).collect();
         super::upload(client, by_digest.into_values().collect()).await
     }
 
@@ -140,7 +142,10 @@ fn units_with_directories(sources: &[SourceFile]) -> BTreeMap<UnitName, PathBuf>
     }
     let with_directory = |name: UnitName| {
         let own = *files.get(&name).or_else(|| files.get(&name.template()?))?;
-        let linked = own.link_target.as_ref().and_then(|it| files.get(it));
+        let linked = own
+            .link_target
+            .as_ref()
+            .and_then(|target| files.get(target));
         Some((name, linked.unwrap_or(&own).path.parent()?.to_owned()))
     };
     names.into_iter().filter_map(with_directory).collect()

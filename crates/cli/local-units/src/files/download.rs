@@ -95,7 +95,10 @@ fn complete(path: &Path, entry: &Entry, sources: &HashMap<Digest, PathBuf>) -> i
             content,
             executable,
         } => {
-            if let Some(source) = sources.get(&content.digest).filter(|it| *it != path) {
+            if let Some(source) = sources
+                .get(&content.digest)
+                .filter(|written| *written != path)
+            {
                 fs::copy(source, path)?;
             }
             let mode = if *executable { 0o755 } else { 0o644 };

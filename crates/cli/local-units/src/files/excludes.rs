@@ -33,7 +33,7 @@ impl Excludes {
         for directory in path
             .ancestors()
             .skip(1)
-            .take_while(|it| it.starts_with(&self.top))
+            .take_while(|parent| parent.starts_with(&self.top))
         {
             if !self.by_directory.contains_key(directory) {
                 self.by_directory

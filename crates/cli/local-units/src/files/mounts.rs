@@ -34,10 +34,11 @@ pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
     }
     // a command with `+` runs outside of the namespace
     let commands = file.section("Service");
-    let commands =
-        commands.filter(|it| it.name.starts_with("ExecStart") && !it.value.starts_with('+'));
-    let commands =
-        Vec::from_iter(commands.map(|it| it.value.trim_start_matches(['-', '@', '!', ':'])));
+    let commands = commands
+        .filter(|option| option.name.starts_with("ExecStart") && !option.value.starts_with('+'));
+    let commands = Vec::from_iter(
+        commands.map(|option| option.value.trim_start_matches(['-', '@', '!', ':'])),
+    );
     let scripts = tree.types.iter().filter(|(path, kind)| {
         matches!(kind, FileType::Script(_))
             && commands.iter().any(|command| command.contains(*path))
@@ -47,8 +48,9 @@ pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
         local_file::read_found(tree.sources.get(&content.digest)?, MAX_SOURCE_BYTES).ok()
     });
     let command = commands.iter().copied().find_map(mounting_command);
-    let command = command
-        .or_else(|| scripts.find_map(|it| mounting_command(&String::from_utf8_lossy(&it))))?;
+    let command = command.or_else(|| {
+        scripts.find_map(|script| mounting_command(&String::from_utf8_lossy(&script)))
+    })?;
     Some(format!(
         "Files= gives it a mount namespace, so its machine does not see what \"{command}\" mounts; \
          set PrivateMounts=no in [Service], or PrivateMounts=yes if that is intended"
@@ -58,19 +60,21 @@ pub(super) fn warning(file: &UnitFile, tree: &LocalTree) -> Option<String> {
 /// Returns the first of [`COMMANDS`] that a command line or a script runs: `rclone mount` for
 /// `sh -c 'exec /usr/bin/rclone mount a: /mnt'`.
 fn mounting_command(text: &str) -> Option<String> {
-    let lines = text.lines().filter(|it| !it.trim_start().starts_with('#'));
+    let lines = text
+        .lines()
+        .filter(|line| !line.trim_start().starts_with('#'));
     let mut commands = lines.flat_map(|line| line.split([';', '&', '|', '(']));
     commands.find_map(|command| {
         let words = command
             .split_whitespace()
-            .map(|it| it.trim_matches(['"', '\'']));
-        let words = Vec::from_iter(words.map(|it| it.rsplit('/').next().unwrap_or(it)));
-        let mut parts = words.split(|it| KEYWORDS.contains(it));
+            .map(|word| word.trim_matches(['"', '\'']));
+        let words = Vec::from_iter(words.map(|word| word.rsplit('/').next().unwrap_or(word)));
+        let mut parts = words.split(|word| KEYWORDS.contains(word));
         // without arguments, mount only lists
         let known = |part: &[&str]| {
             COMMANDS
                 .iter()
-                .find(|it| part.starts_with(it) && part != ["mount"])
+                .find(|mounting| part.starts_with(mounting) && part != ["mount"])
         };
         Some(parts.find_map(known)?.join(" "))
     })

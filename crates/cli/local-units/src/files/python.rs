@@ -25,7 +25,7 @@ const FIRST_WITH_FEWER_ROUNDS: u16 = 3450;
 /// files, and for a module whose header does not have the present time and size of its source.
 pub(super) fn with_hash(module: &Path) -> io::Result<Option<TempPath>> {
     let Some((source, found)) =
-        source_of(module).and_then(|it| Some((it.clone(), it.metadata().ok()?)))
+        source_of(module).and_then(|path| Some((path.clone(), path.metadata().ok()?)))
     else {
         return Ok(None);
     };

@@ -92,7 +92,7 @@ pub(super) fn scan(
             let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
             if parents
                 .clone()
-                .any(|it| matches!(listing.entries.get(it), Some(Entry::Link(_))))
+                .any(|parent| matches!(listing.entries.get(parent), Some(Entry::Link(_))))
             {
                 continue;
             }
@@ -127,7 +127,8 @@ fn locate(root: &Path, path: &str) -> anyhow::Result<PathBuf> {
         bail!("{path}: {}", PathError::LinkOutside);
     }
     let credentials = fs::canonicalize(root.join(CREDENTIALS));
-    if credentials.is_ok_and(|it| source.starts_with(&it) || it.starts_with(&source)) {
+    if credentials.is_ok_and(|secrets| source.starts_with(&secrets) || secrets.starts_with(&source))
+    {
         bail!("{path} would publish credentials: every user can read files; use LoadCredential=");
     }
     Ok(source)
@@ -216,7 +217,7 @@ impl Listing {
         let (mut types, mut sources) = (BTreeMap::new(), HashMap::new());
         for file in self.files {
             let (content, file_type) = summaries.of(&file);
-            types.extend(file_type.map(|it| (file.path.clone(), it)));
+            types.extend(file_type.map(|kind| (file.path.clone(), kind)));
             let entry = Entry::File {
                 content,
                 executable: file.executable,

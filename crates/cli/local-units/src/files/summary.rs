@@ -106,7 +106,9 @@ impl Summaries {
         thread::scope(|scope| {
             let threads: Vec<_> = (0..count).map(|_| scope.spawn(work)).collect();
             threads.into_iter().try_for_each(|thread| {
-                let read = thread.join().unwrap_or_else(|it| panic::resume_unwind(it));
+                let read = thread
+                    .join()
+                    .unwrap_or_else(|payload| panic::resume_unwind(payload));
                 read.map(|read| self.known.extend(read))
             })
         })
@@ -178,7 +180,9 @@ fn has_private_key(text: &str) -> bool {
             let is_data = |c: char| c.is_ascii_alphanumeric() || "+/-:".contains(c);
             label.contains("PRIVATE KEY")
                 && body.len() < rest.len()
-                && body.get(..8).is_some_and(|it| it.chars().all(is_data))
+                && body
+                    .get(..8)
+                    .is_some_and(|start| start.chars().all(is_data))
         })
     })
 }

@@ -24,11 +24,11 @@ impl DirectoryFiles {
     pub fn print_warnings(&self, variable_files: &[PathBuf]) {
         let contents = variable_files
             .iter()
-            .flat_map(|it| local_file::read_found(it, MAX_SOURCE_BYTES));
+            .flat_map(|path| local_file::read_found(path, MAX_SOURCE_BYTES));
         let variables = Vec::from_iter(
             contents
-                .filter(|it| !it.is_empty())
-                .map(|it| Digest::of(&it)),
+                .filter(|bytes| !bytes.is_empty())
+                .map(|bytes| Digest::of(&bytes)),
         );
         for (name, unit) in &self.units {
             let Some(Ok(tree)) = &unit.tree else {
@@ -135,14 +135,14 @@ fn may_exist(tree: &LocalTree, interpreter: &str) -> bool {
     }
     SYSTEM_DIRECTORIES
         .iter()
-        .any(|it| interpreter.starts_with(it))
+        .any(|directory| interpreter.starts_with(directory))
         && !endings.any(is_shipped)
 }
 
 fn about_modules(tree: &LocalTree) -> Option<String> {
     let mut types = tree.types.iter();
-    let (path, _) =
-        types.find(|(path, it)| **it == FileType::TimedModule && path.contains("__pycache__/"))?;
+    let (path, _) = types
+        .find(|(path, kind)| **kind == FileType::TimedModule && path.contains("__pycache__/"))?;
     Some(format!(
         "Python ignores compiled modules such as {path}, whose source has another time; run \
          \"python3 -m compileall -f --invalidation-mode checked-hash\" on their directory"

@@ -87,15 +87,16 @@ impl LocalQuadlets {
         let is_unit = |name: &UnitName| path.file_name().is_some_and(|it| it == name.as_str());
         let source = files
             .iter()
-            .find(|it| matches!(&it.kind, FileKind::Unit(name) if is_unit(name)));
+            .find(|file| matches!(&file.kind, FileKind::Unit(name) if is_unit(name)));
         let mut errors = quadlets.report.problems.iter().filter(|it| it.error);
         let error = errors.find(|error| {
             let owner = error
                 .path
                 .split_once(".d/")
                 .map_or(&*error.path, |(owner, _)| owner);
-            source.is_some_and(|it| it.path == Path::new(owner))
-                || QuadletName::parse(owner).is_some_and(|it| is_unit(it.default_service()))
+            source.is_some_and(|file| file.path == Path::new(owner))
+                || QuadletName::parse(owner)
+                    .is_some_and(|quadlet| is_unit(quadlet.default_service()))
         });
         if let Some(error) = error {
             bail!("{}: {}", error.path, error.message);
@@ -162,7 +163,7 @@ impl LocalQuadlets {
         let new = Vec::from_iter(units.filter(|(_, quadlet)| quadlet.pinned_image().is_none()));
         let pins = images::resolve(client, &new, &BTreeMap::new(), Pulls::New, None).await?;
         for (_, file) in submitted {
-            let image = Quadlet::of(file).and_then(|it| it.moving_image());
+            let image = Quadlet::of(file).and_then(|quadlet| quadlet.moving_image());
             if let Some(pin) = image.and_then(|image| pins.get(&image)) {
                 **file = with_pinned_image(file, pin);
             }
@@ -193,7 +194,7 @@ fn starts_with_pod(member: &Quadlet, pod: &str) -> bool {
         && member
             .file
             .values("Install", "WantedBy")
-            .any(|it| it == pod)
+            .any(|target| target == pod)
 }
 
 fn is_member(quadlet: &Quadlet, pod: &str) -> bool {

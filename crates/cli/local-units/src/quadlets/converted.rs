@@ -38,10 +38,12 @@ impl Volume {
             .iter()
             .filter_map(super::quadlet_of)
             .find(|(unit, next)| {
-                let before = present.get(unit).and_then(|it| Quadlet::of(&it.file));
+                let before = present
+                    .get(unit)
+                    .and_then(|stored| Quadlet::of(&stored.file));
                 self.is_mounted_by(next)
                     && before
-                        .is_some_and(|it| self.is_directory_of(&it) && !self.is_mounted_by(&it))
+                        .is_some_and(|old| self.is_directory_of(&old) && !self.is_mounted_by(&old))
             })?;
         let directory = &self.directory;
         Some(FileProblem {

@@ -59,7 +59,7 @@ fn line_of(message: &str, file: &SourceFile) -> Option<usize> {
     let lines = parse_source(&file.content).ok()?;
     let line = lines
         .iter()
-        .find(|it| message.contains(&format!("'{}'", it.option.name)))?;
+        .find(|line| message.contains(&format!("'{}'", line.option.name)))?;
     Some(line.line)
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn for_systemd(text: String) -> String {
     };
     let own = [quadlet.kind().section(), "Quadlet"].map(|section| format!("[{section}]"));
     let lines = text.lines().map(|line| {
-        if own.iter().any(|it| it == line.trim()) {
+        if own.iter().any(|header| header == line.trim()) {
             "[X-Podman]"
         } else {
             line

@@ -73,7 +73,7 @@ pub(super) async fn resolve(
         let in_namespace = client
             .namespace()
             .get()
-            .map(|it| format!("[{SECTION}]\n{NAMESPACE}={it}\n"));
+            .map(|name| format!("[{SECTION}]\n{NAMESPACE}={name}\n"));
         let request = ImageRequest {
             unit: client.namespace().qualify(unit.as_str()),
             text: file.to_string() + &in_namespace.unwrap_or_default(),

@@ -46,13 +46,13 @@ impl<'a> Sender<'a> {
     pub(super) fn new(client: &'a Client, present: &'a Units, is_dry_run: bool) -> Self {
         let sent = present
             .values()
-            .filter_map(|it| Quadlet::of(&it.file)?.sent_image());
+            .filter_map(|unit| Quadlet::of(&unit.file)?.sent_image());
         Sender {
             client,
             present,
             is_dry_run,
             built: BTreeMap::new(),
-            known: sent.map(|it| (it.id, it)).collect(),
+            known: sent.map(|image| (image.id, image)).collect(),
         }
     }
 
@@ -100,12 +100,15 @@ impl<'a> Sender<'a> {
         let Some((engine, name)) = quadlet.image_source() else {
             return Ok(None);
         };
-        let stored = self.present.get(unit).and_then(|it| Quadlet::of(&it.file));
+        let stored = self
+            .present
+            .get(unit)
+            .and_then(|old| Quadlet::of(&old.file));
         let image = match LocalImage::find(engine, name).await {
             Ok(local) => {
                 self.check_platform(unit, quadlet, name, &local.platform)
                     .await?;
-                self.send(name, &local, stored.and_then(|it| it.sent_image()))
+                self.send(name, &local, stored.and_then(|old| old.sent_image()))
                     .await
                     .with_context(|| format!("cannot send the image {name}"))?
             }
@@ -116,7 +119,7 @@ impl<'a> Sender<'a> {
                             .image_source()
                             .is_some_and(|(_, source)| source == name)
                     })
-                    .and_then(|it| it.sent_image());
+                    .and_then(|old| old.sent_image());
                 let image = stored.with_context(|| {
                     format!("{unit}: cannot find {name} on this computer: {error}")
                 })?;
@@ -143,7 +146,8 @@ impl<'a> Sender<'a> {
             .map_or(target, |(_, architecture)| architecture);
         let machines = self.client.machine_summaries().await?;
         let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
-        let Some(machine) = possible.find(|it| !can_run(&it.architecture, target)) else {
+        let Some(machine) = possible.find(|candidate| !can_run(&candidate.architecture, target))
+        else {
             return Ok(());
         };
         let needed = processor(&machine.architecture);

@@ -64,7 +64,7 @@ impl Comments {
     fn lines_of(&self, file: &SourceFile) -> impl Iterator<Item = &Line> {
         self.lines
             .iter()
-            .filter(|line| placeholders(file).iter().any(|it| it.name == line.name))
+            .filter(|line| placeholders(file).iter().any(|used| used.name == line.name))
     }
 
     /// Returns an error for each line that would shorten a value of a set. `known` are its variables.
@@ -79,14 +79,18 @@ impl Comments {
             return Ok(BTreeSet::new());
         }
         let summaries = client.unit_summaries().await?.into_iter();
-        let own = BTreeSet::from_iter(summaries.filter(|it| it.set == set).map(|it| it.name));
+        let own = BTreeSet::from_iter(
+            summaries
+                .filter(|unit| unit.set == set)
+                .map(|unit| unit.name),
+        );
         let mut units = client.units().await?;
-        units.retain(|it| own.contains(&it.name));
-        let options = || units.iter().flat_map(|it| &it.options);
+        units.retain(|unit| own.contains(&unit.name));
+        let options = || units.iter().flat_map(|unit| &unit.options);
         let mut shortened = Vec::from_iter(
             self.lines
                 .iter()
-                .filter(|line| options().any(|it| it.value.contains(&line.whole))),
+                .filter(|line| options().any(|option| option.value.contains(&line.whole))),
         );
         // a cluster without certificates has none
         let stored = client.credentials().await.unwrap_or_default();
@@ -109,7 +113,9 @@ impl Comments {
             // applied with 1.2.0.
             let may_be_of_1_2 = known.filled.is_empty()
                 && known.empty.is_empty()
-                && stored.iter().any(|it| it.name == name && it.set == set);
+                && stored
+                    .iter()
+                    .any(|credential| credential.name == name && credential.set == set);
             let [short, whole] = &self.readings;
             if differs(short).await != Some(true) {
                 continue;

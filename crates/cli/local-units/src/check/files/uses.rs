@@ -105,7 +105,7 @@ fn known_part(path: &str) -> &str {
 
 /// The uses that will fail with these files.
 pub(super) fn problems<'a>(uses: &[Use<'a>], manifest: Option<&Manifest>) -> Vec<Finding<'a>> {
-    let finding = |it: &Use<'a>| Some((it.option, problem(it, manifest)?));
+    let finding = |used: &Use<'a>| Some((used.option, problem(used, manifest)?));
     uses.iter().filter_map(finding).collect()
 }
 

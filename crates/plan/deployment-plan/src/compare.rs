@@ -252,7 +252,7 @@ impl Comparison<'_> {
         }
         match unit.desired {
             DesiredState::Loaded
-                if is_launched && !unit.is_global(false) && self.has_run(planned, kind) =>
+                if is_launched && !unit.may_be_global() && self.has_run(planned, kind) =>
             {
                 Action::Unchanged
             }

@@ -241,7 +241,7 @@ pub(crate) fn start_after_restore(
         }
         let kind = files.get(&unit.hash).map(|file| Kind::of(&unit.name, file));
         // do not run the job again: the backup already contains its results
-        if kind == Some(Kind::Job { remains: false }) && !present.is_global(false) {
+        if kind == Some(Kind::Job { remains: false }) && !present.may_be_global() {
             unit.state = unit.state.min(DesiredState::Loaded);
         }
         *unit = DeployedUnit {

@@ -40,7 +40,7 @@ pub(crate) fn stranded_units(
         .filter_map(|unit| cluster.targets.get(&unit.name));
     let global = selected
         .iter()
-        .filter(|unit| unit.is_global(false) && !has_spare_copies(&unit.name));
+        .filter(|unit| unit.may_be_global() && !has_spare_copies(&unit.name));
     let copies = global
         .filter_map(|unit| cluster.unit_states.get(&unit.name))
         .flatten();

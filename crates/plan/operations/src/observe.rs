@@ -117,7 +117,7 @@ impl<'c> Observer<'c> {
         if unit.desired == DesiredState::Inactive {
             return Verdict::Healthy;
         }
-        let is_global = unit.is_global(false);
+        let is_global = unit.may_be_global();
         if !is_global && !self.cluster.targets.contains_key(&unit.name) {
             return self.judge_pending(unit);
         }
@@ -311,7 +311,7 @@ impl<'c> Observer<'c> {
     /// The machine of a unit, which may be lost, or the live machines of a global one.
     fn machines_of(&self, unit: &Unit) -> Vec<&'c MachineId> {
         let cluster = self.cluster;
-        if !unit.is_global(false) {
+        if !unit.may_be_global() {
             return Vec::from_iter(cluster.targets.get(&unit.name));
         }
         let is_assigned = |machine: &&MachineId| {

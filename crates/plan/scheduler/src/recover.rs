@@ -136,7 +136,7 @@ fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRe
 fn runs_once(cluster: &Cluster, unit: &Unit) -> bool {
     let file = cluster.files.get(&unit.hash);
     let kind = file.map(|record| Kind::of(&unit.name, &record.file));
-    kind == Some(Kind::Job { remains: false }) && !unit.is_global(false)
+    kind == Some(Kind::Job { remains: false }) && !unit.may_be_global()
 }
 
 fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> Change {

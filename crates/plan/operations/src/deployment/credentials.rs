@@ -80,7 +80,7 @@ fn restore_idle(cluster: &Cluster, unit: &Unit, previous: Hash) -> Option<Write>
     let rollout = cluster.rollouts.get(&Rollout::service(&unit.name));
     let is_job = Kind::of(&unit.name, &cluster.files.get(&previous)?.file)
         == Kind::Job { remains: false }
-        && !unit.is_global(false);
+        && !unit.may_be_global();
     let mut states = cluster.unit_states.get(&unit.name).into_iter().flatten();
     let is_running = states.any(|(_, state)| state.occupies_machine());
     let is_idle = !is_running && (is_job || unit.desired != DesiredState::Launched);

@@ -302,7 +302,7 @@ impl<'a> Run<'a, '_> {
                 // judged here, but its being pending does not count against the version.
                 let target = own.and_then(|rollout| first_target(rollout, name));
                 let is_unjudged = |target: &TargetUpdate| {
-                    target.state == Progress::Pending && !unit.is_global(false)
+                    target.state == Progress::Pending && !unit.may_be_global()
                 };
                 if target.is_some_and(|target| !is_unjudged(target)) {
                     continue;

@@ -283,7 +283,7 @@ impl<'a> Run<'a, '_> {
         }
         // The previous version of a migration has run, and must not run again. A global job prepares
         // machines, and runs again like a service.
-        let runs_once = kind == Kind::Job { remains: false } && !unit.is_global(false);
+        let runs_once = kind == Kind::Job { remains: false } && !unit.may_be_global();
         let desired = if runs_once && unit.hash != before.hash {
             before.state.min(DesiredState::Loaded)
         } else if runs_once {

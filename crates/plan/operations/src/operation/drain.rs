@@ -30,7 +30,7 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
     let settle_time = target.map_or(Duration::ZERO, |to| trial_time(cluster, unit, from, to));
     match observer.judge_arrival(unit, settle_time) {
         Verdict::Healthy
-            if !unit.is_global(false)
+            if !unit.may_be_global()
                 && (lingers(observer, from, &unit.name) || awaits_data(observer, from, unit)) =>
         {
             Verdict::Unsettled

@@ -40,11 +40,16 @@ pub(crate) fn warn_if_outdated(directory: &Path) {
     }
 }
 
-/// The digest of a file without its carriage returns, because git may change line ends.
 fn digest_of(source: &Path) -> Option<Digest> {
-    let mut bytes = local_file::read_found(source, MAX_SOURCE_BYTES).ok()?;
+    local_file::read_found(source, MAX_SOURCE_BYTES)
+        .ok()
+        .map(text_digest)
+}
+
+/// The digest of a text without its carriage returns, because git may change line ends.
+fn text_digest(mut bytes: Vec<u8>) -> Digest {
     bytes.retain(|byte| *byte != b'\r');
-    Some(Digest::of(&bytes))
+    Digest::of(&bytes)
 }
 
 impl Written {
@@ -111,9 +116,9 @@ impl Written {
 
     /// Writes a file, unless the user has edited or deleted it since the last conversion.
     fn write(&mut self, name: &str, text: &str) -> Result<()> {
-        let (path, new) = (self.directory.join(name), Digest::of(text.as_bytes()));
+        let (path, new) = (self.directory.join(name), text_digest(text.into()));
         let is_secret = Path::new(name).starts_with(CREDENTIALS);
-        let present = os::file::if_exists(fs::read(&path))?.map(|bytes| Digest::of(&bytes));
+        let present = os::file::if_exists(fs::read(&path))?.map(text_digest);
         // `None`: never written; `Some(None)`: a credential, whose digest is not recorded
         let recorded = self.files.get(name).copied();
         let reason_to_keep = match (recorded, present) {

@@ -75,7 +75,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     // a machine answers with its load since the previous request
     measure().await?;
     tokio::time::sleep(PERIOD).await;
-    let load = measure().await?;
+    let mut load = measure().await?;
+    for machine in load.machines.iter_mut().filter(|_| units.is_empty()) {
+        machine
+            .units
+            .retain(|load| client.namespace().contains(&load.unit));
+    }
     let name = |id: &str| names.get(id).unwrap_or(short_id(id)).to_owned();
     if options.output == OutputFormat::Json {
         output::print_json(&load)?;

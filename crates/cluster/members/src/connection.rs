@@ -29,6 +29,7 @@ use tower::ServiceExt;
 use super::address_exchange::{self, AddressExchange};
 use super::caller::{check_expiry, check_grpc_access, is_etcd_method};
 use super::current_identity::HTTP2;
+use super::gateway_relay::GatewayRelay;
 use super::{
     Caller, ClientLimits, CurrentAccessList, Denied, LimitReached, MemberConnector, greeting,
     link_test, probe,
@@ -88,6 +89,7 @@ pub(super) struct Services {
     pub(super) api: OnceLock<Router>,
     pub(super) store: OnceLock<StoreServices>,
     pub(super) gateway: OnceLock<Gateway>,
+    pub(super) gateway_relay: OnceLock<GatewayRelay>,
 }
 
 /// A connection after its TLS handshake.
@@ -216,7 +218,7 @@ impl Connection {
             return probe::answer(&machine, request.into_body(), &self.connector).await;
         }
         if gateway::serves(request.uri().path()) {
-            return self.call_gateway(request).await;
+            return self.call_gateway(&caller, request).await;
         }
         let Some(api) = self.services.api.get() else {
             return starting();
@@ -241,9 +243,15 @@ impl Connection {
         path == store::DESCRIBE_PATH && self.owner.as_ref().is_some_and(is_machine)
     }
 
-    async fn call_gateway(&self, request: Request<Incoming>) -> Response<Body> {
+    async fn call_gateway(&self, caller: &Caller, request: Request<Incoming>) -> Response<Body> {
         let Some(gateway) = self.services.gateway.get() else {
-            return starting();
+            return match (caller, self.services.gateway_relay.get()) {
+                // two members that restart must not pass a request back and forth
+                (Caller::Machine(_), _) | (_, None) => starting(),
+                (_, Some(relay)) => Box::pin(relay.answer(request))
+                    .await
+                    .unwrap_or_else(starting),
+            };
         };
         let response = gateway.answer(request.map(Body::new)).await;
         if !self.login.initialized()

@@ -16,6 +16,7 @@
 //! | `own_address` | where others reach this machine |
 //! | `port` | the TLS port: accepts connections and closes those that lose access |
 //! | `connection` | one connection: HTTP, and which service answers a request |
+//! | `gateway_relay` | serves store logins through another member while fleetd restarts |
 //! | `connector` | connections to the ports of other members |
 //! | `path_test` | this machine's part of `fleetctl cluster check` |
 //! | `dialer` | their TCP connections, and which of them a firewall has prohibited |
@@ -56,6 +57,7 @@ mod current_identity;
 mod dialer;
 mod failure_detector;
 pub mod fencing;
+mod gateway_relay;
 mod greeting;
 mod instances;
 mod link_test;

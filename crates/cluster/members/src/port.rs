@@ -22,9 +22,11 @@ use tokio_util::task::TaskTracker;
 
 use super::connection::{Connection, ConnectionAddresses, Services, StoreServices};
 use super::connector::certificate_owner;
+use super::gateway_relay::GatewayRelay;
 use super::pending::PendingConnections;
 use super::{
-    Caller, Client, Clients, CurrentAccessList, MemberConnector, REFUSAL_TIMEOUT, greeting,
+    Caller, Client, Clients, CurrentAccessList, MemberConnector, REFUSAL_TIMEOUT, RemoteMembers,
+    greeting,
 };
 
 /// Maximum time for the TLS handshake, and for the greeting of a member.
@@ -175,6 +177,16 @@ impl ClusterPort {
         let store = services.store.get().map(|it| it.all_keys.clone());
         // fails only if it is set already
         let _ = services.gateway.set(Gateway::new(store, passwords));
+    }
+
+    /// Lets other members answer for the gateway, until [`serve_gateway`](Self::serve_gateway).
+    pub fn relay_gateway(&self, members: RemoteMembers) {
+        // fails only if it is set already
+        let _ = self
+            .port
+            .services
+            .gateway_relay
+            .set(GatewayRelay::new(members));
     }
 
     /// Closes the port, and each connection after its current response.

@@ -64,6 +64,11 @@ impl RemoteMembers {
 
     /// Returns channels to etcd's API on some of the members.
     pub fn stores(&self) -> Vec<Channel> {
+        self.channels().into_iter().map(Channel::Tonic).collect()
+    }
+
+    /// Returns HTTP/2 channels to some of the members. Each connects at its first request.
+    pub(super) fn channels(&self) -> Vec<tonic::transport::Channel> {
         let channels = self.0.iter().take(MAX_STORES).cloned().map(|member| {
             let connect = service_fn(move |_: Uri| {
                 let member = member.clone();
@@ -73,7 +78,7 @@ impl RemoteMembers {
                 .connect_timeout(TIMEOUT)
                 .http2_keep_alive_interval(TIMEOUT)
                 .keep_alive_timeout(TIMEOUT);
-            Channel::Tonic(endpoint.connect_with_connector_lazy(connect))
+            endpoint.connect_with_connector_lazy(connect)
         });
         channels.collect()
     }

@@ -18,7 +18,10 @@ use api::Listener;
 use futures_util::FutureExt;
 use futures_util::future::maybe_done;
 use identity::MachineIdentity;
-use members::{ClusterHandle, CurrentIdentity, StoreServices, ThisMember, memory, repair_identity};
+use members::{
+    ClusterHandle, CurrentIdentity, RemoteMembers, StoreServices, ThisMember, memory,
+    repair_identity,
+};
 use model::{Machine, MachineId};
 use records::Registry;
 use systemd::{Bus, DbusSystemd, ShutdownInhibitor, Tools};
@@ -105,6 +108,8 @@ impl Process {
                 return kept_out::run(member, &machine_id, &original, &listeners, &mut signals)
                     .await;
             }
+            let others = RemoteMembers::load(identity, &machine_id);
+            member.port.relay_gateway(others.unwrap_or_default());
         }
         if let Some(member) = member.as_ref().filter(|it| it.identity.get().is_new_member) {
             EmbeddedStore::discard_records(&config.store_dir)?;

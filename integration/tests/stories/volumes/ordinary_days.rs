@@ -103,6 +103,34 @@ fn a_slow_upgrade_stops_nothing() -> Result<()> {
     )
 }
 
+/// The lease service has the port, so a client such as Patroni would not try another machine.
+fn a_store_login_works_while_fleetd_is_down() -> Result<()> {
+    run_story("down-login", 3, Backing::EmbeddedStore, |cluster| {
+        start_application(cluster)?;
+        let (holder, password) = (cluster.machine("m2")?, "p".repeat(32));
+        holder.read([
+            "sh",
+            "-c",
+            "echo $0 | fleetctl credential set app.store-login",
+            &password,
+        ])?;
+        break_fleetd(holder)?;
+        let log_in = |password: &str| {
+            let body = format!(r#"{{"name":"app.store-login","password":"{password}"}}"#);
+            holder.read([
+                "curl",
+                "--cacert",
+                "/run/fleet/ca.pem",
+                "--data",
+                &body,
+                "https://localhost:7443/v3/auth/authenticate",
+            ])
+        };
+        wait_for_text(&["\"token\""], || log_in(&password))?;
+        wait_for_text(&["authentication failed"], || log_in(&"q".repeat(32))).map(drop)
+    })
+}
+
 #[test]
 fn a_machine_that_dies_without_its_fleetd_fails_over() -> Result<()> {
     run_story("down-dead", 3, Backing::EmbeddedStore, |cluster| {
@@ -261,5 +289,6 @@ mod long {
         a_fleetd_that_never_returns_costs_no_write,
         a_shutdown_without_fleetd_loses_no_write,
         a_slow_upgrade_stops_nothing,
+        a_store_login_works_while_fleetd_is_down,
     }
 }

@@ -1,5 +1,5 @@
-//! Answers on the cluster's port while no fleetd runs: it sends snapshots to the replicas, and tells
-//! other fronts which ports the units still have.
+//! Answers on the cluster's port while no fleetd runs: it sends snapshots to the replicas, tells
+//! other fronts which ports the units still have, and passes the requests of store logins on.
 //!
 //! Only one process can listen on the port, so the lease service closes it as soon as a new fleetd
 //! starts.
@@ -18,7 +18,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Extension, Json, Router};
 use front::RouteKeeper;
-use members::{Caller, ThisMember};
+use members::{Caller, RemoteMembers, ThisMember};
 use tokio::time::{Instant, sleep};
 use volumes::SnapshotSender;
 
@@ -91,6 +91,8 @@ fn open(handoff: &Handoff, services: &Arc<Services>) -> Option<ThisMember> {
         .inspect_err(|error| tracing::warn!(%error, "cannot answer on the cluster's port"))
         .ok()??;
     member.port.require_machine_name();
+    let others = RemoteMembers::load(&handoff.identity, &handoff.machine);
+    member.port.relay_gateway(others.unwrap_or_default());
     let router = Router::new()
         .route(volumes::SESSION_PATH, post(session))
         .route(front::ANSWER_PATH, get(held_ports))

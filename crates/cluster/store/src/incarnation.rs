@@ -2,9 +2,12 @@
 //!
 //! [`recover`](crate::recover) and [`restore`](crate::restore) begin a new *incarnation* of a cluster
 //! with one member. The other members may still be able to continue the previous one, for example
-//! when their power returns. Each member therefore asks the others before it votes, and later on
-//! those that its cluster misses. If one of them belongs to a later incarnation, this member stands
-//! down, unless that incarnation began with records from before most of the present voters.
+//! when their power returns. Each member therefore asks the others for their incarnation before it
+//! votes. Afterwards, the voters keep asking the members that are offline.
+//!
+//! A member that finds a later incarnation gives up its own cluster. The exception is a recovery
+//! from outdated records: if m1 was off while m4 and m5 joined and became two of the three voters,
+//! a recovery of m1 does not end their working cluster. `Replica::yields_to` has the exact rule.
 
 use std::cmp::{Ordering, Reverse};
 use std::collections::BTreeSet;
@@ -106,8 +109,10 @@ pub(crate) fn last_shared_revision(incarnation: i64, revision: i64) -> Option<i6
 }
 
 /// Returns the names and addresses of the members whose cluster a new store may join. The latest
-/// incarnation comes first, and members that do not answer last. Those without a name keep their order:
-/// another machine that joins at the same time may answer in their place.
+/// incarnation comes first, and members that do not answer last.
+///
+/// The remaining addresses of `options.join` follow in their given order, with an empty name. They
+/// are not asked, because another machine that joins at the same time may answer in their place.
 pub(crate) async fn latest_first(options: &ClusterOptions) -> Vec<(String, String)> {
     let named = (options.others)();
     let addresses: BTreeSet<&String> = named.iter().map(|(_, address)| address).collect();

@@ -27,6 +27,7 @@ use crate::place::Place;
 use crate::task::{Change, History, Task};
 use crate::{Volumes, images, unix_time};
 
+/// The shortest and the usual longest delay before a failed step is tried again.
 const RETRY_DELAYS: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(15)];
 
 /// The longest time after which a replica tries again to reach its holder.

@@ -22,9 +22,12 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// The longest time for which a slow replica holds a shutdown up.
 const LAST_WRITES_TIMEOUT: Duration = Duration::from_secs(10 * 60);
 
-/// How long a leaving machine waits for another machine to ask for a volume, and then to take it.
-/// After that the volume fails over, which loses nothing either, but sets a copy aside.
-const MOVE_TIMEOUTS: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(10)];
+/// How long a leaving machine waits for another machine to ask for a volume.
+const ASK_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long a leaving machine waits for the other machine to take the volume. After that the volume
+/// fails over, which loses nothing either, but sets a copy aside.
+const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A volume has its new data, and no replica of it.
 #[derive(Debug)]
@@ -66,13 +69,14 @@ impl Volumes {
         join_all(names.map(|name| self.hand_over_volume(name))).await;
     }
 
+    /// Waits for another machine to ask for a volume, sends the last writes, and waits for the
+    /// transfer to end. Returns early if the volume has left, or no machine remains to take it.
     async fn hand_over_volume(&self, name: VolumeName) {
-        let [ask_timeout, take_timeout] = MOVE_TIMEOUTS;
         let may_be_written = self.demand(&name).is_up;
         let wait = async {
             let _ = timeout(
-                ask_timeout,
-                self.while_held(&name, |record| record.transfer.is_none()),
+                ASK_TIMEOUT,
+                self.until_gone_or(&name, |record| record.transfer.is_some()),
             )
             .await;
             timeout(
@@ -84,15 +88,15 @@ impl Volumes {
             // report running units only now, because the snapshot above still limits the loss
             ensure!(!may_be_written, "its units are not known to have stopped");
             let _ = timeout(
-                take_timeout,
-                self.while_held(&name, |record| record.transfer.is_some()),
+                TAKE_TIMEOUT,
+                self.until_gone_or(&name, |record| record.transfer.is_none()),
             )
             .await;
             anyhow::Ok(())
         };
         tokio::select! {
             biased;
-            () = self.while_held(&name, |record| !self.has_no_successor(&name, record)) => {}
+            () = self.until_gone_or(&name, |record| self.has_no_successor(&name, record)) => {}
             result = wait => if let Err(error) = result {
                 tracing::warn!(volume = %name, %error, "leaving before a replica has the last writes");
                 self.record_unsent_writes(&name, &error).await;
@@ -113,16 +117,17 @@ impl Volumes {
         }
     }
 
-    /// Waits for as long as this machine holds a volume whose record meets a condition.
-    async fn while_held(&self, name: &VolumeName, condition: impl Fn(&VolumeRecord) -> bool) {
+    /// Waits until this machine no longer holds a volume, or its record meets a condition.
+    async fn until_gone_or(&self, name: &VolumeName, condition: impl Fn(&VolumeRecord) -> bool) {
         let has_ended = |records: &VolumeRecords| {
-            !records
+            records
                 .managed(name)
-                .is_some_and(|record| record.machine == self.machine && condition(record))
+                .is_none_or(|record| record.machine != self.machine || condition(record))
         };
         let _ = self.records.subscribe().wait_for(has_ended).await;
     }
 
+    /// Takes a last snapshot, and waits until one replica has it.
     async fn send_last_writes(&self, name: &VolumeName, may_be_written: bool) -> Result<()> {
         let held = self
             .ledger
@@ -162,6 +167,7 @@ impl Volumes {
                 ..record
             };
             match membership.put_volume(name, &next, None).await {
+                // the record or the membership has changed meanwhile
                 Ok(false) => sleep(POLL_INTERVAL).await,
                 Ok(true) | Err(_) => return,
             }
@@ -202,8 +208,10 @@ impl Volumes {
         progress
             .say(format!("Waiting for the replicas of {name}"))
             .await;
+        // every snapshot of the generation includes its start
+        let generation_start = held.at(0);
         let result = self
-            .await_replicas(name, held.at(0), wanted, PATIENCE)
+            .await_replicas(name, generation_start, wanted, PATIENCE)
             .await;
         if result.as_ref().is_err_and(anyhow::Error::is::<Replaced>) {
             return result;

@@ -49,6 +49,7 @@ pub struct Sites {
     pub hosts: BTreeMap<String, Site>,
     /// The members that have had instances. They are asked while the records are out of reach.
     pub machines: BTreeSet<MachineId>,
+    /// The thumbprint of the ACME account, which is part of each answer to a challenge.
     pub(crate) thumbprint: Option<String>,
 }
 
@@ -110,14 +111,14 @@ impl Front {
             BTreeMap::from_iter(records.sites.keys().map(|host| (host.clone(), Vec::new())));
         let mut routing = BTreeMap::new();
         for (domain, units) in cluster.domains() {
-            let mut wishes = units
+            // the first unit that asks for a routing other than the default decides
+            let custom = units
                 .iter()
-                .filter_map(|unit| Some(cluster.units.get(*unit)?.requirements.as_ref()?.routing));
-            routing.extend(
-                wishes
-                    .find(|wish| *wish != Routing::default())
-                    .map(|wish| (domain.to_string(), wish)),
-            );
+                .filter_map(|unit| Some(cluster.units.get(*unit)?.requirements.as_ref()?.routing))
+                .find(|wish| *wish != Routing::default());
+            if let Some(custom) = custom {
+                routing.insert(domain.to_string(), custom);
+            }
             hosts
                 .entry(domain.host().to_owned())
                 .or_default()
@@ -129,29 +130,8 @@ impl Front {
             .copied()
             .max()
             .unwrap_or_default();
-        let copies = cluster.copies();
-        let taken_over = taken_over(&copies);
-        // skip machines that have not registered since a restore, because their unit states are
-        // from the backup
-        let instances = copies
-            .into_iter()
-            .filter(|copy| copy.machine.min_epoch >= epoch)
-            .flat_map(|copy| {
-                let mut instances =
-                    Instance::of(cluster, copy.machine, &copy.requirements, copy.availability);
-                for instance in &mut instances {
-                    instance.version = Some(copy.state.hash);
-                    instance.is_reserve |= taken_over.iter().any(|(domain, owner)| {
-                        *domain == instance.domain && belongs_to(cluster, copy.unit, owner)
-                    });
-                    if let Some(conditions) = cluster.conditions.get(&copy.machine.id) {
-                        instance.note_own_checks(conditions);
-                    }
-                }
-                instances
-            });
         Front {
-            instances: instances.collect(),
+            instances: current_instances(cluster, epoch),
             epoch,
             routing,
             machines,
@@ -256,6 +236,34 @@ impl Front {
     }
 }
 
+/// Returns the instances of all domains. Skips machines that have not registered since a restore,
+/// because their unit states are from the backup.
+///
+/// Once a unit with `DomainFrom=blog` is ready, the instances of the set `blog` become a reserve
+/// for that unit's domains: the front prefers other instances to them.
+fn current_instances(cluster: &Cluster, epoch: u64) -> Vec<Instance> {
+    let copies = cluster.copies();
+    let taken_over = taken_over(&copies);
+    copies
+        .into_iter()
+        .filter(|copy| copy.machine.min_epoch >= epoch)
+        .flat_map(|copy| {
+            let mut instances =
+                Instance::of(cluster, copy.machine, &copy.requirements, copy.availability);
+            for instance in &mut instances {
+                instance.version = Some(copy.state.hash);
+                instance.is_reserve |= taken_over.iter().any(|(domain, owner)| {
+                    *domain == instance.domain && belongs_to(cluster, copy.unit, owner)
+                });
+                if let Some(conditions) = cluster.conditions.get(&copy.machine.id) {
+                    instance.note_own_checks(conditions);
+                }
+            }
+            instances
+        })
+        .collect()
+}
+
 /// The DNS names of the domains that a ready unit takes over, each with the value of its `DomainFrom=`.
 fn taken_over(copies: &[UnitCopy<'_>]) -> BTreeSet<(String, String)> {
     let ready = copies
@@ -273,7 +281,7 @@ fn taken_over(copies: &[UnitCopy<'_>]) -> BTreeSet<(String, String)> {
     domains.flatten().collect()
 }
 
-/// Whether a unit is in the set with this name, or is this service.
+/// Whether `owner` names the unit's set or, for a unit without a set, its service.
 fn belongs_to(cluster: &Cluster, unit: &UnitName, owner: &str) -> bool {
     let service = Rollout::service(unit);
     let set = [unit, &service]

@@ -125,13 +125,14 @@ impl<'a> Boundary<'a> {
             .into_iter()
             .enumerate()
             .filter_map(|(index, (overlap, other))| {
+                let is_worst = index == 0;
                 let kind = match used.unit.namespace == other.namespace {
-                    _ if index > 0 => None,
+                    _ if !is_worst => None,
                     true => is_new.then_some(WarningKind::SharedResource),
                     false => Some(WarningKind::OutsideNamespace),
                 };
                 match overlap {
-                    Overlap::Clash(text) if is_new && self.is_directory && index == 0 => {
+                    Overlap::Clash(text) if is_new && self.is_directory && is_worst => {
                         Some(Finding::forbidden(text))
                     }
                     Overlap::Clash(text) | Overlap::Harm(text) if is_new => {

@@ -135,7 +135,8 @@ impl ContentStore {
                     continue;
                 };
                 let is_due = file.verified.is_none_or(|at| at.elapsed() > SCRUB_INTERVAL);
-                if file.stamp == stamp && !(is_due && budget > 0) {
+                let needs_check = file.stamp != stamp || (is_due && budget > 0);
+                if !needs_check {
                     continue;
                 }
                 (file.stamp, file.verified) = (stamp, Some(Instant::now()));

@@ -12,7 +12,7 @@ use nix::sys::signal::Signal;
 use nix::unistd::Pid;
 use os::program::{NO_LIMIT, Run};
 use parking_lot::Mutex;
-use tokio::task::JoinSet;
+use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use unitfile::UnitName;
 
@@ -44,6 +44,7 @@ impl Linux {
         systemd::groups_of(self.bus, |service| belongs_to(unit, service))
     }
 
+    /// Freezes a unit, and feeds its watchdog so that systemd does not end it during the pause.
     pub(super) fn pause_unit(&self, unit: &UnitName) {
         log(format!(
             "pausing {unit}: another machine could take it over"
@@ -53,7 +54,8 @@ impl Linux {
                 && group.exists()
             {
                 log(format!("cannot pause {unit}: {error}"));
-                // a unit that does not stand still is killed
+                // undo the partial freeze; the guard kills the unit if `keep_unit_paused` then
+                // reports that it does not stand still
                 let _ = freezer::release(&group);
             }
         }
@@ -106,6 +108,8 @@ impl Linux {
         paused.filter(|resource| matches!(resource, Resource::Unit(_)))
     }
 
+    /// Stops the writers of a volume, and makes it read-only once they stand still, at the latest
+    /// after `SETTLE_TIME`.
     pub(super) async fn pause_volume(&self, volume: &Resource) {
         let Some(directory) = self.directory(volume) else {
             return;
@@ -120,7 +124,7 @@ impl Linux {
                 .flat_map(|(_, group)| freezer::subgroups(group));
             held.any(|group| has_running_process(&group))
         };
-        let early_search = self.signal_writers(volume, Signal::SIGSTOP, self.paused_units());
+        let early_search = self.stop_other_writers(volume);
         let settled = async {
             while !early_search.is_finished() || is_settling() {
                 sleep(SETTLE_INTERVAL).await;
@@ -135,7 +139,7 @@ impl Linux {
         if let Err(error) = self.close_volume(volume).await {
             log(format!("cannot close {volume}, trying again: {error}"));
         }
-        // a signal of this search must not arrive after the pause
+        // wait for the search, so that it stops no process after the volume has been resumed
         let _ = early_search.await;
     }
 
@@ -147,9 +151,15 @@ impl Linux {
             Some(directory) => set_read_only(&directory, true).await,
             None => Ok(()),
         };
-        let search = self.signal_writers(volume, Signal::SIGSTOP, self.paused_units());
-        let writers = search.await?;
-        closed.map(|()| drop(self.pauses.closed.lock().insert(volume.clone(), writers)))
+        let writers = self.stop_other_writers(volume).await?;
+        closed?;
+        self.pauses.closed.lock().insert(volume.clone(), writers);
+        Ok(())
+    }
+
+    /// Starts a background search that sends SIGSTOP to the writers outside of the paused units.
+    fn stop_other_writers(&self, volume: &Resource) -> JoinHandle<Vec<Pid>> {
+        self.signal_writers(volume, Signal::SIGSTOP, self.paused_units())
     }
 
     /// Closes a volume again if that has failed, or if a shell or systemd has let a writer continue.

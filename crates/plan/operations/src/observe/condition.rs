@@ -67,13 +67,16 @@ impl Condition {
         let awaits_start = order.is_some_and(|order| order.verb == Verb::Restart)
             && state.current_state != DesiredState::Launched
             && state.problem.is_empty();
-        let has_refused = order.is_some_and(|order| state.order.serial == order.serial)
+        let has_order_failed = order.is_some_and(|order| state.order.serial == order.serial)
             && !state.order.failure.is_empty();
-        if state.rejected_hash == Some(target.current) && !state.starting {
+        let is_version_rejected = state.rejected_hash == Some(target.current) && !state.starting;
+        // neither an order nor a change of version, as when a unit has moved to another machine
+        let is_plain_start = order.is_none() && target.from == target.to;
+        if is_version_rejected {
             Condition::Failing(machine.clone(), state.problem.clone())
         } else if is_behind && !state.wait.is_empty() {
             Condition::Postponed
-        } else if has_refused {
+        } else if has_order_failed {
             failed(&state.order.failure)
         } else if is_behind || awaits_start {
             Condition::InProgress
@@ -81,7 +84,7 @@ impl Condition {
             // accept a clean exit, as of a worker that ends after each batch; it is a failure only
             // for a new version
             Condition::Done
-        } else if order.is_none() && target.from == target.to && may_recover(cluster, state) {
+        } else if is_plain_start && may_recover(cluster, state) {
             match state.activity() {
                 Activity::Restarting => Condition::InProgress,
                 _ => Condition::on_machine(cluster, id, machine, state, target),
@@ -118,6 +121,7 @@ impl Condition {
         let failed = |reason: String| Condition::Failed(machine.clone(), reason);
         let failing = |reason: &str| Condition::Failing(machine.clone(), reason.to_owned());
         let is_launched = state.current_state == DesiredState::Launched;
+        let is_global = id.machine.is_some();
         let explanation = state.ending.as_ref().map(Ending::explanation);
         match state.activity() {
             Activity::Running if state.awaits_readiness() => Condition::InProgress,
@@ -138,7 +142,7 @@ impl Condition {
             Activity::Finished => Condition::Done,
             // a skip is a failure only if a new condition stops a unit that has run on this machine
             Activity::Skipped
-                if id.machine.is_some()
+                if is_global
                     || !cluster.has_run_on(&id.unit, machine)
                     || !is_new_condition(cluster, state, target) =>
             {

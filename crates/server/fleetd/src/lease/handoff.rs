@@ -71,6 +71,9 @@ pub(crate) struct Handoff {
     /// The directory of the front's routes.
     pub(crate) names: Option<PathBuf>,
     pub(crate) own_addresses: BTreeSet<IpAddr>,
+    /// Whether the fence guard is that of 1.5, which cannot pause the writers of a volume.
+    #[serde(default)]
+    pub(crate) has_earlier_guard: bool,
 }
 
 impl Handoff {
@@ -100,6 +103,7 @@ impl Handoff {
                 .as_ref()
                 .map(|names| names.path().to_owned()),
             own_addresses: machine.own_addresses.clone(),
+            has_earlier_guard: false,
         }
     }
 

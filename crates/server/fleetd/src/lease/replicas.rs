@@ -38,7 +38,7 @@ pub(super) async fn watch(
         .has_replicas
         .store(!volumes.is_empty(), Ordering::Relaxed);
     let mut sent_at = BTreeMap::from_iter(volumes.iter().map(|name| (name, ended_at)));
-    while !sent_at.is_empty() {
+    while !sent_at.is_empty() && !handoff.has_earlier_guard {
         for (name, time) in &mut sent_at {
             if services.sender.is_sending(name) {
                 *time = Instant::now();

@@ -58,8 +58,12 @@ pub async fn prepare_upgrade() -> anyhow::Result<()> {
         drop_ins: paths.directories.units.clone(),
     };
     let has_store = config.uses_embedded_store(paths.identity.exists());
+    let handoff = Handoff {
+        has_earlier_guard: true,
+        ..Handoff::new(&paths, &config, &machine, has_store, guard)
+    };
     // the service takes over when this process ends, just before fleetd gets its signal
-    LeaseService::start(&Handoff::new(&paths, &config, &machine, has_store, guard)).await?;
+    LeaseService::start(&handoff).await?;
     Ok(())
 }
 

@@ -7,13 +7,10 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 
 use crate::release::Release;
-use crate::{Lab, Machine, root, shell};
-
-/// The usual Debian release of bare machines.
-pub const BARE_DEBIAN: &str = "trixie";
+use crate::{root, shell};
 
 /// The only package source of a machine, in the lab's shared storage.
 const SOURCES: &str = "deb [trusted=yes] file:/mnt/shared/repository ./\n";
@@ -29,53 +26,28 @@ const COPY: &str = r#"
     ssh-keygen -q -t ed25519 -N '' -f etc/ssh/ssh_host_ed25519_key
 "#;
 
-/// Creates the root file system of a new machine.
-pub(crate) fn make_root(machine: &Machine, hosts: &str) -> Result<()> {
-    let root = machine.root_folder();
+/// Creates the root file system of a new machine. [`root::configure`] then gives it an identity.
+pub(crate) fn make_root(root: &Path, release: &Release, shared_storage: &Path) -> Result<()> {
     let mut copy = Command::new("sh");
     copy.args(["-euc", COPY, "copy"]);
-    shell::read(copy.args([&machine.release.path("/"), &root, &machine.shared_storage()]))?;
-    root::write(&root, "etc/apt/sources.list", SOURCES)?;
+    shell::read(copy.arg(release.path("/")).args([root, shared_storage]))?;
+    root::write(root, "etc/apt/sources.list", SOURCES)?;
     root::write(
-        &root,
+        root,
         "etc/apt/apt.conf.d/lab",
         "Acquire::Languages \"none\";\n",
     )?;
     // each flush would stall the stores of all labs on this disk
-    root::write(&root, "etc/dpkg/dpkg.cfg.d/lab", "force-unsafe-io\n")?;
+    root::write(root, "etc/dpkg/dpkg.cfg.d/lab", "force-unsafe-io\n")?;
     // the timers would take apt's lock at a random time
     root::mask(
-        &root,
+        root,
         &[
             "console-getty.service",
             "apt-daily.timer",
             "apt-daily-upgrade.timer",
         ],
-    )?;
-    root::configure(&root, machine.name(), machine.id(), hosts)
-}
-
-impl Lab {
-    /// Adds packages to the repository of the lab's bare machines, with all that they depend on or
-    /// recommend. Each is the name of a Debian package, or the path of a `.deb` on the host.
-    ///
-    /// As with any repository, a machine finds them after `apt-get update`.
-    ///
-    /// # Errors
-    /// The lab has no bare machines, or apt cannot find or download a package.
-    pub fn offer_packages(&self, packages: &[impl AsRef<Path>]) -> Result<()> {
-        let machine = self.machines().first().context("the lab has no machines")?;
-        ensure!(
-            self.is_bare(),
-            "lab {} has no bare machines; create a lab with --bare",
-            self.name()
-        );
-        download(
-            &machine.release,
-            &machine.shared_storage().join("repository"),
-            packages,
-        )
-    }
+    )
 }
 
 pub(crate) fn download(

@@ -15,6 +15,9 @@ use anyhow::{Context, Result};
 
 use crate::{Process, wait_for};
 
+/// The control group of programs that run outside of the machines.
+pub(crate) const PROGRAMS: &str = "programs";
+
 /// The group `flotilla-lab/LAB/NAME`.
 #[derive(Debug, Clone)]
 pub(crate) struct Cgroup {

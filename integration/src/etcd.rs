@@ -10,8 +10,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 
-use crate::cgroup::Cgroup;
-use crate::lab::PROGRAMS;
+use crate::cgroup::{Cgroup, PROGRAMS};
 use crate::network::LabNetwork;
 use crate::release::{BARE, Release};
 use crate::{BARE_DEBIAN, Lab, bare, shell, wait_for};
@@ -30,8 +29,35 @@ pub struct Etcd {
     tls: Option<PathBuf>,
 }
 
+impl Lab {
+    /// Starts etcd in the lab's network, at `http://10.99.0.1:2379`, and waits until it is healthy.
+    ///
+    /// # Errors
+    /// etcd is not installed, runs already, or does not serve in time.
+    pub fn start_etcd(&self) -> Result<Etcd> {
+        let etcd = self.etcd();
+        etcd.start()?;
+        Ok(etcd)
+    }
+
+    /// Starts an etcd of three members in the lab's network and waits until it is healthy.
+    ///
+    /// # Errors
+    /// As [`start_etcd`](Self::start_etcd).
+    pub fn start_etcd_cluster(&self) -> Result<Etcd> {
+        let etcd = Etcd::of(self, 3);
+        etcd.start()?;
+        Ok(etcd)
+    }
+
+    /// The lab's etcd with a single member, running or not.
+    pub fn etcd(&self) -> Etcd {
+        Etcd::of(self, 1)
+    }
+}
+
 impl Etcd {
-    pub(crate) fn of(lab: &Lab, members: u16) -> Etcd {
+    fn of(lab: &Lab, members: u16) -> Etcd {
         let cgroup = Cgroup::of(lab.name(), "etcd");
         Etcd {
             lab: lab.name().to_owned(),

@@ -9,20 +9,18 @@ use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, bail, ensure};
 
-use crate::cgroup::Cgroup;
+use crate::cgroup::{Cgroup, PROGRAMS};
 use crate::guard::{self, Guard};
-use crate::machine::{Booting, Machine};
+use crate::machine::Machine;
 use crate::network::LabNetwork;
+use crate::nspawn::Booting;
 use crate::record::{self, Record};
 use crate::release::{BARE, Release, WITH_COMPOSE, WITH_PODMAN};
-use crate::{Etcd, Uplink, root};
+use crate::{Uplink, root};
 
 /// How many machines boot at the same time. More are not faster, and may exceed systemd's own time
 /// limits.
 const PARALLEL_BOOTS: usize = 8;
-
-/// The control group of programs that run outside of the machines.
-pub(crate) const PROGRAMS: &str = "programs";
 
 /// Machines in one network. Dropping the lab removes it, unless it is kept.
 ///
@@ -290,29 +288,14 @@ impl Lab {
             .command(&Cgroup::of(self.name(), PROGRAMS), program)
     }
 
-    /// Starts etcd in the lab's network, at `http://10.99.0.1:2379`, and waits until it is healthy.
-    ///
-    /// # Errors
-    /// etcd is not installed, runs already, or does not serve in time.
-    pub fn start_etcd(&self) -> Result<Etcd> {
-        let etcd = self.etcd();
-        etcd.start()?;
-        Ok(etcd)
-    }
-
-    /// Starts an etcd of three members in the lab's network and waits until it is healthy.
-    ///
-    /// # Errors
-    /// As [`start_etcd`](Self::start_etcd).
-    pub fn start_etcd_cluster(&self) -> Result<Etcd> {
-        let etcd = Etcd::of(self, 3);
-        etcd.start()?;
-        Ok(etcd)
-    }
-
-    /// The lab's etcd with a single member, running or not.
-    pub fn etcd(&self) -> Etcd {
-        Etcd::of(self, 1)
+    /// A command on the outside host of a lab [with a router](Lab::with_router), which has
+    /// 198.51.100.2 and 2001:db8:ffff::2. [`command`](Lab::command) runs on the router itself, whose
+    /// interfaces have the names of the machines.
+    pub fn outside(&self, program: impl AsRef<OsStr>) -> Command {
+        let mut command = Cgroup::of(self.name(), PROGRAMS).command("nsenter");
+        let namespace = format!("--net={}.outside", self.network_namespace());
+        command.args([&namespace, "--"]).arg(program);
+        command
     }
 
     pub(crate) fn network(&self) -> LabNetwork {

@@ -24,6 +24,7 @@
 //!
 //! A lab is removed when the process that created it ends, even by SIGKILL: see [`guard`].
 
+mod address;
 mod bare;
 mod cargo;
 mod cgroup;
@@ -38,6 +39,7 @@ mod examples;
 mod faults;
 mod fleet;
 pub mod guard;
+mod image_registry;
 mod imitation;
 mod lab;
 mod machine;
@@ -61,21 +63,20 @@ mod virtual_machine;
 mod wait;
 mod web_page;
 
-pub use bare::BARE_DEBIAN;
 pub use cargo::cargo_command;
 pub use cluster::{Backing, Cluster, Row};
 pub use counts::{Counter, Counts};
 pub use database::{Database, Outcome};
 pub use etcd::Etcd;
 pub use fleet::{Fleet, Version};
+pub use image_registry::ImageRegistry;
 pub use imitation::Imitation;
 pub use lab::Lab;
 pub use machine::Machine;
 pub use many_units::{ManyUnits, Submission};
-pub use podman::ImageRegistry;
 pub use process::Process;
 pub use record::home;
-pub use release::create_common_releases;
+pub use release::{BARE_DEBIAN, create_common_releases};
 pub use router::Uplink;
 pub use ssh::Operator;
 pub use tools::{api_tools, backup_programs, conda_environment, vendored};

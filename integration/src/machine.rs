@@ -1,4 +1,4 @@
-//! A machine of a lab: commands, files, and booting.
+//! A machine of a lab: its commands, its files, and the installation of fleet. `nspawn` boots it.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -6,16 +6,15 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use sha1::{Digest, Sha1};
 
+use crate::address::machine_address;
 use crate::cgroup::Cgroup;
 use crate::network::{InterfaceAddress, NetworkInterface};
 use crate::record::{Record, replace};
 use crate::release::{self, Release};
-use crate::{Fleet, Process, bare, docker, nspawn, podman, root, shell};
-
-pub(crate) use crate::nspawn::Booting;
+use crate::{Fleet, Process, bare, docker, podman, root, shell};
 
 /// A command that never ends must fail its story, and not hang all tests.
 const COMMAND_LIMIT: &str = "10m";
@@ -41,7 +40,7 @@ pub struct Machine {
 impl Machine {
     pub(crate) fn new(lab: &Record, number: usize) -> Machine {
         let name = format!("m{number}");
-        let address = address(number);
+        let address = machine_address(number);
         Machine {
             full_name: format!("flotilla.{}.{name}", lab.name),
             id: machine_id(&lab.seed, &name),
@@ -92,7 +91,7 @@ impl Machine {
         Ok(())
     }
 
-    fn interface_address(&self) -> InterfaceAddress {
+    pub(crate) fn interface_address(&self) -> InterfaceAddress {
         let saved = fs::read_to_string(self.address_file()).ok();
         let changed = saved.as_ref().and_then(|text| {
             let (ip, prefix) = text.split_once('/')?;
@@ -241,11 +240,12 @@ impl Machine {
             fs::remove_dir_all(&self.folder)
                 .with_context(|| format!("removing {}", self.folder.display()))?;
         }
+        let root = self.root_folder();
         if self.release.is_bare() {
-            return bare::make_root(self, hosts);
+            bare::make_root(&root, &self.release, &self.shared_storage())?;
+            return root::configure(&root, &self.name, &self.id, hosts);
         }
         root::make_usr_local_mask(&self.usr_local_mask())?;
-        let root = self.root_folder();
         root::make(&root, &self.release, &self.name, &self.id, hosts)
             .and_then(|()| {
                 if self.has_docker {
@@ -293,21 +293,6 @@ impl Machine {
             .map(drop)
     }
 
-    /// Boots the machine with its existing disk, and waits until systemd is ready.
-    ///
-    /// # Errors
-    /// The machine runs already or does not boot; the message has the end of the console log.
-    pub fn boot(&self) -> Result<()> {
-        self.start()?.wait()?;
-        self.interface.end_outage()
-    }
-
-    pub(crate) fn start(&self) -> Result<Booting> {
-        ensure!(!self.is_running(), "{} runs already", self.name);
-        self.interface.create(self.interface_address())?;
-        nspawn::start(self)
-    }
-
     /// Whether the machine is on.
     pub fn is_running(&self) -> bool {
         !self.cgroup.is_empty()
@@ -336,16 +321,6 @@ impl Machine {
     pub(crate) fn notify_socket(&self) -> PathBuf {
         self.folder.join("notify")
     }
-}
-
-/// The address of a machine: 10.99.0.11 for the first.
-pub(crate) fn address(number: usize) -> Ipv4Addr {
-    let number = u32::try_from(number).unwrap_or(u32::MAX);
-    Ipv4Addr::from_bits(
-        Ipv4Addr::new(10, 99, 0, 10)
-            .to_bits()
-            .saturating_add(number),
-    )
 }
 
 fn machine_id(seed: &str, name: &str) -> String {

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 
 use crate::{Machine, Process, docker, root};
 
@@ -25,8 +25,25 @@ pub(crate) struct Booting {
     deadline: Instant,
 }
 
+impl Machine {
+    /// Boots the machine with its existing disk, and waits until systemd is ready.
+    ///
+    /// # Errors
+    /// The machine runs already or does not boot; the message has the end of the console log.
+    pub fn boot(&self) -> Result<()> {
+        self.start()?.wait()?;
+        self.interface.end_outage()
+    }
+
+    pub(crate) fn start(&self) -> Result<Booting> {
+        ensure!(!self.is_running(), "{} runs already", self.name());
+        self.interface.create(self.interface_address())?;
+        spawn(self)
+    }
+}
+
 /// Starts a machine, whose network interface must exist.
-pub(crate) fn start(machine: &Machine) -> Result<Booting> {
+fn spawn(machine: &Machine) -> Result<Booting> {
     let socket = listen(machine)?;
     machine.cgroup.create()?;
     let storage = machine.shared_storage();

@@ -1,11 +1,43 @@
 //! Debian's package manager on a machine of the lab.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 
-use crate::{Machine, shell};
+use crate::{Lab, Machine, bare, podman, shell};
+
+/// What stands in for the scripts of the packages. The container `/srv/box` has only busybox.
+const SET_UP_UNPACKED: &str = "
+    for name in iptables ip6tables iptables-restore ip6tables-restore; do
+        ln -sf xtables-nft-multi /usr/sbin/$name
+    done
+    install -D /usr/bin/busybox /srv/box/bin/busybox
+    mkdir -p /var/tmp";
+
+impl Lab {
+    /// Adds packages to the repository of the lab's bare machines, with all that they depend on or
+    /// recommend. Each is the name of a Debian package, or the path of a `.deb` on the host.
+    ///
+    /// As with any repository, a machine finds them after `apt-get update`.
+    ///
+    /// # Errors
+    /// The lab has no bare machines, or apt cannot find or download a package.
+    pub fn offer_packages(&self, packages: &[impl AsRef<Path>]) -> Result<()> {
+        let machine = self.machines().first().context("the lab has no machines")?;
+        ensure!(
+            self.is_bare(),
+            "lab {} has no bare machines; create a lab with --bare",
+            self.name()
+        );
+        bare::download(
+            &machine.release,
+            &machine.shared_storage().join("repository"),
+            packages,
+        )
+    }
+}
 
 impl Machine {
     /// Unpacks packages of the host's release on this machine alone, with the dependencies that the
@@ -33,6 +65,22 @@ impl Machine {
                       --keep-directory-symlink --exclude=./etc/dbus-1 --exclude=./etc/polkit-1 \
                       --exclude=./etc/pam.d; done; ldconfig; systemctl daemon-reload";
         self.read(["sh", "-ec", unpack, &folder]).map(drop)
+    }
+
+    /// Gives a machine with the host's system the host's podman, and the root file system `/srv/box`
+    /// with busybox. The lab must [permit containers](Lab::with_docker).
+    ///
+    /// # Errors
+    /// A package cannot be downloaded or unpacked.
+    pub fn unpack_podman(&self) -> Result<()> {
+        self.unpack("podman crun netavark aardvark-dns iptables")?;
+        // this crun would raise a limit to filter the devices of a cgroup, which a machine may not do
+        let own = "cgroups=\"disabled\"\n[network]\nnetwork_backend=\"netavark\"\n";
+        self.write_file(
+            "/etc/containers/containers.conf",
+            format!("{}{own}", podman::CONFIGURATION),
+        )?;
+        self.read(["sh", "-ec", SET_UP_UNPACKED]).map(drop)
     }
 
     /// Copies the database of installed packages from the machine's release, so that `apt-get` can

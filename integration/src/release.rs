@@ -10,7 +10,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use crate::{BARE_DEBIAN, shell};
+use crate::shell;
 
 /// The packages of a release's root file system, beside the essential ones.
 const PACKAGES: &str = "systemd,systemd-sysv,dbus,iproute2,procps";
@@ -41,6 +41,9 @@ pub(crate) const LIKE_RHEL: &str = "rhel-bare";
 const IMITATION_PACKAGES: &str =
     "iproute2,nftables,wireguard-tools,wireguard-go,rsync,bzip2,ca-certificates";
 const RHEL_PACKAGES: &str = "dnf,rpm,createrepo-c,dbus-broker,firewalld,network-manager";
+
+/// The usual Debian release of bare machines.
+pub const BARE_DEBIAN: &str = "trixie";
 
 /// The end of the name of a release for bare machines, and all its packages beside the essential ones.
 pub(crate) const BARE: &str = "-bare";

@@ -1,7 +1,6 @@
 //! Rented machines: the lab's namespace routes between them and an outside host, as the internet
 //! would. The "public" addresses are those for documentation, and exist only in the lab.
 
-use std::ffi::OsStr;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::process::Command;
 use std::str::FromStr;
@@ -10,9 +9,8 @@ use anyhow::Result;
 use serde::de::value::{Error, StrDeserializer};
 use serde::{Deserialize, Serialize};
 
-use crate::cgroup::Cgroup;
-use crate::lab::PROGRAMS;
-use crate::{Lab, machine, shell};
+use crate::address::machine_address;
+use crate::shell;
 
 /// How a machine is connected. The addresses are those of `m1`; its uplink is `host0`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,7 +56,7 @@ impl RouterPort {
     /// Creates the machine's namespace, and connects it to the namespace `router`.
     pub(crate) fn connect(self, router: &str) -> Result<()> {
         let (number, public) = (self.number, self.public_address());
-        let (uplink, private) = (self.uplink, machine::address(number.into()));
+        let (uplink, private) = (self.uplink, machine_address(number.into()));
         run(
             router,
             &format!("machine {uplink:?} {number} {public} {private}"),
@@ -75,16 +73,4 @@ fn run(router: &str, call: &str) -> Result<()> {
     let mut script = Command::new("sh");
     script.args(["-euc", include_str!("router.sh"), "router.sh", router]);
     shell::read(script.args(call.split(' '))).map(drop)
-}
-
-impl Lab {
-    /// A command on the outside host of a lab [with a router](Lab::with_router), which has
-    /// 198.51.100.2 and 2001:db8:ffff::2. [`command`](Lab::command) runs on the router itself, whose
-    /// interfaces have the names of the machines.
-    pub fn outside(&self, program: impl AsRef<OsStr>) -> Command {
-        let mut command = Cgroup::of(self.name(), PROGRAMS).command("nsenter");
-        let namespace = format!("--net={}.outside", self.network_namespace());
-        command.args([&namespace, "--"]).arg(program);
-        command
-    }
 }

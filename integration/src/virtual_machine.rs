@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 
+use crate::address::machine_address;
 use crate::cgroup::Cgroup;
 use crate::release::{Release, WITH_KERNEL, WITH_SELINUX};
-use crate::{Fleet, Lab, machine, shell, ssh, wait_for};
+use crate::{Fleet, Lab, shell, ssh, wait_for};
 
 /// The time limit of a boot, a shutdown or a command.
 const TIMEOUT: Duration = Duration::from_secs(600);
@@ -106,7 +107,7 @@ impl<'lab> VirtualMachine<'lab> {
         let name = format!("m{number}");
         let machine = VirtualMachine {
             lab,
-            address: machine::address(number),
+            address: machine_address(number),
             folder: lab.folder().join(&name),
             cgroup: Cgroup::of(lab.name(), &name),
             name,

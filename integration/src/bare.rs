@@ -50,6 +50,8 @@ pub(crate) fn make_root(root: &Path, release: &Release, shared_storage: &Path) -
     )
 }
 
+/// Adds packages to the apt repository in the directory `repository`. Downloads go through the
+/// release's package cache, which is locked because all labs share it.
 pub(crate) fn download(
     release: &Release,
     repository: &Path,

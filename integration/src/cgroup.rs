@@ -21,7 +21,7 @@ pub(crate) const PROGRAMS: &str = "programs";
 /// The group `flotilla-lab/LAB/NAME`.
 #[derive(Debug, Clone)]
 pub(crate) struct Cgroup {
-    place: PathBuf,
+    relative_path: PathBuf,
 }
 
 impl Cgroup {
@@ -38,7 +38,7 @@ impl Cgroup {
     /// A group of a lab, which may not exist yet.
     pub(crate) fn of(lab: &str, name: &str) -> Cgroup {
         Cgroup {
-            place: Path::new("flotilla-lab").join(lab).join(name),
+            relative_path: Path::new("flotilla-lab").join(lab).join(name),
         }
     }
 
@@ -48,14 +48,16 @@ impl Cgroup {
             while [ "$1" != -- ]; do echo $$ >"$1/cgroup.procs" || exit 125; shift; done
             shift; exec "$@""#;
         let mut command = Command::new("/bin/sh");
-        command.args(["-c", ENTER, "enter"]).args(self.places());
+        command
+            .args(["-c", ENTER, "enter"])
+            .args(self.directories());
         command.arg("--").arg(program);
         command
     }
 
     /// Creates the group if it does not exist. Fails if the lab has been removed.
     pub(crate) fn create(&self) -> Result<()> {
-        self.places()
+        self.directories()
             .try_for_each(|path| match fs::create_dir(&path) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
                 made => made.with_context(|| format!("making control group {}", path.display())),
@@ -63,8 +65,8 @@ impl Cgroup {
     }
 
     /// The directories of the group, one per hierarchy.
-    fn places(&self) -> impl Iterator<Item = PathBuf> {
-        hierarchies().map(|top| top.join(&self.place))
+    fn directories(&self) -> impl Iterator<Item = PathBuf> {
+        hierarchies().map(|top| top.join(&self.relative_path))
     }
 
     /// Kills all processes (SIGKILL) and waits for their end.
@@ -78,7 +80,7 @@ impl Cgroup {
 
     /// Waits until the last process has ended.
     pub(crate) fn wait_empty(&self, limit: Duration) -> Result<()> {
-        let what = format!("the processes of {} to end", self.place.display());
+        let what = format!("the processes of {} to end", self.relative_path.display());
         wait_for(&what, limit, || {
             if self.is_empty() {
                 Ok(())
@@ -98,7 +100,7 @@ impl Cgroup {
     pub(crate) fn freeze(&self, frozen: bool) -> Result<()> {
         let value = u8::from(frozen);
         self.write("cgroup.freeze", &value.to_string())?;
-        let what = format!("{} to be frozen: {frozen}", self.place.display());
+        let what = format!("{} to be frozen: {frozen}", self.relative_path.display());
         wait_for(&what, Duration::from_secs(10), || {
             let events = fs::read_to_string(self.path().join("cgroup.events")).unwrap_or_default();
             if events.lines().any(|line| line == format!("frozen {value}")) {
@@ -128,7 +130,7 @@ impl Cgroup {
     }
 
     fn path(&self) -> PathBuf {
-        unified().join(&self.place)
+        unified().join(&self.relative_path)
     }
 }
 

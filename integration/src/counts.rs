@@ -4,13 +4,15 @@ use anyhow::{Context, Result};
 
 use crate::{Cluster, Machine};
 
-/// Lists the calls to systemd in a file, and returns when it sees them.
+/// Starts a monitor that logs all calls to systemd in `/run/calls`. Waits for `NameLost`, which the
+/// bus sends when a connection has become a monitor.
 const MONITOR_BUS: &str =
     "systemd-run --quiet -p StandardOutput=file:/run/calls dbus-monitor --system \
         --profile type=method_call,destination=org.freedesktop.systemd1
     until grep -qs NameLost /run/calls; do sleep 0.05; done";
 
-/// The calls in that file. The monitor has written them all when a later call appears there.
+/// Prints the number of calls in `/run/calls`. The monitor may lag, so the script first sends a
+/// ping and waits until that is logged. Pings are not counted.
 const COUNT_CALLS: &str = "mark=/mark$(date +%s%N)
     busctl call org.freedesktop.systemd1 $mark org.freedesktop.DBus.Peer Ping
     until grep -q $mark /run/calls; do sleep 0.05; done
@@ -76,6 +78,7 @@ impl<'a> Counter<'a> {
         for machine in cluster.lab.machines() {
             let number =
                 |script| anyhow::Ok(machine.read(["sh", "-ec", script])?.trim().parse::<f64>()?);
+            // `counts.c` keeps two 64-bit counters in this file: allocations, then flushes
             counts.allocations += number("od -An -tu8 -N8 /run/fleet/counts")?;
             counts.flushes += number("od -An -tu8 -j8 /run/fleet/counts")?;
             counts.bus_calls += number(COUNT_CALLS)?;

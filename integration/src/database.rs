@@ -33,6 +33,12 @@ struct Writer {
     log: PathBuf,
 }
 
+/// A commit that the database has acknowledged.
+struct Commit {
+    number: u64,
+    time: Duration,
+}
+
 /// What a client has seen.
 #[derive(Debug)]
 pub struct Outcome {
@@ -54,7 +60,7 @@ impl Cluster {
             let list = self.fleetctl(&format!("volume list {unit}"))?;
             let recent: usize = ["(0s)", "(1s)", "(2s)"]
                 .iter()
-                .map(|it| list.matches(it).count())
+                .map(|age| list.matches(age).count())
                 .sum();
             ensure!(recent == 2, "{list}");
             Ok(())
@@ -232,34 +238,34 @@ impl<'a> Database<'a> {
         let lost = Vec::from_iter(
             commits
                 .iter()
-                .filter(|it| !stored.contains(&it.0))
-                .map(|it| it.1),
+                .filter(|commit| !stored.contains(&commit.number))
+                .map(|commit| commit.time),
         );
         let pauses = commits
             .windows(2)
-            .map(|pair| pair[1].1.saturating_sub(pair[0].1));
+            .map(|pair| pair[1].time.saturating_sub(pair[0].time));
         Ok(Outcome {
             pause: pauses.max().unwrap_or_default(),
             lost_commits: lost.len(),
             lost_time: lost
                 .last()
                 .zip(lost.first())
-                .map_or(Duration::ZERO, |(a, b)| a.saturating_sub(*b)),
+                .map_or(Duration::ZERO, |(last, first)| last.saturating_sub(*first)),
         })
     }
 }
 
 impl Writer {
-    fn commits(&self) -> Vec<(u64, Duration)> {
+    fn commits(&self) -> Vec<Commit> {
         let text = fs::read_to_string(&self.log).unwrap_or_default();
         let lines = text
             .split_inclusive('\n')
             .filter_map(|it| it.strip_suffix('\n')?.split_once(' '));
         let parse = |(number, time): (&str, &str)| {
-            Some((
-                number.parse().ok()?,
-                Duration::from_secs_f64(time.parse().ok()?),
-            ))
+            Some(Commit {
+                number: number.parse().ok()?,
+                time: Duration::from_secs_f64(time.parse().ok()?),
+            })
         };
         lines.filter_map(parse).collect()
     }
@@ -267,9 +273,12 @@ impl Writer {
     fn wait_for_more(&self, count: usize) -> Result<()> {
         let wanted = self.commits().len() + count;
         wait_for("commits", TIMEOUT, || {
-            Some(self.commits().len())
-                .filter(|it| *it < wanted)
-                .map_or(Ok(()), Err)
+            let committed = self.commits().len();
+            if committed < wanted {
+                Err(committed)
+            } else {
+                Ok(())
+            }
         })
     }
 }

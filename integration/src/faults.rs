@@ -50,7 +50,8 @@ impl Machine {
         self.interface.delete()
     }
 
-    /// Process 1 leaves its control group shortly before it ends.
+    /// Waits until the machine's process 1 has ended. An empty control group does not prove that,
+    /// because the process leaves its group shortly before it ends.
     fn wait_until_off(&self) -> Result<()> {
         let what = format!("{} to be off", self.name());
         wait_for(&what, Duration::from_secs(10), || match self.leader() {

@@ -16,7 +16,7 @@ use crate::record::{Record, replace};
 use crate::release::{self, Release};
 use crate::{Fleet, Process, bare, docker, podman, root, shell};
 
-/// A command that never ends must fail its story, and not hang all tests.
+/// The time limit of a command, so that a command that hangs fails only its own test.
 const COMMAND_LIMIT: &str = "10m";
 
 /// A machine with its own systemd, root file system, network interface and machine-id.
@@ -140,8 +140,12 @@ impl Machine {
         self.command_within("0", line)
     }
 
-    /// `timeout` waits for the command instead of nsenter, which suspends itself when its child is
-    /// suspended. systemd suspends all processes during a shutdown, and cannot resume nsenter.
+    /// Prepares a command that runs on the machine for at most `limit`, such as `10m`. `0` means no
+    /// limit.
+    ///
+    /// The command's parent is `timeout` even then, and not nsenter (`--no-fork`). nsenter suspends
+    /// itself when its child is suspended. During a shutdown, systemd suspends all processes of the
+    /// machine, and could not resume nsenter.
     fn command_within<Word: AsRef<OsStr>>(
         &self,
         limit: &str,

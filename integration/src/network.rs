@@ -130,8 +130,9 @@ impl NetworkInterface {
     pub(crate) fn create(&self, address: InterfaceAddress) -> Result<()> {
         self.delete()?;
         self.create_pair(address)?;
-        // systemd sets this at a boot, but may not in a container. With the kernel's 10, it drops its
-        // own messages whenever journald waits for the disk.
+        // Lengthen the queue of datagram sockets, which systemd is not allowed to do in a
+        // container. With the kernel's default of 10, systemd drops its own log messages whenever
+        // journald waits for the disk.
         let script = "echo 512 >/proc/sys/net/unix/max_dgram_qlen";
         let mut command = Command::new("ip");
         command.args(["netns", "exec", &self.namespace, "sh", "-c", script]);
@@ -200,7 +201,8 @@ impl NetworkInterface {
         private.into_iter().chain([self.port.clone()])
     }
 
-    /// Makes the first connection to or from an interface succeed that was unreachable for a while.
+    /// Restarts address resolution in the lab, so that the first connection after an outage
+    /// succeeds.
     pub(crate) fn end_outage(&self) -> Result<()> {
         self.lab.restart_address_resolution()
     }

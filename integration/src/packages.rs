@@ -8,8 +8,9 @@ use anyhow::{Context, Result, ensure};
 
 use crate::{Lab, Machine, bare, podman, shell};
 
-/// What stands in for the scripts of the packages. The container `/srv/box` has only busybox.
-const SET_UP_UNPACKED: &str = "
+/// Creates the links that the skipped installation scripts would create, and a root file system for
+/// containers in `/srv/box`, with only busybox.
+const SET_UP_PODMAN: &str = "
     for name in iptables ip6tables iptables-restore ip6tables-restore; do
         ln -sf xtables-nft-multi /usr/sbin/$name
     done
@@ -41,7 +42,8 @@ impl Lab {
 
 impl Machine {
     /// Unpacks packages of the host's release on this machine alone, with the dependencies that the
-    /// host lacks, and without their scripts. A firewall must not be installed on the host.
+    /// host lacks. Their installation scripts do not run. This is for packages that must not be
+    /// installed on the host, such as a firewall.
     ///
     /// # Errors
     /// The download fails.
@@ -80,7 +82,7 @@ impl Machine {
             "/etc/containers/containers.conf",
             format!("{}{own}", podman::CONFIGURATION),
         )?;
-        self.read(["sh", "-ec", SET_UP_UNPACKED]).map(drop)
+        self.read(["sh", "-ec", SET_UP_PODMAN]).map(drop)
     }
 
     /// Copies the database of installed packages from the machine's release, so that `apt-get` can

@@ -13,7 +13,8 @@ use crate::shell;
 
 const REGISTRY_PORT: u16 = 5000;
 
-/// The host has no keyrings for the machines, and keeps the controller for tasks to itself.
+/// The machines' containers.conf. It turns off keyrings and the limit on processes, because the
+/// host gives the machines neither keyrings nor the cgroup controller `pids`.
 pub(crate) const CONFIGURATION: &str = "[containers]\nkeyring=false\npids_limit=0\n";
 
 /// Lets the podman of a new machine run in the lab, and pull from its registry.

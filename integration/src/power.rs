@@ -21,7 +21,9 @@ const MOVE: &str = r#"
     systemctl start fleet.socket fleet.service
 "#;
 
-/// Shuts the file system down without a flush. On any other path, that would stop the host's.
+/// Shuts down the file system of `/var/lib` without a flush: the ioctl is `EXT4_IOC_SHUTDOWN` with
+/// `EXT4_GOING_FLAGS_NOLOGFLUSH`. The script first checks that this is the machine's image, because
+/// it would otherwise shut down the host's file system.
 const SHUT_DOWN: &str = r#"
 import fcntl, os, struct, sys
 directory = os.open("/var/lib", os.O_RDONLY)

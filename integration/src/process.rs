@@ -33,6 +33,7 @@ impl Process {
         // the second field, the program's name, may contain spaces and parentheses
         let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
         let state = fields.next()?;
+        // the state is field 3 in proc(5), and `starttime` is field 22
         let started = fields.nth(18)?.parse().ok()?;
         (state != "Z" && state != "X").then_some(Process { pid, started })
     }

@@ -140,7 +140,7 @@ pub(crate) fn lock() -> Result<File> {
     Ok(file)
 }
 
-/// The name is part of file names, host names and namespace names.
+/// Checks that a lab's name can be part of file names, host names and namespace names.
 fn check_name(name: &str) -> Result<()> {
     let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || byte == b'-';
     let good = (1..=32).contains(&name.len())

@@ -6,8 +6,10 @@ use anyhow::Result;
 
 use crate::{Machine, shell};
 
-/// Unpacks the package of the release with the root `$1`. Its installation on the host would replace the
-/// host's resolv.conf, and the lists of packages of another release must not replace the host's.
+/// Downloads systemd-resolved for the release whose root is `$1`, and unpacks it into `resolved`.
+///
+/// The script runs on the host. It does not install the package, which would replace the host's
+/// resolv.conf. For another release than the host's, apt gets separate package lists.
 const UNPACK: &str = r#"[ ! -d resolved ] || exit 0
     version=$(dpkg-query --admindir="$1/var/lib/dpkg" -W -f '${Version}' systemd)
     if [ "$1" = / ]; then set --; else

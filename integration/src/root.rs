@@ -63,15 +63,16 @@ const MASKED: [&str; 22] = [
     "man-db.timer",
 ];
 
-/// systemd runs these programs at every boot and `daemon-reload`. Without them, a reload takes less
-/// than half the processor time.
+/// The directory of systemd's generators, which are all masked on the machines. They would run at
+/// every boot and `daemon-reload`, and more than double the processor time of a reload.
 const GENERATORS: &str = "/usr/lib/systemd/system-generators";
 
-/// Journals must survive faults and keep every line. The files are small because each is fully
-/// allocated.
+/// Makes the journal survive faults and keep every line. Its files are small because journald
+/// allocates each one fully.
 const JOURNAL: &str = "[Journal]\nStorage=persistent\nSystemMaxUse=64M\nSystemMaxFileSize=4M\nRateLimitIntervalSec=0\n";
 
-/// Building the sandbox of logind takes a tenth of the processor time of a boot.
+/// Turns off the system call filters of logind. Building its sandbox takes a tenth of the processor
+/// time of a boot.
 const LOGIND: &str = "[Service]\nSystemCallFilter=\nSystemCallArchitectures=\nRestrictAddressFamilies=\n\
                       RestrictNamespaces=no\nRestrictRealtime=no\nRestrictSUIDSGID=no\n\
                       MemoryDenyWriteExecute=no\nLockPersonality=no\n";
@@ -125,7 +126,8 @@ pub(crate) fn configure(root: &Path, name: &str, id: &str, hosts: &str) -> Resul
     add_loop_devices(root)
 }
 
-/// A machine has no devtmpfs. Loop devices belong to the whole host, so it may get one with any number.
+/// Makes each boot create `/dev/loop0` to `/dev/loop127`, because a machine has no devtmpfs. Loop
+/// devices belong to the whole host, so the machine may get one with any number.
 fn add_loop_devices(root: &Path) -> Result<()> {
     let devices = (0..128).map(|it| format!("b /dev/loop{it} 0600 - - - 7:{it}\n"));
     let control = "c /dev/loop-control 0600 - - - 10:237\n".to_owned();

@@ -11,14 +11,16 @@ use anyhow::{Context, Result, bail};
 use crate::{Lab, Machine, shell, wait_for};
 
 /// The user name and ID on CoreOS machines.
-const USER: (&str, u32) = ("core", 500);
+const USER: &str = "core";
+const USER_ID: u32 = 500;
 
 /// Groups for reading the journal and for connecting to fleetd.
 const GROUPS: [&str; 2] = ["systemd-journal", "fleet"];
 
 const HOST_KEY: &str = "/etc/ssh/ssh_host_ed25519_key";
-/// The default key exchange takes most of the processor time of a connection.
-const SERVER: &str = "HostKey /etc/ssh/ssh_host_ed25519_key\nUsePAM no\nPasswordAuthentication no\n\
+/// The configuration of the SSH servers. It selects a cheap key exchange, because the default one
+/// takes most of the processor time of a connection.
+const SSHD_CONFIG: &str = "HostKey /etc/ssh/ssh_host_ed25519_key\nUsePAM no\nPasswordAuthentication no\n\
                       KexAlgorithms curve25519-sha256\n";
 
 /// An operator outside of the cluster, with a home directory, an SSH key and an SSH agent.
@@ -139,7 +141,7 @@ fn serve(machine: &Machine, key: &[u8], folder: &Path) -> Result<String> {
     let host_key = folder.join(format!("host-key-{}", machine.name()));
     make_key(&host_key)?;
     let read = |path: &Path| fs::read(path).context("reading a host key");
-    machine.write_file("/etc/ssh/sshd_config", SERVER)?;
+    machine.write_file("/etc/ssh/sshd_config", SSHD_CONFIG)?;
     machine.write_file(HOST_KEY, read(&host_key)?)?;
     restrict(machine, HOST_KEY)?;
     machine.read(["systemctl", "--quiet", "enable", "ssh.service"])?;
@@ -166,11 +168,10 @@ pub(crate) fn make_key(path: &Path) -> Result<()> {
 
 /// Creates the user if necessary, and authorizes the key.
 fn authorize(machine: &Machine, key: &[u8]) -> Result<()> {
-    let (user, number) = USER;
-    if !machine.run(["id", user])?.status.success() {
+    if !machine.run(["id", USER])?.status.success() {
         make_user(machine)?;
     }
-    let home = format!("/home/{user}");
+    let home = format!("/home/{USER}");
     let (folder, keys) = (
         format!("{home}/.ssh"),
         format!("{home}/.ssh/authorized_keys"),
@@ -178,22 +179,21 @@ fn authorize(machine: &Machine, key: &[u8]) -> Result<()> {
     machine.write_file(&keys, key)?;
     for path in [&home, &folder, &keys] {
         let path = on_host(machine, path);
-        chown(&path, Some(number), Some(number))
+        chown(&path, Some(USER_ID), Some(USER_ID))
             .with_context(|| format!("giving {} away", path.display()))?;
     }
     restrict(machine, &keys)
 }
 
 fn make_user(machine: &Machine) -> Result<()> {
-    let (user, number) = USER;
-    let passwd = format!("{user}:x:{number}:{number}::/home/{user}:/bin/bash\n");
+    let passwd = format!("{USER}:x:{USER_ID}:{USER_ID}::/home/{USER}:/bin/bash\n");
     append(machine, "/etc/passwd", &passwd)?;
     append(
         machine,
         "/etc/shadow",
-        &format!("{user}:*:19000:0:99999:7:::\n"),
+        &format!("{USER}:*:19000:0:99999:7:::\n"),
     )?;
-    append(machine, "/etc/group", &format!("{user}:x:{number}:\n"))?;
+    append(machine, "/etc/group", &format!("{USER}:x:{USER_ID}:\n"))?;
     GROUPS.iter().try_for_each(|group| join(machine, group))
 }
 
@@ -207,8 +207,8 @@ fn append(machine: &Machine, path: &str, line: &str) -> Result<()> {
 fn join(machine: &Machine, group: &str) -> Result<()> {
     let text = String::from_utf8_lossy(&machine.read_file("/etc/group")?).into_owned();
     let member = |line: &str| match line.strip_prefix(group) {
-        Some(rest) if rest.starts_with(':') && line.ends_with(':') => format!("{line}{}\n", USER.0),
-        Some(rest) if rest.starts_with(':') => format!("{line},{}\n", USER.0),
+        Some(rest) if rest.starts_with(':') && line.ends_with(':') => format!("{line}{USER}\n"),
+        Some(rest) if rest.starts_with(':') => format!("{line},{USER}\n"),
         _ => format!("{line}\n"),
     };
     machine.write_file("/etc/group", text.lines().map(member).collect::<String>())

@@ -48,6 +48,8 @@ pub fn vendored(packages: &[&str]) -> Result<PathBuf> {
     Ok(environment(&packages[0].replace("==", "-"), script, packages)?.join("vendor"))
 }
 
+/// Returns the directory `name` in the lab's cache. If it does not have exactly these packages yet,
+/// first runs `script`, with the directory as `$0` and the packages as arguments.
 fn environment(name: &str, script: &str, packages: &[&str]) -> Result<PathBuf> {
     let prefix = home().join(name);
     fs::create_dir_all(home())?;

@@ -48,7 +48,7 @@ const MAKE_DISKS: &str = r#"
     rm -r root
 "#;
 
-/// The emulation is without KVM, which many hosts lack or cannot nest.
+/// The fixed options of qemu. They do not use KVM, which many hosts lack or cannot nest.
 const QEMU: &str = "-accel tcg -m 1024 -nodefaults -display none -daemonize -no-reboot \
     -drive file=root.img,format=raw,if=virtio -drive file=lib.img,format=raw,if=virtio \
     -drive file=volumes.img,format=raw,if=virtio \

@@ -30,7 +30,9 @@ pub fn wait_for<T, Seen: Display>(
                 bail!("waited {limit:?} for {what}; seen last: {seen}")
             }
             Err(_) => {
-                // checks that start programs would take the processors from the machines
+                // Pause ten times as long as the check took, so that expensive checks leave the
+                // processors to the machines. The limit of half the time so far keeps short waits
+                // short.
                 let pause = (check_start.elapsed() * 10).min(start.elapsed() / 2);
                 sleep(pause.clamp(MIN_PAUSE, MAX_PAUSE));
             }

@@ -12,7 +12,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// What apt and dpkg say if another process holds a lock.
 const LOCK_ERRORS: [&str; 2] = ["Could not get lock", "locked by another process"];
 
-/// Installs those of the packages that are missing. It removes none that conflicts with them.
+/// Installs those of the packages that are missing. Fails if that would remove another package.
 ///
 /// # Errors
 /// This is not Debian, the process is not root, or `apt-get` fails.
@@ -33,7 +33,7 @@ pub(crate) fn install(packages: &[&str]) -> Result<()> {
         })
         .with_context(|| format!("apt-get {} failed", arguments.join(" ")))
     };
-    // the source that is broken may have none of the packages
+    // only a warning: the packages may all come from the sources that still work
     if let Err(error) = run(&["--quiet=2", "update"]) {
         eprintln!("warning: {error:#}");
     }

@@ -130,7 +130,8 @@ fn has_btrfs() -> bool {
     std::fs::read_to_string("/proc/filesystems").is_ok_and(|it| it.contains("btrfs"))
 }
 
-/// Without replicas, the database would wait for its machine.
+/// Chooses the machine that loses its power: the database's machine if there are replicas.
+/// Otherwise it is another one, because the database would wait for its machine to return.
 fn choose_victim(cluster: &Cluster, is_replicated: bool) -> Result<String> {
     let holder = cluster.wait_active("db.service")?;
     if is_replicated {

@@ -93,7 +93,7 @@ fn write_manual_pages(work: &Path, output: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Debian has no package of it.
+/// Returns the program mdBook. If it is missing, cargo installs it, because Debian has no package.
 fn mdbook() -> Result<PathBuf> {
     if Command::new("mdbook").arg("--version").output().is_ok() {
         return Ok("mdbook".into());
@@ -115,7 +115,8 @@ fn mdbook() -> Result<PathBuf> {
     Ok(program)
 }
 
-/// Links that leave the manual for the source code become text.
+/// Copies a directory that is `depth` levels below `docs`. Links to files outside of `docs` become
+/// plain text.
 fn copy_pages(from: &Path, to: &Path, depth: usize) -> Result<()> {
     fs::create_dir_all(to)?;
     for entry in fs::read_dir(from)? {
@@ -160,9 +161,9 @@ fn for_terminals(page: &str) -> String {
                         .iter()
                         .zip(&cells)
                         .skip(1)
-                        .filter(|it| !it.1.is_empty()),
+                        .filter(|(_, cell)| !cell.is_empty()),
                 );
-                details.sort_by_key(|it| it.0 != "meaning");
+                details.sort_by_key(|(title, _)| *title != "meaning");
                 let details = details.iter().map(|(title, cell)| {
                     if *title == "meaning" || titles.len() == 2 {
                         (*cell).clone()

@@ -1,7 +1,8 @@
 //! `cargo xtask earlier-stories`: runs the stories of earlier releases with the present programs.
 //!
-//! The present stories follow each change of the product. Those of a release cannot, so they show whether
-//! its scripts still work.
+//! A story is a test on real machines. The present stories are adapted whenever the product
+//! changes. The stories of a release stay as they were, so they show whether scripts for that
+//! release still work.
 
 mod expected;
 mod suite;
@@ -75,7 +76,8 @@ fn run_release(version: Version, options: &Options) -> Result<()> {
     };
     let (mut counts, mut surprises) = (BTreeMap::<Verdict, usize>::new(), Vec::new());
     for (story, mut verdict) in judge_in_parallel(&selected, &judge)? {
-        // a released story that depends on an idle host can no longer be corrected
+        // repeat a failed story alone: it may need an idle host, and a released story cannot be
+        // corrected
         if verdict == Verdict::Failed && judge(story)? == Verdict::Passed {
             verdict = Verdict::PassedAlone;
         }

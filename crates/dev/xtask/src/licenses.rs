@@ -103,7 +103,8 @@ pub(crate) fn notices() -> Result<String> {
     Ok(lines.join("\n") + "\n")
 }
 
-/// Also looks into subdirectories, where a library such as ring keeps code of others.
+/// Reads the license files of a library, including those in subdirectories, where a library such as
+/// ring keeps code of others.
 fn read_notices(directory: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for entry in

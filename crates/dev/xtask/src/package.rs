@@ -155,7 +155,8 @@ fn write_notices(directory: &Path) -> Result<()> {
     fs::write(directory.join(NOTICES), licenses::notices()?).context("writing the notices")
 }
 
-/// Lists the packages of earlier runs too, so that one file covers all processors.
+/// Writes `SHA256SUMS`. It includes the packages of earlier runs, so that one file covers all
+/// processors.
 fn write_checksums(output: &Path) -> Result<()> {
     let script = r#"cd "$0" && sha256sum -- *.* >SHA256SUMS"#;
     run_in_workspace(Command::new("sh").args(["-c", script]).arg(output))?;

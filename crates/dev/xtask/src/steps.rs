@@ -6,7 +6,8 @@ use anyhow::{Context, Result, bail, ensure};
 
 use crate::build::target_dir;
 
-/// A failed test has deleted its files, so a disk with this much room may have been full a moment ago.
+/// A disk with less free space counts as nearly full. The limit is high because a failed test has
+/// already deleted its files.
 const NEARLY_FULL_MIB: u64 = 3 * 1024;
 
 /// Runs a check, and prints its name, its result and its duration.
@@ -25,7 +26,7 @@ pub(crate) fn step<T>(name: &str, check: impl FnOnce() -> Result<T>) -> Result<T
     result.with_context(|| format!("the check \"{name}\" failed"))
 }
 
-/// A full disk lets tests fail in ways that do not name it.
+/// Warns if a disk that tests use is nearly full, because their own errors may not name that cause.
 fn report_full_disk() {
     for directory in [target_dir(), integration::home(), std::env::temp_dir()] {
         let disk = nix::sys::statvfs::statvfs(&directory);

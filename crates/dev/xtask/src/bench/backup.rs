@@ -59,7 +59,8 @@ fn with_restic(cluster: &Cluster, is_first: bool) -> Result<Duration> {
     timed(cluster.machine("m1")?, &script)
 }
 
-/// Also returns what fleetctl says about the freeze.
+/// Returns the time of `fleetctl volume backup`, and the end of its output, which tells how long
+/// the unit was frozen.
 fn with_flotilla(cluster: &Cluster) -> Result<(Duration, String)> {
     let holder = cluster.machine("m1")?;
     let time = timed(holder, "fleetctl volume backup data >/root/backup")?;

@@ -105,7 +105,8 @@ fn measure_rest(cluster: &Cluster, count: usize, seconds: u64) -> Result<()> {
     units.remove()
 }
 
-/// The highest figure, and the average of the others. The store and the schedule may have different leaders.
+/// Returns the highest figure, and the average of the others. The highest counts as the leader's,
+/// because the store and the scheduler may have different leaders.
 fn highest_and_others(mut figures: Vec<f64>) -> [f64; 2] {
     figures.sort_by(f64::total_cmp);
     let highest = figures.pop().unwrap_or_default();

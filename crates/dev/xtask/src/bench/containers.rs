@@ -18,7 +18,7 @@ const PORT: u16 = 8080;
 const PAUSE: Duration = Duration::from_millis(10);
 const REQUEST_TIMEOUT: Duration = Duration::from_millis(100);
 
-/// The lab's machines run no generators by themselves.
+/// Unmasks Podman's generator for Quadlets. The lab masks all generators.
 const ENABLE_GENERATOR: &str = "rm /etc/systemd/system-generators/podman-system-generator";
 
 /// Options of `cargo xtask bench containers`.

@@ -66,8 +66,9 @@ fn cut_power(cluster: &Cluster, rounds: u32) -> Result<()> {
                 .any(|line| line.contains(&address) && line.contains("leader"))
         };
         let machines = cluster.lab.machines().iter();
+        let hits_leader = round % 2 == 1;
         let victim = machines
-            .max_by_key(|it| leads(it) == (round % 2 == 1))
+            .max_by_key(|machine| leads(machine) == hits_leader)
             .context("no machines")?;
         cluster.fleetctl(&format!("move probe.service {}", victim.id()))?;
         // each power cut comes at another time after a renewal of the lease

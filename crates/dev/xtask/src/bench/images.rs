@@ -15,7 +15,7 @@ const WAYS: [(&str, &str, &str); 2] = [
     ("pushed", "", "podman push -q"),
 ];
 
-/// `m1` builds the images, and runs no unit.
+/// Times three updates in each of the [`WAYS`]. `m1` builds the images, and runs no unit.
 pub(crate) fn run(cluster: &Cluster) -> Result<()> {
     let (registry, laptop) = (
         ImageRegistry::start(&cluster.lab, false)?,

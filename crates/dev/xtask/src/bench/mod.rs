@@ -42,7 +42,7 @@ use crate::deps;
 /// The time limit for a cluster to recover from a fault.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// The domains of benchmarks are plain HTTP, so no authority is asked.
+/// Enables the front. The domains of benchmarks use plain HTTP, so no certificate is ordered.
 const ENABLE_FRONT: &str = "cluster front enable";
 
 /// Options of `cargo xtask bench`.

@@ -44,7 +44,8 @@ pub(crate) fn run(cluster: &Cluster) -> Result<()> {
     compare_query_times(cluster)
 }
 
-/// Both servers return the addresses of the three machines, over loopback.
+/// Prints the median query time of Flotilla and of dnsmasq. Both return the addresses of the three
+/// machines, over loopback.
 fn compare_query_times(cluster: &Cluster) -> Result<()> {
     let (machine, name) = (cluster.machine("m1")?, "web.fleet.internal");
     let mut dnsmasq =
@@ -101,7 +102,8 @@ fn time_of_answer(
     seconds(&lines.next().context("the answers have not changed")??)
 }
 
-/// All machines of the lab share the monotonic clock.
+/// When the probe had an event such as `ActiveEnter`, by the monotonic clock, which all machines of
+/// the lab share.
 fn timestamp(machine: &Machine, event: &str) -> Result<Duration> {
     let micros = machine.property(PROBE, &format!("{event}TimestampMonotonic"))?;
     Ok(Duration::from_micros(micros.parse()?))

@@ -93,7 +93,9 @@ fn measure_throughput(cluster: &Cluster, way: Way, plain: f64, aging: u64) -> Re
     Ok(())
 }
 
-/// The machines get disks of their own only here: a second loop device would distort the throughput.
+/// Cuts the power of the database's machine, moves the database back, and prints the pauses and
+/// losses. Only this measurement gives the machines disks of their own: a second loop device would
+/// distort the throughput.
 fn measure_power_cuts(cluster: &Cluster, way: Way, cuts: usize) -> Result<()> {
     for machine in cluster.lab.machines() {
         machine.give_own_disk(5)?;

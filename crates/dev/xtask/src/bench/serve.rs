@@ -31,9 +31,12 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 
 type Disruption = fn(&Cluster, &Machine) -> Result<()>;
 
-/// The machine has web servers, but not the load balancers: `bench address` measures their move.
+/// The changes and faults, by the name of their row. They get m3, which has web servers but no load
+/// balancer: `bench address` measures the move of those.
 const DISRUPTIONS: [(&str, Disruption); 6] = [
-    ("deployment", |cluster, _| deploy(cluster, 2, THREE)),
+    ("deployment", |cluster, _| {
+        deploy(cluster, 2, THREE_INSTANCES)
+    }),
     ("restart", |cluster, _| {
         cluster.fleetctl("restart 'web@*' 'old@*'").map(drop)
     }),
@@ -60,10 +63,11 @@ const DISRUPTIONS: [(&str, Disruption); 6] = [
 ];
 
 /// Options for the sites: an instance on each machine, or on m1 and m3 only.
-const THREE: &str = "Instances=3";
-const TWO: &str = "Instances=2";
+const THREE_INSTANCES: &str = "Instances=3";
+const TWO_INSTANCES: &str = "Instances=2";
 
-/// Each begins with two instances, of which the first is not to be counted on.
+/// The cases that threaten the last ready instance, each as name, preparation on m1, and disruption
+/// on m3. A site has two instances, and the first one is failing.
 const LAST_READY: [(&str, Disruption, Disruption); 2] = [
     (
         "drain, bad release",
@@ -99,7 +103,7 @@ pub(crate) fn run(cluster: &Cluster, only: &Options) -> Result<()> {
     if only.single || only.throughput {
         return Ok(());
     }
-    deploy(cluster, 1, THREE)?;
+    deploy(cluster, 1, THREE_INSTANCES)?;
     start_fronts(cluster)?;
     let log = cluster.lab.folder().join("failed-requests");
     let _client = Script::start(
@@ -133,7 +137,7 @@ pub(crate) fn run(cluster: &Cluster, only: &Options) -> Result<()> {
         spread_instances(cluster, &["m1", "m2", "m3"])?;
         measure(name, disrupt)?;
     }
-    deploy(cluster, 2, TWO)?;
+    deploy(cluster, 2, TWO_INSTANCES)?;
     for (name, prepare, disrupt) in LAST_READY {
         spread_instances(cluster, &["m1", "m3"])?;
         prepare(cluster, cluster.machine("m1")?)?;
@@ -144,7 +148,7 @@ pub(crate) fn run(cluster: &Cluster, only: &Options) -> Result<()> {
 
 fn drain_during_bad_release(cluster: &Cluster, machine: &Machine) -> Result<()> {
     let fails_slowly = "[Service]\nExecStartPre=/bin/sh -c 'sleep 10; false'";
-    write_sites(cluster, 3, &format!("{TWO}\n{fails_slowly}"))?;
+    write_sites(cluster, 3, &format!("{TWO_INSTANCES}\n{fails_slowly}"))?;
     cluster.fleetctl("apply --no-block sites")?;
     wait_for("the release to begin", RECOVERY_TIMEOUT, || {
         match cluster.fleetctl("list-units --fields=unit,activity 'web@1*' 'old@1*'") {
@@ -158,11 +162,12 @@ fn drain_during_bad_release(cluster: &Cluster, machine: &Machine) -> Result<()> 
         .map(drop)
 }
 
-/// The requests that fail until the check has noticed are those of the row "frozen instance".
+/// Freezes the first instance of both sites, and waits until the health check has noticed. Requests
+/// that fail meanwhile are not counted: the row "frozen instance" measures them.
 fn freeze_first_instances(cluster: &Cluster, machine: &Machine) -> Result<()> {
     let stays_frozen = "[X-Fleet]\nHealthCheckAction=report\n";
     cluster.write_unit("sites/web@.service.d/report.conf", stays_frozen)?;
-    deploy(cluster, 2, TWO)?;
+    deploy(cluster, 2, TWO_INSTANCES)?;
     signal_first_instances(machine, "STOP")?;
     wait_for("the check to fail", RECOVERY_TIMEOUT, || {
         match cluster.fleetctl("why web@1") {

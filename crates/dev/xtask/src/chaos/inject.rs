@@ -126,7 +126,7 @@ impl FaultInjector<'_> {
         ))
     }
 
-    /// The embedded store is in every fleetd, so all of them freeze.
+    /// Freezes etcd, or every fleetd if the store is embedded.
     fn freeze_store(&self, duration: Duration) -> Result<Injected> {
         if self.backing == Backing::Etcd {
             let etcd = self.cluster.lab.etcd();

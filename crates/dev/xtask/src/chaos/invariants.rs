@@ -62,7 +62,7 @@ impl UnitCheck<'_> {
     /// Instances on unaffected machines that were stopped or restarted.
     fn disturbed_instances(&self) -> Vec<String> {
         self.instances(self.before)
-            .filter(|(instance, _)| !self.impact.was_down(&instance.1))
+            .filter(|((_, machine), _)| !self.impact.was_down(machine))
             .filter(|(instance, state)| !self.is_unchanged(instance, state))
             .filter(|(instance, _)| !self.was_rescheduled(instance))
             .map(|(instance, old)| {
@@ -84,8 +84,9 @@ impl UnitCheck<'_> {
 
     /// Whether the unit left a disconnected machine because another machine runs it now.
     fn was_rescheduled(&self, instance: &Instance) -> bool {
+        let (_, machine) = instance;
         self.unit.placement == Placement::AnyMachine
-            && self.impact.was_disconnected(&instance.1)
+            && self.impact.was_disconnected(machine)
             && !self.after.contains_key(instance)
             && self.instances(self.after).next().is_some()
     }
@@ -105,7 +106,7 @@ impl UnitCheck<'_> {
     fn unexpected_starts(&self, starts: &StartCounts) -> Vec<String> {
         starts
             .iter()
-            .filter(|(instance, _)| instance.0 == self.unit.name)
+            .filter(|((unit, _), _)| *unit == self.unit.name)
             .filter(|(instance, count)| **count != self.expected_starts(instance))
             .map(|(instance, count)| {
                 let (unit, machine) = instance;
@@ -116,12 +117,11 @@ impl UnitCheck<'_> {
     }
 
     fn expected_starts(&self, instance: &Instance) -> usize {
+        let (_, machine) = instance;
         match (self.before.get(instance), self.after.get(instance)) {
             (_, None) => 0,
             (None, Some(_)) => 1,
-            (Some(_), Some(_)) if self.unit.oneshot => {
-                usize::from(self.impact.was_down(&instance.1))
-            }
+            (Some(_), Some(_)) if self.unit.oneshot => usize::from(self.impact.was_down(machine)),
             (Some(before), Some(after)) => usize::from(before.invocation_id != after.invocation_id),
         }
     }
@@ -131,9 +131,7 @@ impl UnitCheck<'_> {
         states: &'b UnitStates,
     ) -> impl Iterator<Item = (&'b Instance, &'b UnitState)> + use<'b, '_> {
         let name = self.unit.name.as_str();
-        states
-            .iter()
-            .filter(move |(instance, _)| instance.0 == name)
+        states.iter().filter(move |((unit, _), _)| *unit == name)
     }
 }
 

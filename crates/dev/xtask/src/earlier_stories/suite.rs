@@ -34,7 +34,8 @@ pub(super) struct Suite {
     test_program: PathBuf,
     /// The directory with the present fleetd and fleetctl.
     programs: PathBuf,
-    /// The releases share a target directory, in which each build replaces the program `conformance`.
+    /// Keeps a second run out. The releases share a target directory, in which each build replaces
+    /// the program `conformance`.
     _lock: File,
 }
 

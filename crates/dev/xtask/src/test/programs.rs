@@ -73,8 +73,8 @@ pub(crate) fn cargo_test() -> Command {
     cargo_with_lints("test")
 }
 
-/// It names the whole workspace: for single packages, cargo would build the dependencies again,
-/// with fewer features.
+/// A cargo command that compiles with clippy's driver. It selects the whole workspace: for single
+/// packages, cargo would build the dependencies again, with fewer features.
 fn cargo_with_lints(verb: &str) -> Command {
     let mut command = integration::cargo_command(&[]);
     command.args([verb, "--workspace"]);
@@ -116,7 +116,8 @@ pub(crate) fn build_stories_of(source: &Path, target: &Path) -> Result<PathBuf> 
     Ok(build.programs.pop().context("cargo built no stories")?.path)
 }
 
-/// Waits until the build is on the disk. Meanwhile, the stores of tests would wait for seconds.
+/// Waits until the build is written to the disk. If tests ran during that, their stores would stall
+/// for seconds.
 pub(crate) fn flush() -> Result<()> {
     run_in_workspace(Command::new("sync").arg("--file-system").arg(target_dir()))
 }

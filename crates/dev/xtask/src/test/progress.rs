@@ -100,7 +100,8 @@ pub(super) fn run(named: &[Part], resume: bool) -> Result<()> {
     Ok(())
 }
 
-/// A panic of a part, or a signal handler that it installs, must not affect the following parts.
+/// Runs a part in a child process, and shows and logs its output. That way, the part's panics and
+/// signal handlers cannot affect the following parts.
 fn run_in_own_process(part: Part, directory: &Path, lock: &File) -> Result<()> {
     let path = directory.join(format!("{part}.log"));
     let log = File::create(&path).with_context(|| format!("writing {}", path.display()))?;

@@ -32,14 +32,15 @@ pub(super) const FIRST_VERSION: &str = "0";
 /// The unit of another application, which never starts.
 pub(super) const FAILING_UNIT: &str = "[Service]\nType=notify\nExecStart=/bin/false\n";
 
-/// Redis needs about 200 MB of memory for them, and more than a second to save them.
+/// The number of keys in Redis. They take about 200 MB of memory, and more than a second to save.
 const REDIS_KEYS: &str = "2000000";
 
 /// The machine on which systemd runs a service.
 pub(super) fn machine_of<'a>(lab: &'a Lab, service: &str) -> Result<&'a Machine> {
-    let runs = |it: &&Machine| {
-        it.property(service, "ActiveState")
-            .is_ok_and(|it| it == "active")
+    let runs = |machine: &&Machine| {
+        machine
+            .property(service, "ActiveState")
+            .is_ok_and(|state| state == "active")
     };
     let machine = lab.machines().iter().find(runs);
     machine.with_context(|| format!("no machine runs {service}"))

@@ -85,15 +85,17 @@ const MAX_PARAMETER: u64 = 300;
 
 impl Kind {
     pub(super) fn all() -> impl Iterator<Item = Kind> {
-        KINDS.iter().map(|row| row.0)
+        KINDS.iter().map(|(kind, ..)| *kind)
     }
 
     pub(super) fn name(self) -> &'static str {
-        KINDS[self as usize].1
+        let (_, name, ..) = KINDS[self as usize];
+        name
     }
 
     fn parameters(self) -> Option<RangeInclusive<u64>> {
-        KINDS[self as usize].2.clone()
+        let (_, _, values, _) = &KINDS[self as usize];
+        values.clone()
     }
 }
 

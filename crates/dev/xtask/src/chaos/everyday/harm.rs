@@ -1,4 +1,6 @@
 //! The harm of an event, its comparison between the sides, and the table of a run.
+//!
+//! The two sides are a cluster and a plain server without Flotilla, which run the same application.
 
 use std::collections::BTreeMap;
 use std::fmt;

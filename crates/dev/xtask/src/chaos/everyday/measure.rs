@@ -1,4 +1,6 @@
 //! Plays an event on one side, waits until the side has recovered, and collects the harm.
+//!
+//! The two sides are a cluster and a plain server without Flotilla, which run the same application.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Causes an event on one side, and returns when the event is over.
+//!
+//! The two sides are a cluster and a plain server without Flotilla, which run the same application.
 
 use std::thread::sleep;
 use std::time::Duration;
@@ -15,8 +17,9 @@ use super::system::SLOW_DISK_FILE;
 use crate::chaos::evidence::note;
 use crate::chaos::observe::now;
 
-/// needrestart restarts all services with one command, and skips those that refuse a restart. A task
-/// of a volume may end before that command.
+/// Restarts Flotilla's services as needrestart does: with one command, and without those that
+/// refuse a restart. The command may fail because a volume's task has ended meanwhile; then it is
+/// enough that fleetd is active.
 const NEEDRESTART: &str = r#"
     for unit in $(systemctl list-units --type=service --state=running --plain --no-legend 'fleet*' | cut -d' ' -f1); do
         [ "$(systemctl show --value --property=RefuseManualStop "$unit")" = yes ] || set -- "$@" "$unit"
@@ -51,10 +54,12 @@ table inet filter {
 }
 END";
 
-/// podman's manual asks for this after each reload. A cluster does it by itself.
+/// Restores the firewall rules of containers, as podman's manual asks after each reload of the
+/// firewall. A cluster does that by itself.
 const RESTORE_CONTAINERS: &str = "podman network reload --all";
 
-/// The machines share the host's processors, so the load is small and ends by itself.
+/// Runs two endless loops for `$0` seconds. The load is small and ends by itself, because the
+/// machines share the host's processors.
 const BUSY: &str = r#"
     for _ in 1 2; do systemd-run --quiet --collect --wait timeout "$0" sh -c 'while :; do :; done' & done
     wait"#;
@@ -185,7 +190,8 @@ fn shut_down(machine: &Machine) -> Result<()> {
     })
 }
 
-/// The plain server goes down with the cluster's last machine, and boots with the last one.
+/// Shuts all machines down and boots them, both in a random order. Returns when all were off, as a
+/// time since the epoch. The plain server takes each step together with the cluster's last machine.
 fn shut_down_in_any_order(lab: &Lab, seed: u64, cue: &Cue) -> Result<Duration> {
     let (mut rng, mut machines) = (Rng::new(seed), Vec::from_iter(lab.machines()));
     let mut in_turn = |verb: &str, step: fn(&Machine) -> Result<()>| {

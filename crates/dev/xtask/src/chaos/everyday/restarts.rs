@@ -153,10 +153,12 @@ impl Restarts {
             let stands_in = service == Service::Site
                 && all_off.is_some_and(|off| run.start > off)
                 && self.runs.values().any(relieves);
+            let ran_only_during_shutdown =
+                all_off.is_some_and(|off| run.start > self.since && end <= off);
             let figures = harm.of(service);
             if stands_in || self.runs.values().any(outlasts) {
                 figures.extra_copies += 1;
-            } else if !all_off.is_some_and(|off| run.start > self.since && end <= off) {
+            } else if !ran_only_during_shutdown {
                 figures.restarts += 1;
             }
         }

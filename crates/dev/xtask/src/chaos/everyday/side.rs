@@ -30,7 +30,8 @@ pub(super) trait Side: Sync {
     /// Installs Flotilla's final programs on a machine, and restarts fleetd.
     fn upgrade(&self, machine: &Machine) -> Result<()>;
 
-    /// Waits until the side could take the next event as it took the first.
+    /// Waits until a cluster has all its members, voters and replicas again. The plain server has
+    /// nothing to wait for.
     fn wait_until_complete(&self) -> Result<()>;
 }
 

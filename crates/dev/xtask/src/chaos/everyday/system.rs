@@ -9,10 +9,12 @@ use integration::Lab;
 /// While this file exists on a machine, its disk is slow.
 pub(super) const SLOW_DISK_FILE: &str = "/run/slow-disk";
 
-/// A library delays the calls of all programs. A frozen or throttled device could outlast the lab.
+/// The source of a library that delays the flushes of all programs. A frozen or throttled device
+/// would do the same, but could outlast the lab.
 const SLOW_DISK: &str = include_str!("../../bench/detect/slow_disk.c");
 
-/// The library is in `/usr`, which every sandbox has. Services that run already lack it.
+/// Preloads that library from `/usr`, which every sandbox has, and starts networkd. Restarts
+/// fleetd, because only new processes load the library.
 const SET_UP: &str = "
     install -D /mnt/shared/slow-disk.so /usr/local/lib/slow-disk.so
     echo /usr/local/lib/slow-disk.so >/etc/ld.so.preload

@@ -124,7 +124,11 @@ fn advice(why: &str, unit: &str) -> Vec<String> {
 fn ensure_settled(cluster: &Cluster, unit: &Unit) -> Result<()> {
     let before = unit.acknowledged()?;
     sleep(POLL_INTERVAL);
-    let writers = BTreeSet::from_iter(unit.acknowledged()?.difference(&before).map(|it| it.0));
+    let writers = BTreeSet::from_iter(
+        unit.acknowledged()?
+            .difference(&before)
+            .map(|(writer, _)| *writer),
+    );
     ensure!(writers.len() == 1, "{} processes write", writers.len());
     let (all, machine) = (directories(cluster, unit)?, unit.machine(cluster, 0)?);
     let valid = all
@@ -139,7 +143,10 @@ fn ensure_settled(cluster: &Cluster, unit: &Unit) -> Result<()> {
     Ok(())
 }
 
-/// Returns the violations of the sequence that has just ended.
+/// Returns the violations of the sequence that has just ended, and adds its writes to `tally`.
+///
+/// An acknowledged write is missing if no directory has it. It counts as lost unless it was already
+/// missing after the previous sequence, or a fault has destroyed the disk with its last copy.
 pub(super) fn violations(
     cluster: &Cluster,
     unit: &mut Unit,
@@ -171,21 +178,20 @@ pub(super) fn violations(
             "events --full --lines all --kind volume-changed {name}"
         ))
     })?;
-    let losses = events
+    let failover_events = events
         .lines()
         .filter(|it| it.contains("continues with its replica"));
-    // the widths of the columns change
-    let failovers = losses
+    // count only new events; they are compared without spaces, because the widths of the columns
+    // change
+    let failovers = failover_events
         .filter(|it| unit.events.insert(it.split_whitespace().collect()))
         .count();
-    let mut violations = unit.history.check(
-        &log,
-        if sequence.may_lose_writes() {
-            failovers
-        } else {
-            0
-        },
-    )?;
+    let allowed_losses = if sequence.may_lose_writes() {
+        failovers
+    } else {
+        0
+    };
+    let mut violations = unit.history.check(&log, allowed_losses)?;
     violations.extend(complete.err().map(|error| format!("{error:#}")));
     Ok(Vec::from_iter(
         violations.iter().map(|it| format!("{name}: {it}")),

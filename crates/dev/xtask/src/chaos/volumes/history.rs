@@ -57,6 +57,7 @@ struct Writer {
 pub(super) struct History {
     lines: usize,
     writers: BTreeMap<u64, Writer>,
+    /// The ID of the writer that has started last.
     latest: u64,
     /// The commands on the machine of the latest writer, or on the next one.
     commands: BTreeSet<u64>,
@@ -68,6 +69,10 @@ pub(super) struct History {
 impl History {
     /// Checks the new lines of the log, and returns the violations. `failovers` is the number of
     /// events that have reported a loss in that time.
+    ///
+    /// A writer must find all valid writes at its start. Each failover excuses one start that lacks
+    /// up to [`MAX_LOST_WRITES`] of each writer. Each `choice` excuses one start that lacks any
+    /// number.
     pub(super) fn check(&mut self, log: &str, mut failovers: usize) -> Result<Vec<String>> {
         let (mut violations, mut choices) = (Vec::new(), 0);
         for line in log.lines().skip(self.lines) {
@@ -103,12 +108,12 @@ impl History {
                         .retain(|id| self.writers[id].machine == *machine);
                     lost.retain(|(id, _)| !self.commands.contains(id));
                     let by_writer = Vec::from_iter(lost.iter().map(|(id, _)| id));
-                    match by_writer
+                    let most_lost_by_one_writer = by_writer
                         .chunk_by(|a, b| a == b)
                         .map(<[_]>::len)
                         .max()
-                        .unwrap_or(0)
-                    {
+                        .unwrap_or(0);
+                    match most_lost_by_one_writer {
                         0 => {}
                         ..=MAX_LOST_WRITES if failovers > 0 => failovers -= 1,
                         _ if choices > 0 => choices -= 1,

@@ -98,7 +98,8 @@ fn boot(fleet: &Fleet, backing: Backing) -> Result<(Cluster, Vec<Unit>)> {
     Ok((cluster, units))
 }
 
-/// After an error, the cluster is unfit for another sequence.
+/// Plays the sequence of a seed, then recovers, checks and backs up each unit. After an error, the
+/// cluster is unfit for another sequence.
 fn play_and_check(
     cluster: &Cluster,
     units: &mut [Unit],

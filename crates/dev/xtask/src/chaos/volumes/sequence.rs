@@ -21,7 +21,8 @@ pub(super) enum Fault {
     WrongClock(i32),
 }
 
-/// An action. Machines are counted from the one on which the unit has started last.
+/// A fault or a command. A `usize` selects a machine: 0 is the machine on which the unit has
+/// started last, 1 is the next one in the lab, and so on.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Action {
     Inject(Fault, usize),
@@ -49,16 +50,17 @@ impl Sequence {
     pub(super) fn new(seed: u64) -> Sequence {
         let mut rng = Rng::new(seed);
         let unit = rng.below(UNITS.len());
-        let (stop_seconds, is_clean) = (rng.pick(&[0, 0, 25]), rng.one_in(4));
+        let (stop_seconds, only_shutdowns) = (rng.pick(&[0, 0, 25]), rng.one_in(4));
         let mut faults = 0;
         let steps = (0..rng.range(6..=9)).map(|_| {
-            // little happens while two of three machines are down
-            let action = if rng.percent([0, 10, 70, 100][faults]) || (is_clean && faults > 0) {
+            // more faults make a repair likelier: little happens while two machines are down
+            let repair_percent = [0, 10, 70, 100][faults];
+            let action = if rng.percent(repair_percent) || (only_shutdowns && faults > 0) {
                 faults -= 1;
                 Action::Repair
             } else if faults == 2 || rng.percent(50) {
                 faults += 1;
-                if is_clean {
+                if only_shutdowns {
                     Action::Inject(Fault::Shutdown, 0)
                 } else {
                     fault(&mut rng)
@@ -83,13 +85,13 @@ impl Sequence {
 
     /// Whether a failover may lose writes. It may not if machines only shut down, one at a time.
     pub(super) fn may_lose_writes(&self) -> bool {
-        let mut is_one_off = false;
+        let mut has_active_fault = false;
         self.steps.iter().any(|(action, _)| match action {
             Action::Inject(fault, _) => {
-                std::mem::replace(&mut is_one_off, true) || *fault != Fault::Shutdown
+                std::mem::replace(&mut has_active_fault, true) || *fault != Fault::Shutdown
             }
             Action::Repair => {
-                is_one_off = false;
+                has_active_fault = false;
                 false
             }
             _ => false,

@@ -68,8 +68,10 @@ impl FakeSystemd {
 }
 
 impl Manager {
-    /// systemd collects its garbage between the calls that one operation consists of. That matters
-    /// if the unit's file has changed, or if the unit has a run to forget.
+    /// Collects garbage if this unit is dead after an earlier start.
+    ///
+    /// A real operation consists of several D-Bus calls, between which systemd may unload the unit.
+    /// It then forgets the unit's last run, and reads the unit's file again.
     fn forget_if_unused(&mut self, name: &UnitName) {
         if self
             .units

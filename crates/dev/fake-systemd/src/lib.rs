@@ -61,8 +61,8 @@ impl FakeSystemd {
         self
     }
 
-    /// Lets the processes of each unit take some time to fail at once, or to end after SIGTERM. Its
-    /// restarts are late by the same time.
+    /// Sets a delay for each unit. It applies to processes that would otherwise end at once, such
+    /// as `/bin/false` or a process after SIGTERM, and is added to `RestartSec=`.
     #[must_use]
     pub fn with_latency(self, latency: fn(&UnitName) -> Duration) -> FakeSystemd {
         self.manager().latency = latency;

@@ -156,7 +156,9 @@ impl Manager {
         if old.active_state() != new.active_state() {
             unit.since = now;
         }
-        if old.is_active() && !new.is_active() || old.is_activating() && new.is_down() {
+        let leaves_active = old.is_active() && !new.is_active();
+        let ends_while_starting = old.is_activating() && new.is_down();
+        if leaves_active || ends_while_starting {
             unit.stopped_at = now;
         }
         if new.is_down() && !old.is_down() {

@@ -28,7 +28,8 @@ pub struct EndedInvocation {
     pub invocation: Invocation,
     /// When it ended.
     pub ended_at: Instant,
-    /// Its place among the ends on all machines. A paused clock gives a cause and its effect one time.
+    /// Its position among the ends of runs on all machines. `ended_at` cannot order them: in
+    /// simulated time, a cause and its effect may happen at the same instant.
     pub rank: u64,
 }
 

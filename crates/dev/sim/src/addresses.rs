@@ -1,6 +1,8 @@
 //! The service that gives a machine the address of a unit, without a network.
 //!
 //! It checks the invariant that no two machines have an address at the same time.
+//!
+//! A grant is a file in which fleetd allows the machine to have an address for a limited time.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -15,9 +15,9 @@ use crate::machine::SimMachine;
 /// Time for a new fleetd to adopt its units and to publish their states.
 const OBSERVATION: Duration = Duration::from_secs(3);
 
-/// The fields of a unit state that depend on when the agent began: a time, and the first crash, for
-/// which an agent looks only for a while.
-const PASSING_FIELDS: [&str; 3] = ["since", "crash", "start_failed"];
+/// The fields of a unit state that are not compared, because they depend on when the agent started.
+/// An agent looks for a unit's first crash only for a while.
+const TRANSIENT_FIELDS: [&str; 3] = ["since", "crash", "start_failed"];
 
 /// What is visible of a machine: a line for each file, field of a unit state, and running unit.
 pub(crate) type Appearance = BTreeMap<String, String>;
@@ -63,7 +63,8 @@ impl SimCluster {
         for (unit, states) in &self.records().unit_states {
             let state = serde_json::json!(states.get(&machine.id));
             let fields = state.as_object().into_iter().flatten();
-            let is_lasting = |(field, _): &(&String, _)| !PASSING_FIELDS.contains(&field.as_str());
+            let is_lasting =
+                |(field, _): &(&String, _)| !TRANSIENT_FIELDS.contains(&field.as_str());
             for (field, value) in fields.filter(is_lasting) {
                 appearance.insert(format!("\"{field}\" of {unit}"), value.to_string());
             }

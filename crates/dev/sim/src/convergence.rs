@@ -26,7 +26,9 @@ impl SimCluster {
         let start = Instant::now();
         let (mut last_count, mut last_write) = (0, start);
         while self.trace.violation().is_none() {
-            // the leader forgets the losses of each machine minutes later, with a write that does not count
+            // Count the writes, apart from those with which the leader forgets a machine's losses
+            // minutes later. Such a write raises the revision and shortens `losses`, so the sum
+            // stays the same.
             let count = self.catch_up().await + self.records().losses.len() as i64;
             if count != last_count {
                 (last_count, last_write) = (count, Instant::now());
@@ -124,7 +126,8 @@ fn find_unregistered_machine(
     })
 }
 
-/// A schedule that has what its machine's protocol does not allow, or lacks what that has added.
+/// Finds a schedule that does not match the protocols of its machine. A machine gets the template
+/// only with `TEMPLATES`, and start requests for fenced units only with `START_AGAIN`.
 fn find_protocol_difference(cluster: &Cluster, machine: &SimMachine) -> Option<String> {
     let (id, protocols) = (&machine.id, machine.protocols);
     let schedule = cluster.schedule.get(id)?;

@@ -107,7 +107,8 @@ pub(crate) async fn run(rng: &mut Rng, trace: &Trace, stats: &mut Stats) -> Resu
 /// A database, its migration, web servers, and a service that has nothing to do with them.
 #[derive(Debug, Default)]
 struct Directory {
-    /// The version of each, and whether it fails.
+    /// For the database, the migration, the web servers and the unrelated service: the version, and
+    /// whether that version fails.
     versions: [(u64, bool); 4],
     instances: u64,
     /// The number in the name of the unrelated service.
@@ -128,8 +129,8 @@ impl Directory {
 
     fn request(&self, atomic: bool) -> Result<Request> {
         let [db, migration, web, other] = self.versions;
-        let file = |(version, fails), time: &str, more: &str| {
-            let command = if fails { "/bin/false" } else { time };
+        let file = |(version, fails), working_command: &str, more: &str| {
+            let command = if fails { "/bin/false" } else { working_command };
             let text = format!(
                 "[Service]\nEnvironment=VERSION={version}\nExecStart={command}\n\
                  [X-Fleet]\nUpdateSettleSec=2\n{more}\n"

@@ -1,5 +1,7 @@
-//! A fenced unit meets each thing that has kept systemd from stopping it in time. It must never run
-//! twice, and the guard must leave it alone while the lease is being renewed, also while fleetd restarts.
+//! Tests fencing while an [`Obstacle`] keeps systemd from stopping a fenced unit in time.
+//!
+//! The unit must never run twice. The fence guard must leave it alone as long as the lease is being
+//! renewed, including during a restart of fleetd.
 
 use std::time::Duration;
 
@@ -98,7 +100,8 @@ async fn try_obstacle(
     Ok(())
 }
 
-/// Returns the machine of the database.
+/// Starts the fenced database, and a worker that stops slowly if the obstacle needs one. Returns
+/// the machine of the database.
 async fn start_units(cluster: &mut SimCluster, obstacle: Obstacle) -> Result<MachineId> {
     let registry = Registry::from_channel(
         cluster.store.reliable_channel(),
@@ -141,6 +144,8 @@ fn machine_of_database(cluster: &SimCluster) -> Result<MachineId> {
     Ok(found.context("the fenced unit runs nowhere")?.0.clone())
 }
 
+/// Causes the obstacle on `holder`, the machine of the database. `loss` is a fault that also ends
+/// the machine's lease. With it, the database must move; without it, no unit may stop.
 async fn obstruct(
     cluster: &mut SimCluster,
     holder: &MachineId,
@@ -194,7 +199,7 @@ async fn obstruct(
     Ok(())
 }
 
-/// A restart of up to two minutes stops nothing.
+/// Keeps fleetd down for up to 110 s during a restart, and checks that no unit stops.
 async fn restart_slowly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
     let absence = cluster.rng.millis(0..=110_000);
     let machine = cluster.machines.get_mut(holder).context("no machine")?;
@@ -207,7 +212,8 @@ async fn restart_slowly(cluster: &mut SimCluster, holder: &MachineId) -> Result<
     ensure_one_writer(cluster)
 }
 
-/// logind lets the shutdown begin at any time while fleetd hands the units over.
+/// Shuts the machine down, and checks that the database runs until the worker has stopped. As with
+/// logind, systemd's shutdown may begin at any time while fleetd hands the units over.
 async fn shut_down_cleanly(cluster: &mut SimCluster, holder: &MachineId) -> Result<()> {
     let delay = cluster.rng.millis(0..=120_000);
     // the machine's clock may run fast

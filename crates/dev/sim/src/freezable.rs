@@ -24,7 +24,7 @@ struct Gate {
     is_frozen: bool,
     /// How many more requests and replies pass; none if there is no limit.
     remaining: Option<u64>,
-    /// Whether one has not passed because of that.
+    /// Whether a request or a reply is held back because `remaining` has reached zero.
     is_hung: bool,
 }
 

@@ -18,11 +18,14 @@
 //!
 //! # A run
 //!
-//! [`simulation`] first compares a machine whose fleetd is killed again and again with one whose
-//! fleetd is not ([`twins`]), and deployments whose clients and leaders are killed with undisturbed ones
-//! ([`deployments`]). It lets all kinds of planned stops hit one service ([`planned_stops`]), and
-//! keeps systemd from stopping a fenced unit ([`fences`]). Then it
-//! creates a cluster of two to five machines and repeats until the time is over:
+//! [`simulation`] begins with four short scenarios:
+//!
+//! - [`fences`] keeps systemd from stopping a fenced unit.
+//! - [`twins`] compares a machine whose fleetd is killed again and again with an undisturbed one.
+//! - [`deployments`] does the same for deployments whose clients and leaders are killed.
+//! - [`planned_stops`] lets all kinds of planned stops hit one service.
+//!
+//! Then it creates a cluster of two to five machines and repeats until the time is over:
 //!
 //! 1. for ten minutes, inject random faults and send random API requests;
 //! 2. end all faults, and wait until the cluster has converged ([`convergence`]);

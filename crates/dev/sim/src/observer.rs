@@ -223,28 +223,34 @@ impl Records {
         }
     }
 
+    /// Applies a write to `schedule/MACHINE/UNIT`. The record is an assignment, or an order to
+    /// remove the unit. The machine confirms a removal by deleting the order.
     fn apply_schedule(&mut self, machine: &str, unit: &str, record: Option<Record>) {
         let key = (unit.to_owned(), machine.to_owned());
         let was_ordered = self.removals.remove(&key);
         self.confirmed_removals.remove(&key);
         let machines = self.schedule.entry(unit.to_owned()).or_default();
         let was_assigned = machines.remove(machine).is_some();
-        // the leader deletes the orders of a lost machine
+        // only a machine with a lease confirms: the leader deletes the orders of a lost machine
         let lease = self.leases.get_mut(machine);
         let lease = lease.filter(|lease| lease.ended_at.is_none());
         match record {
             Some(order) if order.value.contains(REMOVAL) => drop(self.removals.insert(key)),
             Some(assignment) => {
                 if let Some(lease) = lease.filter(|_| !was_assigned && !was_ordered) {
-                    lease.units.insert(key.0, (assignment.written_at, None));
+                    lease
+                        .units
+                        .insert(unit.to_owned(), (assignment.written_at, None));
                 }
-                machines.insert(key.1, assignment);
+                machines.insert(machine.to_owned(), assignment);
             }
             None if was_ordered && lease.is_some() => drop(self.confirmed_removals.insert(key)),
             None => {}
         }
     }
 
+    /// Notes the first moment at which a unit is neither assigned to a machine nor reported as up
+    /// there.
     fn note_release(&mut self, machine: &str, unit: &str) {
         let assigned = self.schedule.get(unit);
         if !assigned.is_some_and(|machines| machines.contains_key(machine))

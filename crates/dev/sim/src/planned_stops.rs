@@ -191,7 +191,8 @@ fn agent_file(version: u64) -> Result<UnitFile> {
     Ok(UnitFile::parse(text.as_bytes())?)
 }
 
-/// Does what the job of a reboot asks its machine for.
+/// Reboots the machine that a requested reboot takes down now, if it still has its earlier boot ID.
+/// The fake systemd runs no commands, so the job of the reboot cannot do that.
 async fn reboot_when_told(cluster: &mut SimCluster) -> Result<()> {
     let reboot = cluster.records().reboot.as_ref();
     let told = reboot.and_then(|it| Some((it.machine()?, it.turn.as_ref()?, it)));

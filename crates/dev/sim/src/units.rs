@@ -15,7 +15,8 @@ pub(crate) const NETWORK: &str = "192.0.2.0/24";
 
 /// The global unit that the instances of the [store](is_store) require.
 pub(crate) const STORE_AGENT: &str = "global0.service";
-/// How long their start takes, so that other requests find them on their way.
+/// How long the start of a `store@` instance takes. It is slow so that other requests arrive
+/// meanwhile.
 pub(crate) const STORE_START: Duration = Duration::from_secs(10);
 
 /// How a unit depends on others, and others on it.
@@ -225,6 +226,8 @@ fn has_option(name: &str, option: &str) -> bool {
     kind_of(name).options.contains(option)
 }
 
+/// Finds a unit's kind by its name without the digit: `echo2.socket` has the kind `echo.socket`.
+/// Unknown units are plain.
 fn kind_of(name: &str) -> &'static Kind {
     let is_digit = |it: char| it.is_ascii_digit();
     let (start, end) = name.split_once(is_digit).unwrap_or((name, ""));

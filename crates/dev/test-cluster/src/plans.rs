@@ -22,6 +22,8 @@ impl TestCluster {
         moves.collect::<String>() + &loads
     }
 
+    /// Carries out `plan`: applies the changes of [`recall`] and of a new plan, and prints them.
+    /// Checks that a second plan is empty, unless the first one waits for something.
     pub(crate) fn plan(&mut self) -> String {
         let recalled = Plan {
             changes: recall(&self.cluster, &self.context),

@@ -45,11 +45,12 @@ pub fn run(count: u64, mut target: impl FnMut(&mut Rng) + Send + 'static) {
             }
         }
     });
+    // this thread enforces the time limits, because the other one may hang in an input
     for seed in first..first + count {
-        let (begun, used) = (Instant::now(), processor_time());
+        let (begun, used_before) = (Instant::now(), processor_time());
         let answer = loop {
             let answer = progress.recv_timeout(Duration::from_secs(1));
-            let used = processor_time().saturating_sub(used);
+            let used = processor_time().saturating_sub(used_before);
             assert!(
                 used < MAX_PROCESSOR_TIME,
                 "FUZZ_SEED={seed} takes {used:?} of a processor"

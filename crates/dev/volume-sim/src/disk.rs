@@ -8,7 +8,8 @@ use volume_plan::{must_set_aside, superseded};
 /// The content of a directory: the time of its last write; 0 if it is empty.
 pub(crate) type Data = u64;
 
-/// The content that each write has found, by its time.
+/// The parent of each content, indexed by the time of its write. If the unit finds the content 5
+/// and writes at time 8, the directory has the content 8, and entry 8 is 5.
 #[derive(Clone, Default)]
 pub(crate) struct Writes(Vec<Data>);
 
@@ -38,25 +39,29 @@ pub(crate) struct Snapshot {
 
 #[derive(Clone, Default)]
 pub(crate) struct Disk {
-    /// The plain directory, or `live`.
+    /// The data that the unit uses: a plain directory, or the subvolume `live` of the image.
     pub(crate) directory: Option<Data>,
+    /// The size in bytes of the btrfs image of a replicated volume.
     pub(crate) image: Option<u64>,
     pub(crate) snapshot: Option<Snapshot>,
+    /// The copy that a move without replication has pulled so far.
     pub(crate) incoming: Option<Data>,
+    /// Data that waits to replace `directory`, such as a restored backup.
     pub(crate) restored: Option<Data>,
+    /// The directories that were set aside, with their contents.
     pub(crate) old: Vec<(OldDirectory, Data)>,
 }
 
 impl Disk {
     /// The states that an operator can continue with.
     pub(crate) fn states(&self) -> impl Iterator<Item = Data> {
-        let old = self.old.iter().map(|it| it.1);
+        let old = self.old.iter().map(|(_, data)| *data);
         old.chain(self.directory)
-            .chain(self.snapshot.map(|it| it.data))
+            .chain(self.snapshot.map(|snapshot| snapshot.data))
     }
 
     pub(crate) fn old_directories(&self) -> Vec<OldDirectory> {
-        self.old.iter().map(|it| it.0.clone()).collect()
+        self.old.iter().map(|(old, _)| old.clone()).collect()
     }
 
     fn add_old(&mut self, data: Data, kind: OldKind, state: Option<State>, now: Duration) {
@@ -74,9 +79,11 @@ impl Disk {
     }
 
     pub(crate) fn remove_old(&mut self, removed: &[&OldDirectory]) {
-        self.old.retain(|it| !removed.contains(&&it.0));
+        self.old.retain(|(old, _)| !removed.contains(&old));
     }
 
+    /// Turns `directory` into an old directory. After a move, deletes the old directories that it
+    /// supersedes.
     pub(crate) fn set_aside(
         &mut self,
         kind: OldKind,
@@ -93,11 +100,12 @@ impl Disk {
         }
     }
 
+    /// Saves the snapshot as an old directory if it may have writes that `successor` lacks.
     pub(crate) fn keep_diverged(&mut self, successor: &Lineage, now: Duration) {
-        if let Some(it) = self.snapshot
-            && must_set_aside(it.state, successor, &self.old_directories())
+        if let Some(snapshot) = self.snapshot
+            && must_set_aside(snapshot.state, successor, &self.old_directories())
         {
-            self.add_old(it.data, OldKind::Replaced, Some(it.state), now);
+            self.add_old(snapshot.data, OldKind::Replaced, Some(snapshot.state), now);
         }
     }
 

@@ -40,7 +40,8 @@ pub enum Rollback {
     Disk,
 }
 
-/// `past` is an earlier state of the world.
+/// Lets a second pass, and causes one random fault, command or step of a machine. `past` keeps an
+/// earlier state of the world for rollbacks.
 pub(crate) fn act_at_random(
     world: &mut World,
     past: &mut World,
@@ -71,7 +72,10 @@ pub(crate) fn act_at_random(
         51 if rollback == Rollback::None && random.one_in(3) => world.shut_down(random),
         52..76 => world.watch(index),
         76..106 => world.run_agent(index),
-        _ => world.take_step(index, random.below(20) == 0),
+        _ => {
+            let loses_power = random.one_in(20);
+            world.take_step(index, loses_power);
+        }
     }
 }
 
@@ -115,8 +119,8 @@ fn command(world: &mut World, index: usize, random: &mut Rng) {
     }
 }
 
-/// Restores the records while no move is in progress, and the holder before a failover has learned of
-/// it. Otherwise an operator must choose the data afterwards.
+/// Restores the earlier record of the volume. Does nothing during a move, or while two machines
+/// believe that they hold the volume: an operator would have to choose the data afterwards.
 fn restore_records(world: &mut World, past: &World) {
     let is_busy = |it: &Machine| it.custody.released || it.custody.claim.is_some();
     let is_at_rest = world.record().is_some_and(|it| !it.released);
@@ -129,7 +133,8 @@ fn restore_records(world: &mut World, past: &World) {
     (0..3).for_each(|index| world.watch(index));
 }
 
-/// Nothing tells the holder from a clone of it with the same generation, so the holder is spared.
+/// Replaces a machine with its earlier state. The holder and a machine that claims the volume are
+/// spared: nothing distinguishes the holder from a clone with the same generation.
 fn replace_with_clone(world: &mut World, past: &World, index: usize) {
     let machine = &world.machines[index];
     if world.record().unwrap().machine != machine.id && machine.custody.claim.is_none() {

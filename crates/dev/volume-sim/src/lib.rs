@@ -1,18 +1,22 @@
-//! Simulates one volume on three machines that follow `volume-plan`, with a fault or a command between
-//! any two actions. The disks are a model of what the crate `volumes` does with btrfs and rsync.
+//! Simulates one volume on three machines that follow `volume-plan`, with a fault or a command
+//! between any two actions. The disks are a model of what the crate `volumes` does with btrfs and
+//! rsync.
 //!
-//! Each write has a parent, so the simulation knows the true descent of all data. It checks after every
-//! step:
+//! The holder is the machine with the valid data. Replicas pull snapshots from it, and one of them
+//! takes over in a failover. The simulation records which content each write has changed, so it
+//! knows which data descends from which. It checks after every step:
 //!
-//! - A state that has gone has a descendant on some disk.
-//! - There is one writer, and it finds all acknowledged writes. Only a failover or an operator gives
-//!   any up, and neither passes over newer data.
-//! - A failover that gives writes up is recorded. No replica that has shut down before the holder does so.
-//! - A paused unit continues only if no other has written.
-//! - Any other replica that lacks little may take over, however long the holder has been down.
+//! - fleetd deletes data only if some disk has the same data or a descendant of it.
+//! - There is one writer, and it finds all acknowledged writes. Only a failover or an operator
+//!   gives writes up, and neither passes over newer data.
+//! - A failover that gives writes up is recorded.
+//! - A replica that has shut down before the holder takes over only if it has all writes. Any other
+//!   replica that lacks little may take over, however long the holder has been down.
+//! - A paused unit continues only if no other unit has written.
 //! - One replica at a time drops its snapshots, and no holder outgrows a replica.
 //!
-//! When the faults end, the unit must run. An operator helps only if the records say that data is lost.
+//! When the faults end, the unit must run. An operator helps only if the records say that data is
+//! lost.
 // a broken assumption of the model fails its test
 #![allow(clippy::unwrap_used)]
 

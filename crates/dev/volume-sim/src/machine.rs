@@ -21,7 +21,8 @@ pub(crate) struct Machine {
     pub(crate) is_on: bool,
     /// Since when it is on, and reaches the store and the other machines.
     pub(crate) online_since: Option<u64>,
-    pub(crate) boots: u64,
+    /// The time of its latest boot, which serves as the boot ID.
+    pub(crate) booted_at: u64,
     /// The time of its clock when the history began.
     pub(crate) clock: u64,
     /// The largest image that it can have.
@@ -33,21 +34,25 @@ pub(crate) struct Machine {
     pub(crate) has_dropped: bool,
     /// Whether an operator has given up its directory. Its unit may not know that yet.
     pub(crate) is_given_up: bool,
-    /// Whether its claim is an operator's.
+    /// Whether it claims the volume because of an operator's `adopt` or `restore`.
     pub(crate) has_request: bool,
     // on the disk
     pub(crate) disk: Disk,
+    /// The machine's own note of whether it holds, has released or claims the volume.
     pub(crate) custody: Custody,
     pub(crate) has_unit: bool,
     // in memory
+    /// The volume's record as the machine has last seen it.
     pub(crate) seen: Option<VolumeRecord>,
     pub(crate) copied: Copied,
     pub(crate) loss: LossMeter,
     /// When the holder has sent the snapshot that `loss` measures.
     pub(crate) heard_at: Option<u64>,
+    /// Whether the latest plan allows the unit to use the volume.
     pub(crate) is_granted: bool,
+    /// Whether the unit runs here, paused or not.
     pub(crate) is_up: bool,
-    /// Whether the guard holds its unit, which is up.
+    /// Whether the fence guard has paused the unit.
     pub(crate) is_paused: bool,
     /// Whether it has shut down cleanly, and no holder has seen it since.
     pub(crate) has_departed: bool,
@@ -59,7 +64,7 @@ impl Machine {
             id: id.parse().unwrap(),
             is_on: true,
             online_since: None,
-            boots: 0,
+            booted_at: 0,
             clock: START,
             capacity: LARGE,
             is_disk_full: false,
@@ -134,7 +139,7 @@ impl Machine {
                 .map(|it| (name.clone(), *it))
                 .collect(),
             room: Some(self.capacity.saturating_sub(self.disk.image.unwrap_or(0))),
-            boot_id: self.boots.to_string(),
+            boot_id: self.booted_at.to_string(),
         }
     }
 }

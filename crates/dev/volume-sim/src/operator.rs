@@ -7,7 +7,8 @@ use crate::disk::Data;
 use crate::world::World;
 
 impl World {
-    /// Returns whether a machine has data.
+    /// Carries out `volume adopt`, and checks that it does not pass over newer data. Returns false
+    /// if no machine has data, or if the chosen machine cannot take the request.
     pub(crate) fn adopt(&mut self) -> bool {
         (0..3).for_each(|it| self.publish(it));
         self.tick();
@@ -30,8 +31,8 @@ impl World {
             .filter(|it| it.state.is_some_and(|state| lineage.includes(state)));
         let mut others =
             valid.filter_map(|it| self.data_at(self.index_of(&it.machine), &it.location));
-        let has_newer = others.any(|it| it != data && self.writes.includes(it, data))
-            && found.state.is_none_or(|it| lineage.includes(it));
+        let has_newer = others.any(|other| other != data && self.writes.includes(other, data))
+            && found.state.is_none_or(|state| lineage.includes(state));
         self.log(index, format_args!("adopts {found:?}"));
         self.require(!has_newer, "adopt has passed over newer data");
         let machine = &self.machines[index];
@@ -66,10 +67,15 @@ impl World {
         match location {
             Location::Directory => disk.directory,
             Location::Replica => disk.snapshot.map(|it| it.data),
-            Location::Old(old) => disk.old.iter().find(|it| it.0 == *old).map(|it| it.1),
+            Location::Old(old) => disk
+                .old
+                .iter()
+                .find(|(directory, _)| directory == old)
+                .map(|(_, data)| *data),
         }
     }
 
+    /// Puts `data` on a machine as restored data, and lets the machine claim the volume with it.
     fn offer(&mut self, index: usize, data: Data, base: Option<State>) {
         let machine = &mut self.machines[index];
         machine.disk.restored = Some(data);

@@ -1,4 +1,7 @@
 //! Pauses and clean shutdowns.
+//!
+//! The holder is the machine with the valid data. A replica that shuts down cleanly is listed as
+//! departed in the volume's record, until the holder sees it again.
 
 use model::volume::{Access, VolumeRecord};
 use testkit::Rng;
@@ -55,6 +58,8 @@ impl World {
         }
     }
 
+    /// Shuts one machine down cleanly. If it is online, it first records its departure or its last
+    /// snapshot, and the other machines each take one more step.
     fn leave(&mut self, index: usize) {
         let machine = &self.machines[index];
         if let Some(record) = self.record().filter(|_| machine.is_online()) {

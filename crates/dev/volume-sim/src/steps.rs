@@ -1,4 +1,8 @@
 //! Plans for a machine, and carries its step out as the crate `volumes` would.
+//!
+//! The holder is the machine with the valid data. A machine's custody is its own note of whether it
+//! holds, has released or claims the volume. A custody or a pull has a `size` only if the volume is
+//! replicated.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -53,7 +57,8 @@ impl World {
         })
     }
 
-    /// `loses_power` cuts the power between the step and its note.
+    /// Plans for a machine, and carries the step out if its faults allow that. With `loses_power`,
+    /// the power fails after the step, before the machine has noted it in its custody.
     pub(crate) fn take_step(&mut self, index: usize, loses_power: bool) {
         if !self.machines[index].is_on {
             return;
@@ -79,7 +84,7 @@ impl World {
         ) {
             self.log(index, format_args!("{step:?}"));
         }
-        self.change_disk(index, |it| it.carry_out(index, &step));
+        self.change_disk(index, |world| world.carry_out(index, &step));
         if loses_power {
             return self.cut_power(index);
         }
@@ -97,7 +102,9 @@ impl World {
         if machine.is_online() {
             let old = machine.disk.old_directories();
             let expired = expired(&self.cluster, &self.name, &old, machine.time(self.now));
-            self.change_disk(index, |it| it.machines[index].disk.remove_old(&expired));
+            self.change_disk(index, |world| {
+                world.machines[index].disk.remove_old(&expired)
+            });
         }
     }
 
@@ -143,6 +150,7 @@ impl World {
         self.machines[index].inspect(self.now);
     }
 
+    /// Makes the claimed data the machine's directory, and sets the previous directory aside.
     fn install(&mut self, index: usize, claim: Claim, lineage: &Lineage) {
         let is_valid = self.record().is_some_and(|it| it.lineage() == *lineage);
         let machine = &mut self.machines[index];
@@ -170,14 +178,16 @@ impl World {
         }
     }
 
+    /// Copies data from another machine: as a snapshot if the volume is replicated, otherwise into
+    /// `incoming`.
     fn pull(&mut self, index: usize, pull: &Pull, lineage: &Lineage) {
         let machine = &mut self.machines[index];
         machine.disk.image = machine
             .disk
             .image
             .max(pull.size.filter(|it| *it <= machine.capacity));
-        let has_place = pull.size.is_none() || machine.disk.image > self.full_size;
-        let Some(sent) = self.send(pull).filter(|_| has_place) else {
+        let has_room = pull.size.is_none() || machine.disk.image > self.full_size;
+        let Some(sent) = self.send(pull).filter(|_| has_room) else {
             return;
         };
         let machine = &mut self.machines[index];
@@ -232,9 +242,13 @@ impl World {
             .seen
             .as_ref()
             .is_some_and(|record| record.generation == pull.generation);
-        let may_send = (custody.claim.is_none() || (pull.pass == Pass::Live && is_valid))
-            && (pull.pass == Pass::Live || custody.released)
-            && (pull.size.is_none() || sender.disk.image > self.full_size);
+        let allows_pass = if pull.pass == Pass::Live {
+            custody.claim.is_none() || is_valid
+        } else {
+            custody.claim.is_none() && custody.released
+        };
+        let has_room = pull.size.is_none() || sender.disk.image > self.full_size;
+        let may_send = allows_pass && has_room;
         let state = custody
             .state()
             .filter(|it| may_send && it.generation == pull.generation)?;
@@ -244,13 +258,14 @@ impl World {
             complete_until: sender.time(self.now),
         };
         if pull.size.is_some() {
-            self.change_disk(index, |it| {
-                it.machines[index].disk.snapshot = Some(snapshot)
+            self.change_disk(index, |world| {
+                world.machines[index].disk.snapshot = Some(snapshot)
             });
         }
         Some(snapshot)
     }
 
+    /// Writes the volume's record, unless it has changed since the machine has read it.
     fn write(&mut self, index: usize, next: &VolumeRecord) {
         if self.record().map_or(0, |it| it.revision) != next.revision {
             return;
@@ -280,7 +295,7 @@ impl World {
         } = next;
         self.log(index, format_args!("writes generation={generation} released={released} lost={lost} size={size:?} rebuilding={rebuilding:?}"));
         self.put_record(Some(next.clone()));
-        // a keeper waits for its own write
+        // fleetd waits until it sees its own write
         self.watch(index);
     }
 
@@ -291,15 +306,15 @@ impl World {
             self.machines[index].clock,
         );
         self.require(self.is_holder_down(), "the holder is there");
-        let lost = self
+        let lost_seconds = self
             .holder_seen
             .iter()
-            .filter(|it| **it > replica.state.snapshot)
+            .filter(|second| **second > replica.state.snapshot)
             .count();
+        let is_recent = lost_seconds as u64 <= (MAX_LOSS + 3 * LEASE).as_secs();
+        let has_wrong_clock = clock != START;
         self.require(
-            replica.data == self.acknowledged
-                || lost as u64 <= (MAX_LOSS + 3 * LEASE).as_secs()
-                || clock != START,
+            replica.data == self.acknowledged || is_recent || has_wrong_clock,
             "the replica is too old",
         );
         // writes that an earlier failover has given up must not come back

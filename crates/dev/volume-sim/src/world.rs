@@ -1,4 +1,7 @@
 //! Three machines, their records, and a unit that writes.
+//!
+//! The holder is the machine with the valid data, and the target is the machine to which the unit
+//! is assigned. Times are seconds since the beginning of the history.
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -115,6 +118,8 @@ impl World {
         }
     }
 
+    /// Checks that a replica may take over if it lacks at most [`MAX_LOSS`], and has been online
+    /// since the holder sent its snapshot. Replicas that are listed as departed are exempt.
     fn check_successors(&mut self) {
         let records = &self.cluster.volumes;
         let are_accepted = records.replicas_of(&self.name).all(|(id, replica)| {
@@ -136,7 +141,8 @@ impl World {
         );
     }
 
-    /// Without further faults, the unit runs on its target, and no other machine holds the volume.
+    /// Ends all faults, and lets the machines work for a while. An operator steps in halfway if the
+    /// data is lost. Then checks that only the target runs the unit and holds the volume.
     pub(crate) fn settle(&mut self) {
         self.log(self.target, "is the target when the faults end");
         if let (Some(full), Some(wanted)) = (self.full_size, self.modes[0].size()) {
@@ -160,8 +166,9 @@ impl World {
         }
         for index in 0..3 {
             let (machine, plan) = (&self.machines[index], self.plan(index));
+            let is_target = index == self.target;
             let is_settled =
-                [machine.is_up, machine.custody.held.is_some()] == [index == self.target; 2];
+                machine.is_up == is_target && machine.custody.held.is_some() == is_target;
             self.require(
                 is_settled,
                 format_args!("machine {index} has not settled: {plan:?}"),
@@ -188,13 +195,13 @@ impl World {
         let machine = &mut self.machines[index];
         machine.is_disk_full = false;
         if !machine.is_on {
-            (machine.is_on, machine.boots) = (true, self.now);
+            (machine.is_on, machine.booted_at) = (true, self.now);
             machine.inspect(self.now);
         }
         if !machine.is_online() {
             machine.online_since = Some(self.now);
             let registration = model::Machine {
-                boot_id: machine.boots.to_string(),
+                boot_id: machine.booted_at.to_string(),
                 ..model::Machine::new(machine.id.clone())
             };
             self.cluster.apply(RecordChange::Machine(

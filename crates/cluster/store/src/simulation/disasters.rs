@@ -92,7 +92,11 @@ impl Simulation {
             // the votes move to the machines that are online
             sleep(HEALING / 4).await;
             self.site.power_off(index).await;
-            let host = others[usize::from(others[0] == index)];
+            let host = if others[0] == index {
+                others[1]
+            } else {
+                others[0]
+            };
             eventually(async || {
                 let store = self.store(host).ok_or(format!("m{host} has no store"))?;
                 let removed = store.remove_member(&format!("m{index}")).await;
@@ -129,7 +133,8 @@ impl Simulation {
         self.change_addresses(moved, PATIENCE * 2);
     }
 
-    /// As with DHCP, a machine may get the previous address of another one.
+    /// Gives each of the machines a free address. As with DHCP, that may be the previous address of
+    /// another machine.
     fn change_addresses(&mut self, machines: &[usize], max_search_time: Duration) {
         let site = &self.site;
         for &index in machines {
@@ -176,7 +181,8 @@ impl Simulation {
         Ok(())
     }
 
-    /// The majority continues meanwhile, and stands down when both meet.
+    /// Recovers a machine while it is cut off. The majority continues the earlier cluster, and must
+    /// give it up when the network is whole again.
     async fn recover_in_isolation(
         &mut self,
         survivor: usize,
@@ -202,6 +208,8 @@ impl Simulation {
         Ok(())
     }
 
+    /// Switches a machine off, recovers its store as a new cluster, and boots it. With
+    /// `is_isolated`, it then reaches no other machine.
     async fn recover(&mut self, index: usize, is_isolated: bool) -> Result<(), String> {
         let site = &self.site;
         site.power_off(index).await;

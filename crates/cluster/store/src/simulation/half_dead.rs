@@ -19,7 +19,7 @@ use crate::proto::etcdserverpb::LeaseGrantRequest;
 use crate::state::Reply;
 
 const TTL: Duration = Duration::from_secs(6);
-/// The longest time between two renewals that an address of a unit outlasts.
+/// The longest allowed time between two renewals. A unit keeps its floating address for this long.
 const MAX_GAP: Duration = Duration::from_secs(4);
 /// Time for the members to notice a change and to act.
 const REACTION: Duration = Duration::from_secs(2);
@@ -90,7 +90,8 @@ impl<'a> Scene<'a> {
         })
     }
 
-    /// The lead moves once, and so soon that no lease is in danger.
+    /// Breaks the link between the leader and a follower, in one or both directions. There must be
+    /// exactly one election, so soon that all leases are renewed in time.
     async fn break_link(&self, rng: &mut Rng) -> Checked {
         let (a, b) = (self.leader.id, self.follower.id);
         let (pairs, name) = ([(a, b), (b, a)], &self.follower.name);
@@ -105,7 +106,8 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// The member neither leads nor counts, and only its own lease ends.
+    /// Lets the disk of one member hang. The member must count as offline and must not lead. The
+    /// others must accept writes, and only the member's own lease must end.
     async fn hang_disk(&self, target: &Process) -> Checked {
         self.event(format!("the disk of {} hangs", target.name));
         let began = Instant::now();
@@ -124,7 +126,8 @@ impl<'a> Scene<'a> {
         Ok(())
     }
 
-    /// Nothing would be gained by another leader, or by the end of a lease.
+    /// Lets all disks hang. There must be no election and no lease may end, because neither would
+    /// help.
     async fn hang_all_disks(&self) -> Checked {
         self.event("all disks hang");
         let all = self.cluster.running();
@@ -137,8 +140,9 @@ impl<'a> Scene<'a> {
         self.check_elections(0)
     }
 
-    /// A member that no voter reaches moves the lead neither when it fails nor when its connections
-    /// return one after the other. A new leader would renew its lease.
+    /// Cuts a follower off until its lease ends. Then reconnects it to the other followers, and
+    /// later to the leader. There must be no election: a new leader would renew the follower's
+    /// lease.
     async fn cut_off_follower(&self) -> Checked {
         let (leader, id) = (self.leader.id, self.follower.id);
         self.event(format!("{} is cut off", self.follower.name));

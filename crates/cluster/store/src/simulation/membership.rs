@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 
 use super::cluster::Cluster;
 
-/// Changes the members at random until `end`, and ends with `size` members.
+/// Changes the members at random until `end`. Their number stays within one of `size`.
 ///
-/// After a change, the next one waits until all votes are where they belong: only then may a disk be
-/// lost without losing data.
+/// Each change waits until the cluster [is settled](is_settled): only then may a disk be lost
+/// without losing data.
 pub(super) async fn change(cluster: Arc<Cluster>, mut rng: Rng, size: usize, end: Instant) {
     let mut next_name = size;
     while Instant::now() < end {
@@ -54,7 +54,8 @@ fn names(cluster: &Cluster) -> Vec<String> {
     members.map(|member| member.options.name).collect()
 }
 
-/// Waits until all votes are where they belong.
+/// Waits until the cluster [is settled](is_settled). Returns false if that takes longer than
+/// `limit`.
 pub(super) async fn settled(cluster: &Cluster, limit: Duration) -> bool {
     let end = Instant::now() + limit;
     while Instant::now() < end {
@@ -66,7 +67,8 @@ pub(super) async fn settled(cluster: &Cluster, limit: Duration) -> bool {
     false
 }
 
-/// Whether a leader has given all votes to present members.
+/// Whether a leader has finished assigning roles: the expected number of present members vote, and
+/// the others are learners.
 fn is_settled(cluster: &Cluster) -> bool {
     let members = cluster.members().into_iter();
     let present: BTreeSet<u64> = members

@@ -28,6 +28,7 @@ pub(super) struct Observer {
 struct Seen {
     /// The changes by revision.
     changes: BTreeMap<i64, Vec<WatchedChange>>,
+    /// The member ID of the leader, by term.
     leaders: BTreeMap<u64, u64>,
     /// When each lease has ended.
     ended_leases: BTreeMap<i64, Instant>,

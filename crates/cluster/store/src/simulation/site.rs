@@ -1,7 +1,7 @@
 //! Machines with whole [`Store`]s, which have real files and speak gRPC over simulated connections.
 //!
-//! Two parts of fleetd are modelled: it restarts a store that was left behind, and it searches the
-//! network for members with new addresses.
+//! Two parts of fleetd are modelled. It restarts a store that was left behind, which means that the
+//! cluster continues without it. And it searches the network for members with new addresses.
 #![allow(clippy::unwrap_used)]
 
 use std::io;
@@ -188,7 +188,9 @@ impl Site {
         }
     }
 
-    /// Connects to a member. As with TLS, only the named one can answer.
+    /// Connects to the member with the name `to`, or to any member if `to` is empty. The member
+    /// must be at `address`, or the search must have found it. As with TLS, no other member can
+    /// answer.
     fn connect(&self, from: usize, to: &str, address: &str) -> Option<Box<dyn Connection>> {
         let to = self.indices().find(|index| {
             let machine = self.machine(*index);

@@ -20,7 +20,8 @@ use crate::proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse
 pub(super) struct Watcher {
     cluster: Arc<Cluster>,
     pub(super) prefix: &'static str,
-    /// Each one begins where the previous one had missed events because of a compaction.
+    /// The received events. A new section begins whenever a compaction has made the watch miss
+    /// events.
     sections: Mutex<Vec<Section>>,
 }
 

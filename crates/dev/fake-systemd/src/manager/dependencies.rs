@@ -43,13 +43,16 @@ impl Manager {
         Ok(())
     }
 
+    /// Adds a job and, recursively, the jobs that it pulls in. Fails if a required job other than a
+    /// stop is for a unit that cannot be loaded.
     fn add_to_transaction(
         &mut self,
         job: &(UnitName, JobType),
         transaction: &mut Transaction,
     ) -> Result<(), SystemdError> {
-        if job.1 != JobType::Stop {
-            self.check_loaded(&job.0)?;
+        let (name, job_type) = job;
+        if *job_type != JobType::Stop {
+            self.check_loaded(name)?;
         }
         if transaction.insert(job.clone()) {
             for (other, is_required) in self.pulled_in(job) {
@@ -115,6 +118,7 @@ impl Manager {
         } else {
             return;
         };
+        // stop only the units that are up, and start only the others
         units.retain(|unit| self.state(unit).is_active_or_activating() == (job == JobType::Stop));
         for unit in units {
             // systemd only logs it

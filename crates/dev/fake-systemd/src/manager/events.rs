@@ -52,8 +52,8 @@ impl fmt::Debug for Program {
 }
 
 impl Manager {
-    /// Lets an event happen to a unit after a time by the machine's clock; never without a time.
-    /// Replaces what the unit has waited for.
+    /// Schedules an event for a unit, in place of the event that it has waited for. `after` is
+    /// measured by the machine's clock. With `None`, the event never happens.
     pub(crate) fn expect(&mut self, name: &UnitName, event: Event, after: Option<Duration>) {
         let notifier = self.subscribe(name);
         let after = match (event, after) {

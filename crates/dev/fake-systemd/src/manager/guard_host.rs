@@ -1,4 +1,5 @@
-//! The simulated machine as the guard sees it. It has no volumes.
+//! The simulated machine as the crate `fence-guard` sees it. That guard ends fenced units when the
+//! machine's lease ends. The machine has no volumes.
 
 use std::sync::{Mutex, Weak};
 use std::time::Duration;

@@ -15,7 +15,8 @@ use crate::unit::{Attempt, Failure, State};
 /// `StartLimitBurst=`
 const START_LIMIT: u32 = 5;
 
-/// Of two jobs that are merged, the greater one remains.
+/// What a job does. The order matters: when two jobs of a unit are merged, the later variant
+/// remains, so `Start` and `Restart` become `Restart`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum JobType {
     VerifyActive,
@@ -50,7 +51,8 @@ struct QueuedJob {
 #[derive(Debug, Default)]
 pub(crate) struct JobQueue {
     jobs: BTreeMap<UnitName, QueuedJob>,
-    /// The units whose jobs may be able to run. Services are last, as in systemd.
+    /// The units whose jobs may be able to run. The flag is true for services, which sorts them
+    /// last, as in systemd.
     run_queue: BTreeSet<(bool, UnitName)>,
 }
 
@@ -100,6 +102,14 @@ impl JobQueue {
     pub(crate) fn wake(&mut self, name: &UnitName) {
         let is_service = name.unit_type() == UnitType::Service;
         self.run_queue.insert((is_service, name.clone()));
+    }
+
+    fn set_running(&mut self, name: &UnitName, job_type: JobType) {
+        self.update(name, job_type, true);
+    }
+
+    fn set_waiting(&mut self, name: &UnitName, job_type: JobType) {
+        self.update(name, job_type, false);
     }
 
     fn update(&mut self, name: &UnitName, job_type: JobType, is_running: bool) {
@@ -164,7 +174,8 @@ impl Manager {
         true
     }
 
-    /// Units start in their order and stop in the opposite one. Stops come before starts.
+    /// Whether a job need not wait for other jobs. If web.service has `After=db.service`, a start
+    /// of web waits for any job of db, and any job of db waits for a stop of web.
     fn is_runnable(&self, name: &UnitName, job: JobType) -> bool {
         let earlier = self.ordered(name, After, Before);
         let later = self.ordered(name, Before, After);
@@ -172,6 +183,8 @@ impl Manager {
             && !later.iter().any(|unit| self.jobs.stops(unit))
     }
 
+    /// Returns the units that `name` lists under `own`, and those that list `name` under `theirs`.
+    /// With `After` and `Before`, these are all units that start before `name`.
     fn ordered(&self, name: &UnitName, own: Dependency, theirs: Dependency) -> Vec<UnitName> {
         let mut units = self.dependencies(name, &[own]);
         units.extend(self.dependents(name, &[theirs]));
@@ -179,14 +192,14 @@ impl Manager {
     }
 
     fn run_job(&mut self, name: &UnitName, job: JobType) {
-        self.jobs.update(name, job, true);
+        self.jobs.set_running(name, job);
         let state = self.state(name);
         match job {
             JobType::Start | JobType::VerifyActive if state.is_active() => {
                 self.finish_job(name, &JobResult::Done);
             }
             JobType::Start => self.start_unit(name),
-            JobType::VerifyActive if state.is_activating() => self.jobs.update(name, job, false),
+            JobType::VerifyActive if state.is_activating() => self.jobs.set_waiting(name, job),
             JobType::VerifyActive => self.finish_job(name, &JobResult::Skipped),
             _ if state.is_down() => self.finish_job(name, &JobResult::Done),
             _ if name.unit_type() == UnitType::Service => self.stop_service(name),
@@ -218,7 +231,7 @@ impl Manager {
             return self.fail_job(name, "dependency");
         }
         if state.is_deactivating() || state == State::AutoRestart {
-            return self.jobs.update(name, JobType::Start, false);
+            return self.jobs.set_waiting(name, JobType::Start);
         }
         if state.is_activating() {
             return;
@@ -250,7 +263,7 @@ impl Manager {
         let needed_by: &[Dependency] = match (self.jobs.get(name), result) {
             (None, _) => return,
             (Some(JobType::Restart), JobResult::Done) => {
-                self.jobs.update(name, JobType::Start, false);
+                self.jobs.set_waiting(name, JobType::Start);
                 self.jobs.wake(name);
                 return self.wake_neighbors(name);
             }

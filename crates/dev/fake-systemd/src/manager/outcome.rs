@@ -16,7 +16,10 @@ use crate::unit::{Failure, State};
 const SAME_STOP: Duration = Duration::from_secs(5);
 
 impl Manager {
-    /// Returns the ending of an inactive unit without a job, and lets systemd forget the unit.
+    /// Returns why an inactive unit without a job has ended, and lets systemd forget the unit.
+    ///
+    /// The ending is `Seen` if systemd remembers a run that lasted until `since` or later.
+    /// Otherwise the result has two endings: one if the unit was started, and one if it was not.
     pub(crate) fn take_ending(&mut self, name: &UnitName, since: SystemTime) -> Option<RunEnd> {
         if self.state(name) != State::Dead || self.jobs.has(name) {
             return None;
@@ -26,11 +29,11 @@ impl Manager {
         unit.is_referenced = false;
         let attempt = unit.attempt.as_ref();
         let is_seen = attempt.is_some_and(|it| it.ended.unwrap_or(it.started) >= since);
-        let is_job = definition.service.service_type == ServiceType::Oneshot;
+        let is_oneshot = definition.service.service_type == ServiceType::Oneshot;
         let by_itself = match attempt.and_then(|it| it.unmet_condition.clone()) {
             Some(condition) => Some(Ending::Skipped(condition)),
             None if definition.service.remain_after_exit => None,
-            None if is_job => Some(Ending::Finished),
+            None if is_oneshot => Some(Ending::Finished),
             None => attempt
                 .is_some_and(|it| it.has_exited)
                 .then_some(Ending::Exited),
@@ -63,6 +66,8 @@ impl Manager {
             .insert(name.clone(), (SystemTime::now(), result));
     }
 
+    /// Returns a dependency whose stop explains the stop of `name`. It has a stop job, or has
+    /// stopped no earlier than [`SAME_STOP`] before `name`.
     fn stopped_dependency(&self, name: &UnitName) -> Option<UnitName> {
         let stopped_at = self.units.get(name)?.stopped_at;
         let has_stopped = |other: &UnitName| {

@@ -16,7 +16,7 @@ const SIGTERM: u8 = 15;
 
 impl Manager {
     pub(crate) fn start_service(&mut self, name: &UnitName) {
-        // without them, no process begins
+        // no process begins if an environment file is missing
         if self
             .definition(name)
             .service
@@ -59,6 +59,7 @@ impl Manager {
             _ => return,
         }
         unit.failure = unit.failure.or(failure);
+        // the main process can remain only if the command that has ended is `ExecStop=`
         unit.has_main_process &= state == State::Stop;
         if let Some(attempt) = &mut unit.attempt {
             attempt.has_exited |= state == State::Running;
@@ -162,15 +163,16 @@ impl Manager {
         self.set_state(name, state);
     }
 
-    /// Sends SIGTERM to the remaining process. Only for a daemon is that a clean end.
+    /// Sends SIGTERM to the remaining process. That counts as a failure during `ExecStartPre=` and
+    /// with `Type=oneshot`, and as a clean end otherwise.
     fn terminate(&mut self, name: &UnitName) {
-        let is_job = self.definition(name).service.service_type == ServiceType::Oneshot;
+        let is_oneshot = self.definition(name).service.service_type == ServiceType::Oneshot;
         let unit = self.unit(name);
         let is_preparing = unit.state == State::StartPre;
         if !is_preparing && !unit.has_main_process {
             return self.end_run(name);
         }
-        let failure = (is_preparing || is_job).then_some(Failure::Signal(SIGTERM));
+        let failure = (is_preparing || is_oneshot).then_some(Failure::Signal(SIGTERM));
         self.expect(name, Event::ProcessEnded(failure), Some(Duration::ZERO));
         self.set_state(name, State::StopSigterm);
     }

@@ -43,6 +43,7 @@ impl Manager {
         let Some(unit) = self.triggered_unit(name) else {
             return;
         };
+        // the defaults of `TriggerLimitBurst=`
         let burst = match name.unit_type() {
             UnitType::Socket => 20,
             UnitType::Path => 200,

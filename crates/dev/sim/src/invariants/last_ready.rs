@@ -2,6 +2,9 @@
 //!
 //! The check reads only when systemd has started and stopped units. It knows neither the records nor
 //! the reason for a stop: each stop counts as planned unless a fault has hit a machine of the service.
+//!
+//! An instance is on its way while it starts or restarts. For example, store@1.service is updated
+//! and needs 10 s to start. A drain must not stop the only other instance during those 10 s.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -17,7 +20,7 @@ use crate::units::{STORE_AGENT, STORE_START, is_store};
 /// Events this close count as simultaneous. It also covers the clocks that run wrong.
 const MOMENT: Duration = Duration::from_secs(1);
 
-/// How long after a stop the next run has begun.
+/// The longest time from the stop of an instance to the beginning of its next run.
 const RESTART: Duration = Duration::from_secs(3);
 
 /// How long after a fault a machine has caught up with its schedule.
@@ -72,22 +75,23 @@ impl LastReady {
         machines: &BTreeMap<MachineId, SimMachine>,
     ) -> Result<u64, String> {
         let (now, all) = (Instant::now(), machines.values().flat_map(runs));
-        let (runs, others): (Vec<_>, Vec<_>) = all.partition(|it| is_store(it.unit.as_str()));
+        let (runs, others): (Vec<_>, Vec<_>) = all.partition(|run| is_store(run.unit.as_str()));
         let since = self.checked_until.replace(now);
-        let is_new = |it: &Run<'_>| since <= Some(it.end + RESTART) && it.end + RESTART < now;
+        let is_new = |run: &Run<'_>| since <= Some(run.end + RESTART) && run.end + RESTART < now;
         let stops = runs
             .iter()
-            .filter(|it| is_new(it) && it.became_ready() && !self.is_disturbed(&runs, it.end));
+            .filter(|run| is_new(run) && run.became_ready() && !self.is_disturbed(&runs, run.end));
         let mut count = 0;
         for stop in stops {
             count += 1;
             // the instances of one machine cannot take turns when the unit that they require stops
-            let mut agents = others.iter().filter(|it| it.unit.as_str() == STORE_AGENT);
-            let stops_all = agents.any(|it| it.machine == stop.machine && it.ends_with(stop));
+            let mut agents = others.iter().filter(|run| run.unit.as_str() == STORE_AGENT);
+            let stops_all =
+                agents.any(|agent| agent.machine == stop.machine && agent.ends_with(stop));
             let beside = runs
                 .iter()
-                .filter(|it| it.unit != stop.unit && !(stops_all && it.machine == stop.machine));
-            if !runs.iter().any(|it| it.is_ready_after(stop.end))
+                .filter(|run| run.unit != stop.unit && !(stops_all && run.machine == stop.machine));
+            if !runs.iter().any(|run| run.is_ready_after(stop.end))
                 && let Some(other) = on_its_way(&Vec::from_iter(beside), stop, self.horizon(stop))
             {
                 return Err(format!(
@@ -101,13 +105,16 @@ impl LastReady {
         Ok(count)
     }
 
-    /// Returns up to when the starts that follow a stop could be foreseen. A later step may make room
-    /// for an instance that had nowhere to go.
+    /// Returns the time until which a start counts as already planned at the time of `stop`:
+    /// [`RESTART`] later, or at the next step if that is sooner. A step may make room for an
+    /// instance that had nowhere to go.
     fn horizon(&self, stop: &Run<'_>) -> Instant {
         let later = self.steps.iter().copied().filter(|step| *step > stop.end);
         later.fold(stop.end + RESTART, Instant::min)
     }
 
+    /// Whether a fault may explain a stop at `time`: it was in effect then, on a machine that ran
+    /// an instance during the fault.
     fn is_disturbed(&self, runs: &[Run<'_>], time: Instant) -> bool {
         let mut faults = self
             .faults
@@ -115,7 +122,7 @@ impl LastReady {
             .filter(|(_, period)| period.start < time + MOMENT && time < period.end);
         faults.any(|(machine, period)| {
             runs.iter()
-                .any(|it| it.machine == machine && it.start < time && period.start <= it.end)
+                .any(|run| run.machine == machine && run.start < time && period.start <= run.end)
         })
     }
 }
@@ -137,11 +144,11 @@ fn runs(machine: &SimMachine) -> impl Iterator<Item = Run<'_>> {
     let ended = machine
         .history()
         .iter()
-        .map(|it| (it.unit.clone(), it.invocation, it.ended_at, it.rank));
+        .map(|run| (run.unit.clone(), run.invocation, run.ended_at, run.rank));
     let running = machine
         .running()
         .into_iter()
-        .map(|(unit, it)| (unit, it, Instant::now(), u64::MAX));
+        .map(|(unit, invocation)| (unit, invocation, Instant::now(), u64::MAX));
     ended
         .chain(running)
         .filter_map(|(unit, invocation, end, end_rank)| {

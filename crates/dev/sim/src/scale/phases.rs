@@ -33,14 +33,16 @@ const SITES: usize = 10;
 const INSTANCES_PER_SITE: usize = 3;
 const GLOBAL_UNIT: &str = "agent.service";
 
-/// The lease and the limit of requests in real time. All machines share one thread, and stall together.
+/// The time limit of requests, and the length of leases in real time. It is long because the
+/// machines share a thread, and stall together.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// How often the end of a phase is checked, and for how long.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const PHASE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-/// A cluster. Its fields end in their order: the machines before their store and their disks.
+/// The cluster under measurement. The order of the fields matters: the machines are dropped before
+/// their store and their disks.
 struct Measured {
     kind: StoreKind,
     /// None in a bare cluster.
@@ -123,14 +125,14 @@ impl Measured {
 
     async fn join(&mut self, machines: u32) -> Result<()> {
         self.boot()?;
-        self.wait_until(|it| it.leader.is_some()).await?;
+        self.wait_until(|records| records.leader.is_some()).await?;
         let started = Instant::now();
         for number in 1..machines {
             sleep_until(started + JOIN_TIME * number / machines).await;
             self.boot()?;
         }
         let count = self.members.len();
-        self.wait_until(|it| it.scheduled_generations.len() == count)
+        self.wait_until(|records| records.scheduled_generations.len() == count)
             .await?;
         self.wait_for_fronts().await
     }
@@ -145,7 +147,7 @@ impl Measured {
                 .map(|number| (format!("site{site}@{number}.service"), &file));
             self.launch(instances).await?;
         }
-        self.wait_until(|it| running(it) == SITES * INSTANCES_PER_SITE)
+        self.wait_until(|records| running(records) == SITES * INSTANCES_PER_SITE)
             .await?;
         self.wait_for_fronts().await
     }
@@ -168,7 +170,7 @@ impl Measured {
         let copies = running(self.mirror.cluster()) + count + self.members.len();
         self.launch(others.chain([(GLOBAL_UNIT.to_owned(), &global)]))
             .await?;
-        self.wait_until(|it| running(it) == copies).await
+        self.wait_until(|records| running(records) == copies).await
     }
 
     async fn launch(&self, units: impl Iterator<Item = (String, &UnitFile)>) -> Result<()> {
@@ -196,7 +198,12 @@ impl Measured {
         registry
             .put_rollout(&unit.name, 0, &rollout, &files)
             .await?;
-        let has_ended = |it: &Cluster| it.rollouts.values().any(|it| !it.is_active());
+        let has_ended = |records: &Cluster| {
+            records
+                .rollouts
+                .values()
+                .any(|rollout| !rollout.is_active())
+        };
         self.wait_until(has_ended).await?;
         let records = self.mirror.cluster();
         let mut phases = records.rollouts.values().map(|it| it.phase);
@@ -215,8 +222,9 @@ impl Measured {
             member.power_off.cancel();
         }
         let left = all - all / 10;
+        // each lost machine takes its copy of the global unit with it; its other units move
         let copies = running(self.mirror.cluster()) - all / 10;
-        self.wait_until(|it| it.machines.len() == left && running(it) == copies)
+        self.wait_until(|records| records.machines.len() == left && running(records) == copies)
             .await
     }
 

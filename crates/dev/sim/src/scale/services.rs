@@ -195,17 +195,20 @@ async fn look_for_outages(registry: &Registry) -> Result<()> {
     }
 }
 
-/// Looks for problems in every round of the alarms. It also lists the needs of the units, upon which the engine
-/// lists their ports.
+/// Does the leader's part: looks for problems every [`ALARM_INTERVAL`], and publishes the checks
+/// for all machines whenever the number of the units' needs changes.
 async fn diagnose(registry: &Registry, membership: &Membership) -> Result<()> {
     let leadership = membership
         .campaign()
         .await?
         .context("another machine leads")?;
     let (mut mirror, mut rounds) = (registry.mirror().await, interval(ALARM_INTERVAL));
-    let (mut explainer, mut changes, mut needs) = (Explainer::default(), ChangeSet::All, None);
+    let (mut explainer, mut changes, mut listed_needs) =
+        (Explainer::default(), ChangeSet::All, None);
     loop {
-        if needs.replace(mirror.cluster().needs.len()) != needs {
+        let need_count = Some(mirror.cluster().needs.len());
+        if need_count != listed_needs {
+            listed_needs = need_count;
             leadership
                 .put_checks(&BTreeMap::from([(
                     Checker::All,

@@ -31,11 +31,15 @@ struct Search<'a> {
     visits: usize,
 }
 
-/// A set of configurations without those that others make superfluous: an operation with an unknown
-/// outcome that has not taken effect yet only leaves more possibilities.
+/// A set of configurations, without the superfluous ones.
+///
+/// An operation with an unknown outcome may take effect at any later time, or never. Suppose that
+/// two configurations differ only in such operations: A has taken effect in the first, and A and B
+/// in the second. The first allows all that the second allows, so only the first is kept.
 #[derive(Debug, Clone, Default)]
 struct Configurations {
-    /// By content and finished operations: the sets of operations with an unknown outcome.
+    /// The key is the content, and the bits of `done` for operations that will return. The values
+    /// are the remaining bits of `done`; none of them is a subset of another.
     minimal: BTreeMap<(Register, u128), Vec<u128>>,
 }
 
@@ -45,10 +49,11 @@ impl Configurations {
         let Configuration { register, done } = configuration;
         let sets = self.minimal.entry((register, done & !unknown)).or_default();
         let new = done & unknown;
-        if sets.iter().any(|set| set & new == *set) {
+        let is_subset = |part: u128, whole: u128| part & whole == part;
+        if sets.iter().any(|set| is_subset(*set, new)) {
             return false;
         }
-        sets.retain(|set| set & new != new);
+        sets.retain(|set| !is_subset(new, *set));
         sets.push(new);
         true
     }
@@ -152,7 +157,8 @@ impl<'a> Search<'a> {
         Ok(())
     }
 
-    /// Lets all reads take effect that fit the current content: this excludes nothing.
+    /// Lets all reads take effect that fit the current content. A read changes nothing, so the
+    /// search need not also try it later.
     fn finish_reads(&self, mut configuration: Configuration) -> Configuration {
         for (position, operation) in self.unfinished() {
             let is_read = operation.effect == Effect::None;

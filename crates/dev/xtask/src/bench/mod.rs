@@ -80,7 +80,7 @@ enum Benchmark {
     Replicate(replicate::Options),
     /// Time to plan a cluster, without real machines
     Plan(plan::Options),
-    /// Bytes and processor time of 300 and 3,000 simulated machines that join, rest, update and fail
+    /// Bytes and processor time of 100 and 1,000 simulated machines that join, rest, update and fail
     Scale(scale::Options),
     /// Time to start and to move many units on simulated machines, and of fleetctl's commands there
     Units(units::Options),

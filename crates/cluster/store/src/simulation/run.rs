@@ -64,12 +64,15 @@ pub(super) async fn simulate(mut rng: Rng) -> Result<Totals, String> {
         size,
         end,
     ));
-    let ended = async { while tasks.join_next().await.is_some_and(|ended| ended.is_ok()) {} };
+    let ended = async {
+        while let Some(ended) = tasks.join_next().await {
+            if ended.is_err() {
+                return recorder.violation("a task has panicked");
+            }
+        }
+    };
     if timeout(FAULTS + RECOVERY, ended).await.is_err() {
         recorder.violation("the requests do not end");
-    }
-    if !tasks.is_empty() {
-        recorder.violation("a task has panicked");
     }
     if !recorder.has_violation() {
         check_recovery(&cluster, &watchers, &observer).await;

@@ -227,6 +227,9 @@ impl Rollout {
     ///
     /// A target that fails returns to the last version that was rolled out completely. Targets that
     /// this rollout does not name are still updated as before.
+    ///
+    /// For example, v3 is requested while v2 replaces v1. If v3 fails, the targets return to v1,
+    /// including those that already ran v2.
     pub fn continue_from(&mut self, previous: &Rollout) {
         if !previous.is_active_update() {
             return;

@@ -41,7 +41,7 @@ pub struct UnitSpec {
     pub refuses_manual_start: bool,
     /// Whether it has an `[Install]` section, from which systemd creates links.
     pub is_installable: bool,
-    /// What the stamp of a timer with `Persistent=yes` is good for.
+    /// Whether a timer with `Persistent=yes` needs its stamp: the time at which it last elapsed.
     pub stamp: Option<Stamp>,
     /// Whether it is a timer with only intervals, which never elapses before its job has run on the
     /// machine.

@@ -216,6 +216,8 @@ pub(crate) fn refusal(
     if let Some((_, reason)) = rules.iter().find(|(applies, _)| *applies) {
         return Some((*reason).to_owned());
     }
+    // Look for a name that both copies would use: the unit's own directory, spelled out, or an
+    // exclusive option without a specifier, such as `PIDFile=/run/web.pid`.
     let own_files = format!("{DIRECTORY}/{}", unit.prefix());
     file.read_options().iter().find_map(|option| {
         let (name, value) = (&option.name, &option.value);

@@ -72,6 +72,7 @@ impl UnitFile {
             return Ok(());
         };
         let mut read_options = read_options.iter();
+        // Count the printed lines: each section has a header, options and an empty line.
         let mut line = 1;
         for (section, options) in self.sections() {
             line += 1;

@@ -141,6 +141,8 @@ impl Line {
         }
         let assignment = self.text.split_once('=');
         let name = trim_name(assignment.map_or(text, |(name, _)| name));
+        // Refuse an invisible character at either end of a name or header, such as a zero-width
+        // space before `ExecStart`. systemd would take it for a part of the name.
         let is_section = name.trim_matches(is_invisible).starts_with('[');
         let ends = [name.chars().next(), name.chars().next_back()];
         let mut invisible = ends.into_iter().flatten().filter(|&c| is_invisible(c));

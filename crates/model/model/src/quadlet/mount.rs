@@ -148,6 +148,7 @@ impl Mount {
     }
 
     /// The value for files that other units may share: read-only, and with a shared label of SELinux.
+    /// For example, `/srv/conf:/conf:rw,Z` becomes `/srv/conf:/conf:z,ro`.
     pub fn as_shared(&self) -> String {
         let paths = match self.option {
             MountOption::Volume => self.fields[..2].join(":") + ":",
@@ -180,10 +181,10 @@ impl MountSource {
     fn parse(source: &str) -> MountSource {
         // these specifiers expand to names, as in the volume `%N-data`; others, such as `%h`, are
         // taken for directories
-        let is_name =
-            ["%i", "%j", "%n", "%N", "%p", "%H"].map(|specifier| source.starts_with(specifier));
-        let is_path =
-            source.contains('/') || (source.starts_with(['%', '$']) && !is_name.contains(&true));
+        let starts_with_name = ["%i", "%j", "%n", "%N", "%p", "%H"]
+            .iter()
+            .any(|specifier| source.starts_with(*specifier));
+        let is_path = source.contains('/') || (source.starts_with(['%', '$']) && !starts_with_name);
         if source.starts_with('.') {
             MountSource::Relative(normalize(source))
         } else if is_path {

@@ -146,6 +146,7 @@ fn split_networks(word: &str) -> Option<(&str, Vec<IpNetwork>)> {
     Some((port, list.split(',').map(parse).collect::<Option<_>>()?))
 }
 
+/// The name by which `PublicPort=` refers to an automatic port.
 fn auto_name(name: &str) -> &str {
     if name.is_empty() { "auto" } else { name }
 }
@@ -176,6 +177,7 @@ fn mappings(file: &UnitFile, kind: &str) -> Vec<String> {
 }
 
 /// The machine's ports in `[[ADDRESS:]PORTS:]PORTS`, unless the address is a loopback address.
+/// For example, `8080:80` gives 8080, while `80` and `127.0.0.1:8080:80` give none.
 fn published(value: &str) -> Option<PortRange> {
     let mut fields = value.trim_matches(['"', ' ']).rsplitn(3, ':').skip(1);
     let ports = PortRange::parse(fields.next()?)?;

@@ -118,6 +118,7 @@ impl HealthCheck {
             timeout: section.get(typed::HEALTH_CHECK_TIMEOUT)?,
             failures: section.get(typed::HEALTH_CHECK_FAILURES)?,
             start_period: section.get(typed::HEALTH_CHECK_START)?,
+            // the value is true for `report`
             action: if section.get(typed::HEALTH_CHECK_ACTION)? {
                 HealthAction::Report
             } else {
@@ -192,6 +193,7 @@ fn parse_probe(section: &Section<'_>, line: &str) -> Result<Probe, &'static str>
     let mut words = line.split_whitespace();
     let first = words.next().unwrap_or_default();
     if first.contains("://") {
+        // expand the specifiers, and turn `%%` into a literal `%`
         let parts = Vec::from_iter(line.split("%%").map(|part| section.expand(part)));
         let url = parts.join("%");
         let (url, auto_port) = split_auto_port(section, &url)?;
@@ -244,6 +246,8 @@ fn split_auto_port(
     Ok((format!("{before}{path}"), Some(name.ok_or(EXPECTED_PORT)?)))
 }
 
+/// Parses an `http`, `https` or `tcp` URL. `auto_port` is the name that `split_auto_port` has
+/// returned; the URL must then have no port of its own.
 fn parse_url(text: &str, auto_port: Option<&str>) -> Option<Probe> {
     let uri: Uri = text.parse().ok()?;
     let authority = uri.authority()?;

@@ -99,6 +99,7 @@ impl Requirements {
                 balance: section.get(typed::DOMAIN_BALANCE).unwrap_or_default(),
                 is_grpc: section.get(typed::DOMAIN_PROTOCOL).unwrap_or_default(),
             },
+            // an empty `Domain=` discards the lines before it
             domains: domains
                 .rsplit(Vec::is_empty)
                 .next()

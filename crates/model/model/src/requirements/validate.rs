@@ -79,6 +79,7 @@ pub fn validate(unit: &UnitName, file: &UnitFile) -> Result<(), RequirementsErro
     Ok(())
 }
 
+/// Checks the options that work only together with another option.
 fn check_needs(
     section: &Section<'_>,
     requirements: &Requirements,

@@ -127,6 +127,7 @@ types! {
     Text -> (): "any text", [], |_| Some(());
 }
 
+/// Parses a choice of two words: the word `no` gives false, and the word `yes` gives true.
 fn either(text: &str, no: &str, yes: &str) -> Option<bool> {
     [no, yes].contains(&text).then_some(text == yes)
 }
@@ -165,6 +166,7 @@ pub(super) fn parse_limit(text: &str) -> Option<Duration> {
     }
 }
 
+/// Whether the first word could begin a calendar time, such as `daily`, `Sun` or `03:30`.
 /// Only systemd knows the whole syntax; see systemd.time(7).
 fn looks_like_calendar_time(value: &str) -> bool {
     const WORDS: &str =

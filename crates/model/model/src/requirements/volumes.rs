@@ -58,6 +58,7 @@ pub(crate) fn is_replicated(file: &UnitFile) -> bool {
     file.values(SECTION, VOLUME_MODE).last().map(str::trim) == Some(REPLICATE)
 }
 
+/// Whether a volume's name differs for each instance of a template, as `/var/lib/db-%i` does.
 fn names_instance(name: &str) -> bool {
     ["%i", "%I", "%n", "%N"]
         .iter()
@@ -153,6 +154,7 @@ pub(super) fn validate(
     };
     let (mode, written) = (mode(section), written_names(section));
     let is_replicated = mode.is_replicated();
+    // Refuses any of `options` while their prerequisite is missing. `other` describes it.
     let needs = |options: &[&'static str], is_met: bool, other| match options
         .iter()
         .find(|option| has(**option))

@@ -99,6 +99,9 @@ impl Lineage {
 
     /// Returns the lineage of `state`: this lineage, cut off at that state. If its generation is
     /// not in this lineage, the result has no ancestors.
+    ///
+    /// In the module's example, the lineage of snapshot 11 is `[8, 11]`. Cut off at 10, it is
+    /// `[8, 10]`, and cut off at 7, it is `[7]`.
     pub fn of(&self, state: State) -> Lineage {
         let Some(index) = self.0.iter().position(|end| end.includes(state.at(0))) else {
             return Lineage(vec![state]);

@@ -99,6 +99,7 @@ impl<'a> Directory<'a> {
         let inventory = records.inventories.get(self.machine);
         let entry = inventory.and_then(|inventory| inventory.volumes.get(self.name));
         let (mut gaps, mut successors) = (Vec::new(), Vec::new());
+        // First the gaps that depend on the mode, and the successors of a replicated volume.
         match (self.mode(), self.record()) {
             (Some(VolumeMode::Local), _) => gaps.push(Gap::Local),
             (Some(mode), Some(record)) if mode.is_managed() => {
@@ -131,7 +132,8 @@ impl<'a> Directory<'a> {
             }
             _ => {}
         }
-        // include the backups of the last unit, which outlast it, but only for the valid directory
+        // Then the usable backups. The valid directory also counts the backups of the unit that
+        // used it last, even if that unit no longer exists.
         let former = entry
             .and_then(|entry| entry.unit.as_ref())
             .filter(|_| self.record().is_some());
@@ -183,6 +185,8 @@ impl<'a> Directory<'a> {
         replicas.filter(move |(id, _)| *id != self.machine && self.is_online(id))
     }
 
+    /// Returns at most one gap for each chosen replica. `recent` are the machines whose replicas
+    /// are recent enough for a failover.
     fn replica_gaps(self, record: &VolumeRecord, recent: &[&MachineId], now: Duration) -> Vec<Gap> {
         if record.replicas.is_empty() {
             return vec![Gap::NoReplica];

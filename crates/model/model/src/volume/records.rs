@@ -127,8 +127,8 @@ impl VolumeRecord {
         self.lineage.fork(base, end_of(self.generation))
     }
 
-    /// Whether 1.3.0 has begun the generation. It copies the fields that it does not know from the
-    /// previous one.
+    /// Whether fleetd 1.3.0 has begun this generation. That release copies unknown fields from the
+    /// previous record, so the stored lineage does not end at this generation.
     fn is_from_earlier_release(&self) -> bool {
         self.lineage.tip().generation != self.generation
     }
@@ -480,8 +480,9 @@ impl VolumeRecords {
         self.replicas_of(name).chain(ancestors)
     }
 
-    /// The machines that may continue when the holder is lost: their replicas lack nothing, or at most
-    /// `max_loss` and not because of a shutdown. Those that are behind first copy the newest replica.
+    /// The machines that may continue when the holder is lost. A replica qualifies if it has all
+    /// writes, or if it lacks at most `max_loss` and its machine has not departed. A successor that
+    /// is behind first copies the newest replica.
     pub fn successors(
         &self,
         name: &VolumeName,

@@ -76,7 +76,8 @@ pub(crate) fn only_copies_on_drained_machines(effects: &Effects<'_>) -> Vec<Find
         let has_leaving_unit = targets.any(|target| target.as_str() != volume.machine_id);
         // a sticky unit either stays with its data, or is meant to leave it
         let is_sticky = volume.sticky && volume.stays_behind();
-        !(is_sticky || has_leaving_unit && volume.is_managed())
+        let follows_unit = || has_leaving_unit && volume.is_managed();
+        !(is_sticky || follows_unit())
     };
     let mut volumes = effects.volumes();
     volumes.retain(|volume| {
@@ -195,6 +196,7 @@ fn machine_with_data<'a>(
             .is_some_and(|units| units.contains_key(&step.unit));
         is_own(entry.unit.as_ref()?).then_some((entry.used, is_destination, machine))
     });
+    // The directory that was used last has the data. In a tie, the destination wins.
     let (_, is_destination, latest) = own.max()?;
     (!is_destination).then_some(latest)
 }

@@ -67,6 +67,7 @@ impl<'a> Transition<'a> {
                 .and_then(|states| states.get(machine));
             state.is_some_and(UnitState::occupies_machine)
         };
+        // `ending` and `beginning` are the direct stops and starts. A restarting unit is in both.
         let ending =
             assigned(self.before).filter(|(unit, old)| !self.continues(unit, old, next(unit)));
         let ending = BTreeSet::from_iter(ending.map(|(unit, _)| unit));
@@ -74,6 +75,7 @@ impl<'a> Transition<'a> {
             new.desired == DesiredState::Launched
                 && (ending.contains(unit) || (self.launched.contains(unit) && !is_up(unit)))
         });
+        // Each start pulls in further units and displaces conflicting ones. Each stop spreads, too.
         let starting = reachable(beginning.map(|(unit, _)| unit), |unit| {
             self.new
                 .of_unit(unit, Relation::Starts)

@@ -206,6 +206,7 @@ pub(crate) fn touched_volumes(effects: &Effects<'_>) -> Vec<Finding> {
         |unit| options(effects.present, unit).map_or(&[][..], Requirements::volume_names);
     for edit in &effects.change.edits {
         let (verb, volumes, home) = match edit {
+            // with `Home::Cluster`, reading gets a finding but never a warning
             Edit::ReadData(unit) => ("reads", volumes_of(unit), &Home::Cluster),
             Edit::ReplaceData(unit) => ("replaces", volumes_of(unit), &home),
             Edit::RemoveVolume(volume) => ("deletes", std::slice::from_ref(volume), &home),
@@ -258,6 +259,7 @@ impl<'a> Home<'a> {
                     .find(|namespace| namespace.contains(name)),
             )
         });
+        // `None` as soon as one named unit or credential is in no namespace
         let namespaces: Option<BTreeSet<_>> = effects
             .named
             .iter()
@@ -304,7 +306,8 @@ struct Owner<'a> {
 }
 
 impl<'a> Owners<'a> {
-    /// Data outlasts its unit: a volume that no unit names belongs to those that have used it last.
+    /// Lists each unit with the volumes that it names. A volume that no unit names still belongs to
+    /// the units that have used it last.
     fn of(cluster: &'a Cluster) -> Self {
         let mut owners = Vec::new();
         for unit in cluster.units.keys().filter(|unit| !unit.is_template()) {

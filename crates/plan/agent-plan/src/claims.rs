@@ -90,8 +90,8 @@ impl Claims {
         attempt.failures = attempt.failures.saturating_add(1);
         attempt.failure = Some(failure);
         // do not report a wait that has just begun: the next plan decides whether it lasts too long
-        attempt.is_expected =
-            attempt.awaits_address() && (attempt.is_expected || attempt.waiting_since.is_none());
+        let has_just_begun = attempt.waiting_since.is_none();
+        attempt.is_expected = attempt.awaits_address() && (attempt.is_expected || has_just_begun);
         self.attempts.insert(name.clone(), attempt);
         false
     }

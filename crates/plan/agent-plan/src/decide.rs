@@ -162,6 +162,8 @@ fn change_files(
     due: &[&Step<'_>],
     stopping: &Stopping<'_>,
 ) -> bool {
+    // Sort the units into three lists. Those `in_lookup` await their file or an answer from the
+    // records. Each of the `changes` is `(name, unit, change, may_start)`.
     let mut in_lookup: Vec<&Unit> = steps.iter().map(|step| step.unit).collect();
     in_lookup.retain(|unit| matches!(unit.attempt.operation, Some(Operation::Prepare(_))));
     let (mut changes, mut removals) = (Vec::new(), Vec::new());
@@ -201,6 +203,7 @@ fn change_files(
         .filter(is_unhindered)
         .chain(in_lookup.iter().copied());
     let has_next_batch = coming.any(|unit| unit.order.intent.is_run());
+    // Begin the next batch only when the present one has ended.
     if draft.state.units.values().any(is_in_batch) {
         return has_next_batch;
     }

@@ -30,7 +30,7 @@ pub(crate) fn note_stops(units: &mut Units) {
 pub(crate) fn cause_of_stop<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitName> {
     let unit = units.get(name)?;
     let spec = unit.spec()?;
-    // the run of a job that was ended early has failed, whatever has ended it
+    // a job gets no cause, because an interrupted run must count as failed
     if !unit.may_be_up() || unit.phase.is_stopping() || spec.kind == (Kind::Job { remains: false })
     {
         return None;

@@ -34,6 +34,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
     }
     let has_new_units = std::mem::take(&mut state.has_new_units);
     let abandoned = abandoned_templates(&state.units, intents);
+    // Update each unit, and forget it once it has no file, no intended version and no operation.
     state.units.retain(|name, unit| {
         if has_new_units {
             unit.attempt.retry_if_unit_was_missing();
@@ -118,10 +119,10 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
         let is_stop = |hash| previous.is_run() && previous.hash() == Some(hash);
         unit.order.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
         unit.order.due_since = now;
-        let is_start_over = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
+        let is_obsolete_wait = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
         // only uncertain files are reported differently with and without an assignment
         has_changed =
-            unit.wait.take_if(is_start_over).is_some() || unit.file.present_hash().is_none();
+            unit.wait.take_if(is_obsolete_wait).is_some() || unit.file.present_hash().is_none();
     }
     unit.next_version
         .take_if(|version| Some(version.hash) != intent.hash());
@@ -206,6 +207,7 @@ fn follow_order(
         // forget the failure, because the new order may succeed
         unit.attempt.failure.take_if(|_| is_new);
         let is_down = !unit.may_be_up();
+        // the last argument of `finish` is the failure, so an empty text means success
         match order.verb {
             _ if unit.attempt.is_changing() => {}
             Verb::Restart if !intent.is_run() => unit.orders.finish(order, ""),

@@ -110,6 +110,7 @@ fn acquire(claims: &mut Claims, need: Need, plan: &mut Plan, now: Duration) {
     }
     let attempt = claims.attempts.entry(name.clone());
     let attempt = attempt.or_insert_with(|| Attempt::new(need.claim.clone()));
+    // A wait for an address is normal before a handover, and otherwise for `PATIENCE`.
     attempt.is_expected = attempt.awaits_address()
         && (need.is_before_handover
             || !plan.has_come(*attempt.waiting_since.get_or_insert(now) + PATIENCE, now));

@@ -1,7 +1,7 @@
 //! What a machine needs to know beyond its own schedule, mostly from the cluster's records.
 //!
-//! An answer counts for as long as each plan depends on it. It is asked for again until it ends the
-//! wait.
+//! An answer is kept while consecutive plans use it. Meanwhile the question is repeated after
+//! pauses, unless the answer has settled it, as "no other machine runs the unit" does.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -102,7 +102,7 @@ struct Inquiry {
 enum Progress {
     #[default]
     Asked,
-    /// The answer is on its way, and is about a situation that is over.
+    /// A plan has stopped using the question, so the outstanding answer will be discarded.
     Obsolete,
     AskAgainAt(Duration),
     Settled,

@@ -96,6 +96,7 @@ impl Machine {
     pub fn take_changed(&mut self) -> BTreeSet<UnitName> {
         let mut changed = std::mem::take(&mut self.state.changed);
         if !changed.is_empty() {
+            // add the elapsed timers of changed jobs, because `will_not_elapse` depends on the job
             let follows_job = |timer: &Unit| {
                 timer.seen.has_elapsed()
                     && timer.timer_job().is_some_and(|job| changed.contains(job))

@@ -48,9 +48,8 @@ pub(crate) fn observe(state: &mut State, observation: Observation, now: Time) {
             state.claims.update_problems(&mut state.changed);
         }
         Observation::Acquired(name, result) => {
-            if state.claims.acquired(&name, result, now.monotonic)
-                && let Some(unit) = state.units.get_mut(&name)
-            {
+            let has_lost_claim = state.claims.acquired(&name, result, now.monotonic);
+            if has_lost_claim && let Some(unit) = state.units.get_mut(&name) {
                 (unit.origin.has_lost_claim, unit.attempt.failure) = (true, None);
                 state.changed.insert(name);
             }
@@ -191,7 +190,8 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
     unit.follow_run(now);
     // do not publish a status from the middle of an operation, which would look like the outcome of
     // the latest start
-    if !(is_reading && unit.attempt.is_changing() && !unit.may_be_up()) {
+    let is_intermediate = is_reading && unit.attempt.is_changing() && !unit.may_be_up();
+    if !is_intermediate {
         state.changed.insert(name.clone());
     }
 }
@@ -246,7 +246,7 @@ fn renew_triggers(state: &mut State, service: &UnitName, now: Time) -> bool {
     has_trigger
 }
 
-/// Gives the failed init containers of a pod another start with it. On one machine, a pod wants them.
+/// Makes another start due for the failed init containers of a pod whose start was just queued.
 fn renew_init_containers(state: &mut State, pod: &UnitName, now: Time) {
     let prepares_pod = |spec: &UnitSpec| {
         spec.requirements.is_quadlet

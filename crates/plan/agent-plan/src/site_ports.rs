@@ -70,6 +70,7 @@ impl SitePorts {
             return None;
         }
         self.reserved_against(starting).or_else(|| {
+            // a started unit competes with its present version, any other with its next version
             let mut others = units.values().filter_map(|other| {
                 let next = &other.starting_version()?.spec;
                 if other.seen.is_up() || other.should_run() {

@@ -181,8 +181,8 @@ impl Unit {
             .follow_version(version.map(|version| version.hash));
     }
 
-    /// Whether a check of this run is counted. Failures before the first success and during a stop are
-    /// expected, and those of an unhealthy unit are known.
+    /// Whether the result of a health check is counted. It must be about the present run. A failure
+    /// counts only while the unit is ready and not stopping, because any other is expected.
     pub(crate) fn counts_check(&self, run: u64, has_passed: bool) -> bool {
         let is_current = self.health.run().is_some_and(|(number, _)| number == run);
         let is_ready = self.health.status() == HealthStatus::Ready;

@@ -175,6 +175,8 @@ impl Converter<'_> {
         );
     }
 
+    /// Converts `deploy`: instances, updates, placement, resources and labels. `take` removes each
+    /// key that is handled, even if it needs no option. The remaining keys are reported at the end.
     fn convert_deploy(&mut self, name: &str, mut deploy: Node, unit: &mut Unit) {
         let mut add = |option, value: &str| unit.add_to("X-Fleet", option, value);
         deploy.take("replicas");

@@ -34,6 +34,7 @@ impl Mount {
                 if is_read_only { "ro" } else { "" },
             ];
         } else if matches!(parts[..], [_] | [_, "ro" | "rw"]) {
+            // `/data` and `/data:ro` are anonymous volumes, which have no source
             parts.insert(0, "");
         }
         let options = parts.get(2).into_iter().flat_map(|list| list.split(','));
@@ -220,6 +221,7 @@ impl Converter<'_> {
     /// Writes a `.volume` for data that has no volume in the file, and returns the name for `Volume=`.
     pub(crate) fn implied_volume(&mut self, user: &Node, purpose: &str, header: &str) -> String {
         let mut name = self.own_name(purpose);
+        // extend the name until neither a defined volume nor one for another purpose has it
         while self
             .volumes
             .keys()

@@ -12,6 +12,8 @@ use crate::yaml::Node;
 const FIRST_USER_PORT: &str = "net.ipv4.ip_unprivileged_port_start";
 
 impl Converter<'_> {
+    /// Publishes the service's ports, and then joins its networks. With several replicas, fixed
+    /// ports go into a drop-in of the first instance.
     pub(crate) fn convert_networks(&mut self, name: &str, service: &mut Node, unit: &mut Unit) {
         let mut first_instance = Unit::new("Container");
         let mut line = None;
@@ -238,6 +240,7 @@ impl Converter<'_> {
             }
             self.report_rest(port.clone(), &format!("{name}.ports"));
         }
+        // both syntaxes are now `[[ADDRESS:]PUBLISHED:]TARGET`, which is read from the right
         let mut fields = text.trim_end_matches("/tcp").rsplitn(3, ':');
         let [target, mut published, address] = [(); 3].map(|()| fields.next().unwrap_or_default());
         if target.split(['/', '-']).next()?.parse::<u16>().is_err() {

@@ -114,6 +114,7 @@ fn is_printed(service: &Node) -> bool {
         && lists.flat_map(Node::children).all(is_long)
 }
 
+/// Makes the paths below `directory` relative again: `/src/shop/data` becomes `./data`.
 fn restore_paths(service: &mut Node, directory: &str, notes: &mut BTreeSet<Problem>) {
     let restore = |path: &mut Node| {
         let below = path.text().strip_prefix(directory);

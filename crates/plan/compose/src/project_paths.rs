@@ -90,6 +90,7 @@ impl Converter<'_> {
             );
         }
         let is_volume = self.is_shared_data(&path);
+        // the path in the output that travels with the unit; none if nothing is shipped
         let shipped = match entry {
             Entry::Nothing if looks_like_file(&path) => {
                 self.note(
@@ -228,7 +229,7 @@ impl Converter<'_> {
         if is_directory && self.mounts_around(path).any(|(_, mount)| shares(mount)) {
             self.note(item, format!("the containers that mount {source} do not see each other's changes; use a volume if they must"));
         }
-        // only one unit may write to a relative directory
+        // only one unit may write to a relative directory, so each further writer gets a copy
         let first = self
             .project_paths
             .get(path)

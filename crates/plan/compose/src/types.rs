@@ -120,6 +120,7 @@ impl Converter<'_> {
         let Some(number) = integer(text).filter(|_| mode.is_plain) else {
             return Some(text.replace("0o", "0"));
         };
+        // the author of `644` most likely means `0644`
         if !text.starts_with('0') && !text.contains(['8', '9']) {
             self.note(
                 &mode,

@@ -152,6 +152,7 @@ impl<'a> Variables<'a> {
         }
     }
 
+    /// Appends `text` to `result`, with `${NAME}` and `$NAME` replaced, and `$$` reduced to `$`.
     fn expand(&self, mut text: &str, nesting: usize, result: &mut Expansion) {
         while let Some((before, after)) = text.split_once('$') {
             if nesting > MAX_NESTING || result.text.len() > MAX_LENGTH || !self.is_within_limit() {
@@ -230,6 +231,8 @@ impl<'a> Variables<'a> {
         read.map(|()| entries)
     }
 
+    /// Reads lines such as `A=1`, `A: 1` and `export A=1` into `self.local`. A bare `A` takes the
+    /// value that the variable has already. A quoted value may span lines.
     fn read_lines(&mut self, mut rest: &str, path: &str) -> Result<(), String> {
         while let Some((line, next)) = rest.split_once('\n') {
             let is_comment = line.trim_start().starts_with('#');

@@ -108,7 +108,8 @@ impl Comparison<'_> {
             }),
             (Some(current), Some(state)) => {
                 self.check_owner(current);
-                Some(self.change(current, self.hashes[name], state, false))
+                let outside = false;
+                Some(self.change(current, self.hashes[name], state, outside))
             }
             (Some(current), None) => self.unrequested(current),
         }
@@ -136,9 +137,9 @@ impl Comparison<'_> {
         }
         let template = unit.name.template().filter(|_| !unit.name.is_template());
         let template = template.and_then(|name| Some(&request.units.get(&name)?.file));
-        if !is_member {
+        let outside = !is_member;
+        if outside {
             let hash = self.instance_version(&unit.name, template?);
-            let outside = true;
             return Some(self.change(unit, hash, unit.desired, outside));
         }
         let inherited = self.inherited.get(&unit.name).copied();
@@ -149,7 +150,7 @@ impl Comparison<'_> {
             }
             // keep and update the instance, which `fleetctl scale` has started
             let hash = self.instance_version(&unit.name, template);
-            return Some(self.change(unit, hash, unit.desired, false));
+            return Some(self.change(unit, hash, unit.desired, outside));
         }
         if is_removed || (request.prune && request.undoes.is_none()) {
             return Some(self.removal(unit, Action::Remove));
@@ -157,7 +158,7 @@ impl Comparison<'_> {
         // keep the unit, but take back what the replaced deployment has begun to do with it
         Some(
             match inherited.and_then(|earlier| earlier.before.as_ref()) {
-                Some(before) => self.change(unit, before.hash, before.state, false),
+                Some(before) => self.change(unit, before.hash, before.state, outside),
                 None => DeployedUnit {
                     action: Action::Keep,
                     ..DeployedUnit::new(unit.name.clone(), unit.hash, unit.desired)
@@ -204,8 +205,9 @@ impl Comparison<'_> {
         // Decide whether a unit that was started by hand may keep running. A changed job must not
         // run before its time, nor may a changed service whose timer, socket or path unit is new.
         let may_run = has_file || (!kind.is_job() && self.activated.contains(&unit.name));
-        planned.keeps_running = (state, unit.desired)
-            == (DesiredState::Loaded, DesiredState::Launched)
+        let is_started_by_hand =
+            (state, unit.desired) == (DesiredState::Loaded, DesiredState::Launched);
+        planned.keeps_running = is_started_by_hand
             && may_run
             && states(self.cluster, unit).any(UnitState::occupies_machine);
         planned.action = self.action(unit, &planned, has_file, &kind);
@@ -237,6 +239,7 @@ impl Comparison<'_> {
         let is_launched = desired == DesiredState::Launched;
         let is_requested = self.request.units.get(&unit.name);
         let is_requested = is_requested.is_some_and(|requested| requested.state.is_some());
+        // `unit.desired` is the state before the deployment; `desired` and `is_launched` are after.
         if !has_file {
             return match unit.desired {
                 _ if is_launched && kind.is_job() => Action::Run,

@@ -149,8 +149,8 @@ impl Request {
         Ok(self)
     }
 
-    /// The data that an earlier undo has set aside. A repeated command must not bring it back by
-    /// accident, so this needs `--to`.
+    /// Returns the restores that bring back the data which the earlier `undo` has replaced. This
+    /// needs `--to`, so that repeating an undo does not reverse it by accident.
     fn replaced_by(
         &self,
         undo: &Deployment,

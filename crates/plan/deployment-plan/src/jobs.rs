@@ -14,8 +14,10 @@ pub struct WithdrawnJob {
     pub deployment: u64,
 }
 
-/// Returns the version that an operator means by running a job again, if the job has its previous file
-/// only because the latest deployment of it has failed.
+/// Returns the version of a job that its latest deployment has rolled back after a failure.
+///
+/// If v2 of `migrate.service` has failed, the unit has the file of v1 again. An operator who runs
+/// the job again means v2.
 pub fn withdrawn_job(cluster: &Cluster, unit: &Unit) -> Option<WithdrawnJob> {
     let set = cluster.sets.get(unit.set.as_ref()?)?;
     let (deployment, planned) = set.deployments.iter().find_map(|deployment| {

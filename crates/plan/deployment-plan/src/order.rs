@@ -93,8 +93,8 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
         is_changed[component_of[service]] |= unit.action.is_change();
     }
 
-    // a component without changes becomes a group only if it follows another group, so that later
-    // groups still wait for that
+    // A component without changes becomes a group only if it follows another group. With the order
+    // db, api, web and an unchanged api, the empty group of api makes web wait for db.
     let mut group_of: Vec<Option<usize>> = Vec::new();
     let mut groups: Vec<Group> = Vec::new();
     for (index, component) in components.iter().enumerate() {
@@ -206,6 +206,7 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
         .filter_map(|unit| Some((unit.name.as_str(), (unit, unit.group?))))
         .collect();
     let credentials = content.credentials.iter();
+    // for each credential with a new value, the first group that uses it; later users join that one
     let mut first_users: BTreeMap<&str, Option<usize>> = credentials
         .filter(|credential| credential.action == CredentialAction::Set)
         .map(|credential| (credential.name.as_str(), None))

@@ -71,6 +71,8 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
     let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
     let mut deployment = new_deployment(request, number, fingerprint(request, &hashes));
     let latest = latest.and_then(|latest| Some((latest, cluster.deployment_content(latest)?)));
+    // The same request joins the deployment in progress. Any other request gets a new content,
+    // which continues the unfinished changes of that deployment unless the request prunes.
     let (effect, content) = match latest {
         Some((latest, content))
             if latest.phase.is_active() && latest.fingerprint == deployment.fingerprint =>

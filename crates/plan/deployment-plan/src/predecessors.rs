@@ -33,6 +33,8 @@ pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &
         return;
     }
     let successors = Successors::new(content, files, cluster);
+    // All pruned instances of a service get the earliest group that needs the place of any of them,
+    // and all are unloaded if one must be.
     let mut by_service: BTreeMap<UnitName, (usize, bool)> = BTreeMap::new();
     for unit in content.units.iter().filter(|unit| may_run(unit)) {
         let stored = cluster.units.get(&unit.name);
@@ -108,6 +110,7 @@ impl<'a> Successors<'a> {
         file: &UnitFile,
         requirements: &Requirements,
     ) -> Option<(usize, bool)> {
+        // `Conflicts=` counts both ways: a new unit may name the pruned one, or the reverse
         let refusing = self.conflicts.iter();
         let refusing = refusing.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
         let refused = requirements.conflicts.iter().flat_map(|pattern| {

@@ -260,6 +260,8 @@ fn later_units(cluster: &Cluster, record: &SetRecord, number: u64) -> BTreeSet<U
     cluster.units.keys().filter(is_later).cloned().collect()
 }
 
+/// The deployment to which an undo without `--to` returns. If 7 is the present one, 6 has failed
+/// and 5 has succeeded, that is 5.
 fn default_target(record: &SetRecord, present: &Deployment) -> Result<u64, UndoError> {
     let has_succeeded = |deployment: &Deployment| deployment.phase == Phase::Succeeded;
     if record.refused.is_some() && has_succeeded(present) {

@@ -43,6 +43,7 @@ pub(crate) fn continued(
                 merged.removals.insert(unit.name.clone());
             }
         } else if is_given_up {
+            // complete the rollback of a unit that the replaced deployment has added
             if state == Some(GroupState::Withdrawing) && unit.before.is_none() {
                 merged.removals.insert(unit.name.clone());
             }

@@ -39,6 +39,7 @@ pub fn problems(lists: Lists<'_>, now: u64) -> Vec<(String, String)> {
         load,
     } = lists;
     let name = |id: &str| name(status, id);
+    // pairs of a subject, which becomes the key, and a detail, which may be empty
     let mut found = Vec::new();
     for machine in machines {
         let name = name(&machine.machine_id);

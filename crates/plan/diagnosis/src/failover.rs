@@ -35,6 +35,8 @@ pub(crate) fn stranded_units(
             .values()
             .filter(|unit| is_selected(&unit.name)),
     );
+    // Simulate the failure of each machine that has a selected unit. The machines of a global unit
+    // count only if it has no copies to spare.
     let placed = selected
         .iter()
         .filter_map(|unit| cluster.targets.get(&unit.name));
@@ -122,7 +124,8 @@ pub(crate) fn missing_engines(cluster: &Cluster, failures: usize) -> Option<Prob
             .condition(id, &Subject::Engine)
             .is_some_and(Condition::is_false)
     });
-    (!disabled.is_empty() && (1..=failures).contains(&able.len())).then(|| {
+    let all_may_fail = (1..=failures).contains(&able.len());
+    (!disabled.is_empty() && all_may_fail).then(|| {
         ProblemKind::Store.fault(format!("No unit would fail over without {}: the other machines have disable_engine in fleet.conf.", listed(able.into_iter().map(machine))))
     })
 }

@@ -111,6 +111,7 @@ impl<'a> Probes<'a> {
 
     pub(crate) fn front_ports(&self) -> Vec<FrontProbe<'a>> {
         let mut probes = Vec::new();
+        let is_backend = false;
         for &machine in &self.fronts {
             let Ok(ip) = self.cluster.machines[machine].address.parse::<IpAddr>() else {
                 continue;
@@ -120,7 +121,7 @@ impl<'a> Probes<'a> {
                 Subject::FrontPort(port) => Some(FrontProbe {
                     machine,
                     address: (ip, *port).into(),
-                    clients: self.clients_of(machine, false),
+                    clients: self.clients_of(machine, is_backend),
                 }),
                 _ => None,
             }));

@@ -55,6 +55,7 @@ fn closed_front(cluster: &Cluster, probe: &FrontProbe<'_>, now: Duration) -> Opt
         .clients
         .iter()
         .map(|id| cluster.condition(id, &subject).filter(has_failed));
+    // `None` as soon as one client has not failed
     let failures = Option::<Vec<_>>::from_iter(results).filter(|all| !all.is_empty())?;
     let (front, address) = (machine(probe.machine), probe.address);
     let clients = listed(probe.clients.iter().map(|id| machine(id)));

@@ -174,7 +174,8 @@ pub(crate) fn judge_endpoint(
             Severity::Pending,
             format!("does not listen at {address} yet"),
         ),
-        // behind NAT, a machine may not reach its own address
+        // Apart from `Unanswered`, the own failure counts only if no client has succeeded: behind
+        // NAT, a machine may not reach its own address.
         Some(own) if own.cause() == Cause::Unanswered || (own.is_false() && served.is_empty()) => (
             Severity::Fault,
             format!("does not answer at {address}: {}", own.reason),

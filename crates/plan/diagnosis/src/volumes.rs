@@ -27,7 +27,8 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
     let holders = BTreeSet::from_iter(
         replicated.filter_map(|name| Some(&cluster.volumes.managed(name)?.machine)),
     );
-    let failovers = explainer.forecast(cluster, holders, 1);
+    let simultaneous_failures = 1;
+    let failovers = explainer.forecast(cluster, holders, simultaneous_failures);
     let outcomes = Outcomes::from_iter(failovers.iter().flat_map(|failover| {
         failover
             .units
@@ -40,6 +41,8 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             users.entry(name).or_default().push(unit);
         }
     }
+    // Collect the directories by volume and machine. A holder gets an empty entry first, so that
+    // it appears even if its inventory does not list the volume.
     let (records, unlisted) = (&cluster.volumes, InventoryEntry::default());
     let mut entries = BTreeMap::new();
     for (name, record) in records.all.iter().filter(|(_, it)| !it.ended) {
@@ -66,7 +69,7 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             offline: !cluster.machines.contains_key(machine),
             ..Volume::default()
         };
-        // no unit may ever have run on the machine of a replica
+        // fall back to any user of the volume: the machine of a replica may never have run a unit
         let owner = entry.unit.as_ref().or(users.first().map(|it| &it.name));
         all.extend(entry.old.iter().map(|old| Volume {
             state: match old.kind {

@@ -161,6 +161,8 @@ impl<'a> Instances<'a> {
         let Some(state) = state(cluster, &unit.name, id).filter(|_| !machine.leaving) else {
             return Readiness::Starting;
         };
+        // Whether a dependency takes the unit down for a while. If `web` requires `db`, and `db` is
+        // about to restart, `web` counts as starting even though it still reports to be ready.
         let is_stopped_with = |(dependency, its_state): (&UnitName, &UnitState)| {
             let is_expected =
                 its_state.occupies_machine() || its_state.activity().is_transitional();
@@ -277,6 +279,8 @@ impl<'a> Instances<'a> {
         instances
     }
 
+    /// Does the work of `of_rename` for one group. Only a group with exactly one new and one pruned
+    /// service counts as a rename.
     fn of_group(self, content: &Content, group: usize, service: &UnitName) -> Vec<Instance<'a>> {
         let members = content
             .units

@@ -200,6 +200,7 @@ impl Server<'_> {
         // control
         let directives = (!site.directives.is_empty())
             .then(|| self.directives.get(host).cloned().unwrap_or(status(503)));
+        // runs the directives and then `last`; on the HTTP port, a secure path requires HTTPS first
         let handlers = |is_secure: bool, last: Value| {
             let handlers = Vec::from_iter(directives.clone().into_iter().chain([last]));
             if is_secure && self.tls.is_none() {

@@ -68,7 +68,7 @@ fn if_endless(line: &str, uid: &str, former: &BTreeSet<SocketAddr>) -> Option<En
     let field = |name| words.iter().find_map(|word| word.strip_prefix(name));
     let (local, peer) = (words.get(2)?.parse().ok()?, words.get(3)?.parse().ok()?);
     let never_ends = match field("timer:(") {
-        // Caddy's configuration marks streams of events by leaving out the probes
+        // no timer means no keep-alive probes, which is how the configuration marks event streams
         None => true,
         Some(timer) => {
             let retransmissions = timer.trim_end_matches(')').rsplit(',').next()?;

@@ -199,8 +199,11 @@ impl Orders {
             .max(below_limit(self.recent(now), PER_HOST_AND_HOUR))
     }
 
-    /// When the certificate that was ordered at `ordered` is renewed. Neither a wrong clock nor an authority
-    /// that always advises a renewal causes a series of orders.
+    /// When the certificate that was ordered at `ordered` is renewed.
+    ///
+    /// Lower bounds keep a wrong clock or constant advice from causing a series of orders. With a
+    /// life of 90 days, advice is followed at most every 2 days. Without advice, the renewal comes
+    /// at least 30 days after the order.
     fn renewal(&self, ordered: u64, now: u64) -> u64 {
         let Some(certificate) = &self.certificate else {
             return now;

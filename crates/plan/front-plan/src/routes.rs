@@ -235,6 +235,8 @@ impl Routes {
     }
 
     /// The time since the latest evidence.
+    /// It is derived from `open_until`, which is the time of that evidence plus `ROUTE_LIFETIME`
+    /// minus `CLOSING_TIME`.
     pub fn age(&self, now: Duration) -> Duration {
         (now + ROUTE_LIFETIME).saturating_sub(self.open_until + CLOSING_TIME)
     }
@@ -270,6 +272,7 @@ impl Routes {
         if name == HEALTH_NAME && self.can_serve(now) {
             zone.extend(name, &[Ipv4Addr::LOCALHOST.into()], &[]);
         }
+        // `local.abc._domain` has the label `local`, and `abc._domain` has none
         let (label, domain) = name
             .split_once('.')
             .filter(|(_, rest)| Routes::have_name(rest))

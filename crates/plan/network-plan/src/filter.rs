@@ -100,6 +100,7 @@ impl Filter<'_> {
                 ),
             ];
         }
+        // the range collides with another network, so protect only the addresses of the members
         match set(self.mesh.others.values().map(|remote| remote.peer.address)) {
             Some(members) if network.active => vec![format!(
                 "ip daddr {members} oifname != \"{INTERFACE}\" ct direction original drop"
@@ -122,6 +123,7 @@ impl Filter<'_> {
             });
             BTreeSet::from_iter(sockets.map(|socket| socket.address.port()))
         };
+        // the ports on which the front listens, and no other program does
         let front = &ports_of(true) - &ports_of(false);
         let declared = port_set(self.ports.private().filter(|port| front.contains(port)))?;
         Some(format!("tcp dport {declared} accept"))

@@ -57,8 +57,8 @@ impl Mesh {
     /// that.
     pub fn collides_with(&self, route: &IpNetwork, has_used: bool) -> bool {
         let range = &self.network.range;
-        route.prefix >= (if has_used { range.prefix } else { WIDEST_ROUTE })
-            && route.overlaps(range)
+        let shortest_colliding_prefix = if has_used { range.prefix } else { WIDEST_ROUTE };
+        route.prefix >= shortest_colliding_prefix && route.overlaps(range)
     }
 
     /// Whether machines behind NAT may send their packets for each other through this one.

@@ -47,6 +47,7 @@ impl Paths {
     /// larger network skips rounds for up to ten seconds: its probes grow with the square of its machines.
     pub fn is_round_due(&self, mesh: &Mesh, elapsed: Duration) -> bool {
         let has_answered = |id| self.0.get(id).is_some_and(|probes| probes.unanswered == 0);
+        // 400 ms for each other member: 2 s with 5 of them, and 10 s with 25 or more
         let rest = Duration::from_millis(mesh.others.len().min(25) as u64 * 400);
         elapsed >= rest || !mesh.others.keys().chain(&mesh.awaited).all(has_answered)
     }

@@ -173,6 +173,8 @@ impl<'c> Observer<'c> {
         Verdict::Pending(failure(&unit.name, pending_reason(&refusals, machines)))
     }
 
+    /// Judges a unit on one of its machines. A loaded unit only has to be reported there; a
+    /// launched one must become healthy.
     fn judge_on(
         &mut self,
         unit: &Unit,

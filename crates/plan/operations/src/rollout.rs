@@ -126,13 +126,14 @@ fn plan_together(
         update.observe(observer, crashes);
         has_cover &= update.has_cover(observer, stand_ins);
     }
+    // One failure fails all tied services, except new requests that find its rollback recorded.
     let failed = updates.iter().find(|update| update.failure().is_some());
     let failure = failed.and_then(Step::failure).cloned();
-    let is_stored = failed.is_some_and(Step::is_withdrawal_stored);
+    let is_rollback_recorded = failed.is_some_and(Step::is_withdrawal_stored);
     for update in &mut updates {
         if let Some(failure) = &failure
             && update.failure().is_none()
-            && !(is_stored && update.is_new())
+            && !(is_rollback_recorded && update.is_new())
         {
             update.fail_with(failure);
         }

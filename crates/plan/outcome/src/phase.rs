@@ -127,6 +127,7 @@ fn start_phase(status: &UnitStatus) -> Phase {
         Activity::Finished | Activity::Exited if is_loaded => Phase::ProbablyReached,
         Activity::Skipped => Phase::Skipped(Reason::Reported(state.ending.clone())),
         Activity::DependencyStopped => Phase::Interrupted(Reason::state(status)),
+        // an unmet assertion, after which the leader tries another machine
         Activity::Failed if !state.ending.is_empty() && !status.skipped => {
             Phase::Interrupted(Reason::state(status))
         }

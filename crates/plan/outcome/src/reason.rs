@@ -37,7 +37,7 @@ pub enum Reason {
     NotScheduled,
     /// The unit still has this ActiveState on the machine that it leaves.
     OnPreviousMachine(Machine, String),
-    /// A global unit has started on so many of so many machines.
+    /// `StartedOn(2, 5)`: a global unit has started on 2 of its 5 machines.
     StartedOn(usize, usize),
     /// This unit has failed on the machine, and has left it again.
     Rescheduled(String, Machine),
@@ -62,7 +62,7 @@ pub enum Success {
     Reached(Extensible<DesiredState>, Option<Machine>),
     /// This condition of the unit is not met.
     Skipped(String, Option<Machine>),
-    /// So many machines run a global unit, and so many skip it.
+    /// `Global(4, 1)`: 4 machines run a global unit, and 1 skips it.
     Global(usize, usize),
 }
 

@@ -12,7 +12,7 @@ pub struct FollowedRollout {
     pub id: String,
     /// The units that have not had their turn, or have not succeeded in it.
     pub remaining: BTreeSet<String>,
-    /// The units that have.
+    /// The units that have had their turn, and have succeeded in it.
     pub updated: BTreeSet<String>,
     has_failed: bool,
 }

@@ -13,11 +13,10 @@ use crate::phase::{Phase, phase};
 use crate::state::current_state;
 use crate::{Goal, Reason, global, order};
 
-/// How long a phase that may be older than the request must last before it counts. This is
-/// unrelated to the unit's own `settle_time`.
-const SETTLE_TIME: Duration = Duration::from_secs(1);
-/// As [`SETTLE_TIME`], where the status is polled and arrives late.
-const POLLED_SETTLE_TIME: Duration = Duration::from_millis(1500);
+/// How long a phase that may be older than the request must last before it counts.
+const REPORT_DELAY: Duration = Duration::from_secs(1);
+/// As [`REPORT_DELAY`], where the status is polled and arrives late.
+const POLLED_REPORT_DELAY: Duration = Duration::from_millis(1500);
 /// How long to wait for the reason of a crash.
 const EXPLANATION_LIMIT: Duration = Duration::from_secs(5);
 /// Time after which a request that the cluster still does not show has been overridden by another
@@ -169,9 +168,9 @@ impl TrackedUnit {
             return None;
         }
         let report_delay = if is_polled {
-            POLLED_SETTLE_TIME
+            POLLED_REPORT_DELAY
         } else {
-            SETTLE_TIME
+            REPORT_DELAY
         };
         let job_ended = !is_polled && self.goal == Goal::Started && self.start_job_ended();
         let is_certain = self.acted || job_ended || self.age() >= report_delay;
@@ -192,7 +191,8 @@ impl TrackedUnit {
             Phase::Interrupted(problem) if self.age() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
-            // a unit that could not be started can still be stopped
+            // A problem from before the request, such as a failed start, fails a stop only if the
+            // unit stays active.
             Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => {
                 let mut states = self.status.states.iter();
                 let stays_up = states.any(|state| state.active_state() == ActiveState::Active);
@@ -295,7 +295,7 @@ impl TrackedUnit {
     pub fn is_settling(&self) -> bool {
         match self.phase {
             Phase::Reached | Phase::ProbablyReached => true,
-            Phase::Failed(_) => self.age() < POLLED_SETTLE_TIME,
+            Phase::Failed(_) => self.age() < POLLED_REPORT_DELAY,
             // the machine checks that the service does not fail at once
             Phase::InProgress(_) => current_state(&self.status).is_some_and(|state| {
                 state.starting
@@ -400,7 +400,7 @@ mod tests {
         let failed = || state("launched", "failed", false);
         let mut unit = start(&status("loaded", failed()));
         unit.update(status("launched", failed()), unit.now);
-        unit.advance(unit.now + 2 * SETTLE_TIME);
+        unit.advance(unit.now + 2 * REPORT_DELAY);
         assert_eq!(unit.outcome(false), None);
         unit.advance(unit.now + CONFIRMATION_LIMIT);
         assert!(matches!(unit.outcome(false), Some(Err(_))));
@@ -441,7 +441,7 @@ mod tests {
     #[test]
     fn a_new_attempt_counts_when_the_machine_has_recorded_it() {
         let mut unit = start(&skipped(0)).starting_again();
-        unit.advance(unit.now + 2 * SETTLE_TIME);
+        unit.advance(unit.now + 2 * REPORT_DELAY);
         assert_eq!(unit.outcome(false), None);
         unit.update(skipped(1_795_824_004_000), unit.now);
         assert_eq!(unit.outcome(false), Some(Ok(())));
@@ -469,7 +469,7 @@ mod tests {
             unit.now,
         );
         assert_eq!(unit.outcome(true), None);
-        unit.advance(unit.now + POLLED_SETTLE_TIME);
+        unit.advance(unit.now + POLLED_REPORT_DELAY);
         assert_eq!(unit.outcome(true), Some(Ok(())));
     }
 }

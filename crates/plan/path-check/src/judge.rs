@@ -84,6 +84,8 @@ fn fault(source: &Host, target: &Host) -> Option<Fault> {
     if blocked.is_empty() {
         return loses_large.then_some(Fault::LargePacketsLost);
     }
+    // Blame NAT instead of a firewall if the target has a private address, but was found at a
+    // public one that is not among its own.
     let found = seen.found.get(&target.id).and_then(|it| ip_of(it));
     let is_hidden = target.member_ip().is_some_and(|ip| !is_public(ip));
     let translated =

@@ -323,7 +323,8 @@ impl Converter<'_> {
                 _ => self.report_key(key, item),
             }
         }
-        // the defaults are Dokku's
+        // Allow as much time for the start as Dokku would, with its defaults: 20 attempts with a
+        // wait of 5 s and an initial delay of 10 s give 110 s.
         let number = |key, default| node.value[key].as_u64().unwrap_or(default);
         let patience = number("attempts", 3)
             .saturating_mul(number("wait", 5))

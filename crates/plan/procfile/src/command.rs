@@ -45,6 +45,7 @@ fn without_quoted_text(command: &str) -> String {
             (b'\\', None | Some(b'"')) => is_escaped = true,
             (b'"' | b'\'' | b'`', None) => quote = Some(byte),
             _ if quote == Some(byte) => quote = None,
+            // keep only ASCII, so that the result has the same byte offsets as the command
             (..0x80, None) => return char::from(byte),
             _ => {}
         }

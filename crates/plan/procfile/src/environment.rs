@@ -47,6 +47,8 @@ impl Converter<'_> {
         let raw = &text[name.len() + 1..];
         let name =
             Some(name.trim().trim_start_matches("export ").trim()).filter(|name| is_name(name))?;
+        // Single quotes keep the text as it is. Double quotes allow escapes and variables. A bare
+        // value allows variables, and ends at a comment.
         let (value, after) = match raw.trim_start_matches([' ', '\t']).split_at_checked(1) {
             Some(("'", inner)) => inner
                 .split_once('\'')

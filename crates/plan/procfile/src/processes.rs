@@ -54,6 +54,7 @@ impl Converter<'_> {
             }
         }
         let wants_web = !self.options.domains.is_empty();
+        // if `web` is missing, an image runs its own command under that name
         if matches!(self.runtime, Runtime::Image(_))
             && (wants_web || self.processes.keys().all(|name| name == RELEASE))
         {

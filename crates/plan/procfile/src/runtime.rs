@@ -110,6 +110,8 @@ impl Runtime {
 }
 
 impl Image {
+    /// Reads a Dockerfile. `image` describes the stage that is being read, `stage` is its name, and
+    /// `stages` has the finished ones by name.
     fn of(file: &'static str, text: &str) -> Image {
         let (mut stages, mut stage, mut image) = (BTreeMap::new(), None, Image::default());
         let mut variables = BTreeMap::new();

@@ -67,6 +67,8 @@ impl BuildContext {
         let Some(inner) = all_names.strip_prefix(self.directory.as_slice()) else {
             return false;
         };
+        // The last matching rule must exclude the path. A directory still stays if a later
+        // exception may match inside it: `docs` followed by `!docs/*.md` keeps `docs`.
         let last = self
             .rules
             .iter()

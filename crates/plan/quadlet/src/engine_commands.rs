@@ -119,6 +119,8 @@ fn split_script(script: &str) -> Vec<String> {
 /// Only `Environment=` and the words before `run` count. The rest, such as `-v /srv/ssh:/ssh`, is
 /// for the container.
 fn may_be_remote(line: &str, file: &UnitFile) -> bool {
+    // `is_of_engine` says that the word follows the engine's name. An option counts only there:
+    // `-c` chooses a context in `docker -c`, but not in `sh -c`.
     let chooses_engine = |word: &String, is_of_engine: bool| {
         let name = word.split('=').next().unwrap_or_default();
         let name = if name.starts_with("-H") {

@@ -107,6 +107,8 @@ impl Quadlet {
             .value("Image")
             .filter(|image| image.starts_with("localhost/"))?;
         let spec = UnitSpec::new(unit, &self.file);
+        // Any dependency might build the image, except the container's volumes, networks and pod,
+        // and units such as `network-online.target`.
         let mut storage = self.uses();
         storage.retain(|used| {
             matches!(

@@ -114,7 +114,8 @@ impl GeneratorInput {
 
 /// A stored Quadlet as the generator gets it on a machine that serves the cluster's names.
 pub(crate) fn adapted(unit: &UnitName, quadlet: &Quadlet) -> Quadlet {
-    let source = Source::new(unit, quadlet, &mut quadlet.uses(), true);
+    let has_resolver = true;
+    let source = Source::new(unit, quadlet, &mut quadlet.uses(), has_resolver);
     Quadlet {
         name: quadlet.name.clone(),
         file: UnitFile::from_options(source.options).unwrap_or_else(|_| quadlet.file.clone()),
@@ -133,7 +134,7 @@ impl<'a> Source<'a> {
             options: quadlet.file.read_options().to_vec(),
             quadlet,
         };
-        // what the generator derives from the name of the service, it writes with specifiers
+        // the output does not need the service's name: the generator refers to it by specifiers
         source.remove("ServiceName");
         source
             .options

@@ -25,6 +25,7 @@ impl NameServers {
         }
     }
 
+    /// Parses the servers. Any word that is not an IP address, such as `direct`, gives `Direct`.
     fn of_addresses<'a>(words: impl IntoIterator<Item = &'a str>) -> NameServers {
         let addresses: Result<_, _> = words.into_iter().map(str::parse).collect();
         addresses.map_or(NameServers::Direct, NameServers::Relayed)

@@ -90,6 +90,8 @@ impl<'a> Leaving<'a> {
         moves.then_some(Leaving { name, unit, spec })
     }
 
+    /// Whether the next machine may still have to fetch something for this unit. That is assumed
+    /// until the records say otherwise.
     fn awaits_fetch(&self, draft: &mut Draft<'_>) -> bool {
         let requirements = &self.spec.requirements;
         (requirements.needs_fetch() || requirements.managed_volumes().is_some())

@@ -97,7 +97,7 @@ fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'
         });
         earlier.map(|(other, _)| other)
     };
-    // in a cycle, each unit would wait for the next
+    // skip a predecessor that is also ordered after `name`: the two would wait for each other
     predecessors(name).find(|other| {
         is_restarting(other, &units[*other]) && !reachable([*other], predecessors).contains(name)
     })
@@ -242,7 +242,8 @@ pub(super) fn socket_service<'a>(
     else {
         return SocketService::Clear;
     };
-    // the start of the socket fails then, and says why
+    // A running service that must stay counts as clear. systemd then refuses to start the socket,
+    // and that failure tells the reason.
     let must_stay = service.order.intent == Intent::Keep
         || draft.state.basis == Basis::Alone
         || service.attempt.failure.is_some();

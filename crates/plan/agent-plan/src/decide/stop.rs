@@ -49,13 +49,15 @@ pub(super) fn stop_wait(
 /// credential to reach its server.
 fn is_urgent(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
     let versions = unit.spec().zip(unit.next_version.as_ref());
-    versions.is_some_and(|(old, new)| {
+    let may_be_urgent = versions.is_some_and(|(old, new)| {
         new.spec.requirements.update_order == UpdateOrder::BlueGreen
             || (!old.after.is_empty() && old.credentials != new.spec.credentials)
-    }) && matches!(
-        draft.ask(name, Question::Urgency),
-        Some((Answer::Urgent(true), _))
-    )
+    });
+    may_be_urgent
+        && matches!(
+            draft.ask(name, Question::Urgency),
+            Some((Answer::Urgent(true), _))
+        )
 }
 
 /// Returns why the unit's work on this machine is not over.
@@ -88,7 +90,7 @@ fn awaits_handover(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool 
     }
     match draft.ask(name, Question::Handover) {
         Some((Answer::Handover(HandoverState::Complete), _)) => false,
-        // no other machine can run the unit
+        // a machine that leaves waits only briefly, because no other machine may be suitable
         Some((Answer::Handover(HandoverState::NotReassigned), since)) if departure.is_some() => {
             !draft.has_come(*since + REASSIGNMENT_TIMEOUT)
         }

@@ -332,8 +332,10 @@ impl HealthState {
         self.cause == Cause::Suspected
     }
 
-    /// Counts the present failure if it is the unit's own. The restart gives way to a move if it is the
-    /// last one that `limit` allows. Returns whether the count has changed.
+    /// Counts the present failure once, if it is the unit's own. Returns whether it was counted.
+    ///
+    /// `limit` is `RescheduleAfter=`. With 3, the third strike sets the restart to `MOVE_TIME` from
+    /// now, so that the leader can move the unit first.
     pub(crate) fn count_strike(&mut self, limit: u32, now: Duration) -> bool {
         let Restart::Due { at, is_counted } = &mut self.restart else {
             return false;

@@ -49,6 +49,7 @@ impl Unit {
                 )
             }
         };
+        // a wait for the start is published as `problem`, and any other as `wait`
         let other_wait = self.wait.as_ref().filter(|wait| !wait.delays_start());
         let other_wait = other_wait.filter(|wait| self.start_wait() != Some(wait));
         let failed_intent = self.attempt.failure.as_ref().map(|_| self.attempt.intent);
@@ -95,8 +96,8 @@ impl Unit {
 
     /// Returns the version that the status is about; none if the unit has none yet.
     ///
-    /// Uncertain files count if the unit runs, so that no other machine starts it, and if they are not
-    /// to be replaced, so that the leader orders their removal.
+    /// Uncertain files count in two cases. A running unit is reported, so that no other machine
+    /// starts it. So is a unit without an intended version, so that the leader removes it.
     fn effective_file(&self) -> Option<Hash> {
         match &self.file {
             FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),

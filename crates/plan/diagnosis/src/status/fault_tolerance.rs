@@ -54,7 +54,8 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
         .partition(|member| member.online == Some(true));
     let necessary = ids(&votes.necessary(status), name);
     let except = exceptions(status);
-    match (votes.spare(status), members.len()) {
+    let tolerated_failures = votes.spare(status);
+    match (tolerated_failures, members.len()) {
         (0, 1) => format!(
             "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
         ),
@@ -67,7 +68,7 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
                 remedy(status, &votes.offline, name)
             )
         }
-        // the diagnosis names the broken link
+        // all voters are online, so there is none to start; a broken link is reported separately
         (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary} must stay online."),
         (0, _) if missing.is_empty() => format!(
             "No failure tolerated: {necessary} must stay online until the other machines have copied the cluster's store."

@@ -188,6 +188,8 @@ fn disk_problem(status: &ClusterStatus, member: &Member, name: Naming<'_>) -> Op
     }
 }
 
+/// Describes the failed links to `member`, with one message for each kind of failure. If m1 and m2
+/// cannot connect to it but m3 can, one message names all three.
 fn link_problems(status: &ClusterStatus, member: &Member, name: Naming<'_>) -> Vec<String> {
     let mut by_state: BTreeMap<&LinkState, Vec<&str>> = BTreeMap::new();
     for (reporter, link) in links_to(status, &member.machine_id) {

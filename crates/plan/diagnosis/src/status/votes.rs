@@ -29,7 +29,9 @@ pub fn outage_without(status: &ClusterStatus, machines: &[&str]) -> Option<Strin
     let votes = Votes::count(&status.members);
     let mut left = votes.online.clone();
     left.retain(|it| !machines.contains(&it.machine_id.as_str()));
-    (left.len() < votes.online.len() && !votes.survives(status, &left, 0)).then(|| {
+    let loses_voter = left.len() < votes.online.len();
+    let further_failures = 0;
+    (loses_voter && !votes.survives(status, &left, further_failures)).then(|| {
         format!(
             "The cluster would not be writable: {} of {} voters would be online, and it needs {}. No \
              unit would move until a voter returns, or until \"fleetctl cluster recover\". Addresses, \

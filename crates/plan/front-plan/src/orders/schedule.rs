@@ -6,8 +6,8 @@ use super::{PER_HOUR, RETRIES_PER_HOUR, Task, below_limit};
 use crate::Front;
 
 impl Front {
-    /// What the leader begins now, beside its tasks for the `busy` host names. Names that keep failing
-    /// come last.
+    /// Returns the leader's next task, skipping the `busy` host names, which have one already. Due
+    /// orders come first; without any, it asks for advice or forgets an unused name.
     pub fn next_task(&self, busy: &BTreeSet<String>, now: u64) -> Option<(&str, Task)> {
         let orders = &self.records.orders;
         let mut schedule = self.schedule(now);

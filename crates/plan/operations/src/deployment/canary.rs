@@ -13,7 +13,7 @@ use super::forward::Setback;
 use super::run::Run;
 
 impl<'a> Run<'a, '_> {
-    /// Whether a group does not begin before the promotion.
+    /// Whether a group must wait for the promotion before it begins.
     pub(super) fn is_held(&self, group: usize) -> bool {
         self.deployment.canary && !self.layout.precedes_pause(group)
     }
@@ -79,6 +79,7 @@ impl<'a> Run<'a, '_> {
                 && !has_target(paused, &unit.name)
         };
         for unit in self.cluster.units.values().filter(is_added) {
+            // copy the update of a target that began with the same version
             let mut targets = paused.targets.iter();
             let similar =
                 targets.find(|(id, target)| target.from == unit.hash && id.machine.is_none());

@@ -46,6 +46,8 @@ impl<'a> Run<'a, '_> {
             Direction::Forward => Arc::clone(&self.deployment.id),
             Direction::Back => self.deployment.withdrawal_id(),
         };
+        // `stored` is the service's latest rollout. It is also `requested` if an earlier call has
+        // written it; otherwise a `new` one may be needed.
         let stored = self.cluster.rollouts.get(service);
         let requested = stored.filter(|rollout| rollout.id == id);
         let new = match requested {

@@ -20,6 +20,7 @@ pub fn withdrawn_credentials(
 ) -> Option<CredentialWithdrawal> {
     let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
     let is_failure = rollout.failure.is_some() && stored.phase != Phase::Restoring;
+    // act only on a new failure, and only for a rollout that belongs to no deployment
     let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
     if !is_failure || deployments.any(|deployment| rollout.id.starts_with(&*deployment.id)) {
         return None;

@@ -136,7 +136,9 @@ impl<'a> Run<'a, '_> {
             record.desired.min(DesiredState::Loaded)
         };
         let must_stop = !unit.is_present() || unit.state == DesiredState::Launched;
-        self.set_desired(record, stopped) && !(must_stop && self.observer.may_run(&unit.name))
+        let is_recorded = self.set_desired(record, stopped);
+        let awaits_stop = || must_stop && self.observer.may_run(&unit.name);
+        is_recorded && !awaits_stop()
     }
 
     /// Writes the records and rollouts of a group. Returns whether nothing was left to write.
@@ -256,6 +258,8 @@ impl<'a> Run<'a, '_> {
         })
     }
 
+    /// Adds what is known about one service to `findings`. A failure or pause of this deployment's
+    /// rollout decides for all units. Otherwise each unit must still be as planned, and healthy.
     fn check_service(
         &mut self,
         service: &UnitName,

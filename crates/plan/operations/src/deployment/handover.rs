@@ -63,6 +63,7 @@ impl<'a> Run<'a, '_> {
         pairs.sort_by_cached_key(|pair| self.is_ready(pair.new));
         let mut is_complete = true;
         for Pair { old, new, .. } in pairs {
+            // a ready instance stops only when all earlier pairs are back, and the budget allows it
             if self.is_ready(new) && !(is_complete && self.admit(new)) {
                 return false;
             }
@@ -71,6 +72,7 @@ impl<'a> Run<'a, '_> {
         is_complete
     }
 
+    /// Asks the disruption budget whether the unit may stop now.
     fn admit(&mut self, unit: &DeployedUnit) -> bool {
         let machine = self.cluster.targets.get(&unit.name);
         machine.is_none_or(|machine| self.observer.admit(machine, &unit.name, Cause::Rename))

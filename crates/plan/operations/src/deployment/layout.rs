@@ -142,6 +142,8 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
         waits && anchor.group != follower.group && stage >= content.stage_of(follower)
     };
 
+    // Follow the ties transitively: an anchor that is loaded early needs its own anchors too.
+    // `matches` caches the new launched units that each name or pattern stands for.
     let mut matches: BTreeMap<String, Vec<usize>> = BTreeMap::new();
     let mut followers: Vec<usize> = changed().map(|(index, _)| index).collect();
     while let Some(index) = followers.pop() {

@@ -73,6 +73,7 @@ impl Run<'_, '_> {
         let present = self.uses(self.cluster.units.values().map(|unit| unit.hash));
         changed.retain_mut(|credential| {
             let name = &credential.name;
+            // `None` sorts first, so this finds a use of any version of the credential
             let next = present.range((name.clone(), None)..).next();
             let is_unused = next.is_none_or(|(used, _)| used != name);
             if credential.action == CredentialAction::Delete {

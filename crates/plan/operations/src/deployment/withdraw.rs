@@ -222,6 +222,7 @@ impl<'a> Run<'a, '_> {
         for &planned in units {
             let unit = self.cluster.units.get(&planned.name);
             let mut failures = self.deployment.failures.iter();
+            let by_timer = false;
             // wait for a running job: a migration must not be cut off, unless it has exceeded its
             // own deadline
             if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
@@ -229,7 +230,7 @@ impl<'a> Run<'a, '_> {
                     failure.unit != planned.name
                         || self.cancellation().as_ref() == Some(&failure.reason)
                 })
-                && self.observer.awaits_job(unit, false)
+                && self.observer.awaits_job(unit, by_timer)
             {
                 return false;
             }
@@ -263,7 +264,9 @@ impl<'a> Run<'a, '_> {
         let groups = &self.layout.content.groups;
         let tie = planned.group.map(|group| groups[group].tie);
         let mut states = groups.iter().zip(&self.deployment.groups);
-        (planned.state, unit.desired) == (DesiredState::Launched, DesiredState::Loaded)
+        let is_loaded_in_advance =
+            (planned.state, unit.desired) == (DesiredState::Launched, DesiredState::Loaded);
+        is_loaded_in_advance
             && !states.any(|(group, state)| {
                 Some(group.tie) == tie
                     && matches!(state, GroupState::Withdrawing | GroupState::Withdrawn)

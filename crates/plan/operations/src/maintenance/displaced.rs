@@ -56,8 +56,9 @@ impl Returns {
             if has_restarted(cluster, machine) {
                 self.restarted.insert(machine.clone());
             }
-            // The scheduler writes `lost/` when it has seen a failure. A machine that leaves writes it
-            // itself, possibly before the leader has seen anything else of its shutdown.
+            // Record the units after a clean shutdown, or after a new loss while the cluster
+            // starts. A loss is new until the scheduler has written `lost/`. That test would miss
+            // a clean shutdown, because a machine that leaves writes `lost/` itself.
             let is_news =
                 !cluster.lost_machines.contains_key(machine) || *changes == ChangeSet::All;
             let is_down = !is_present(cluster, machine)

@@ -149,6 +149,8 @@ impl<'a> Planning<'a> {
         let targets = self.cluster.targets.iter();
         let moving =
             targets.filter(|(unit, at)| *at == self.machine && !blocked.contains_key(*unit));
+        // Name a unit that is free to move, or else one that waits for the budget. When none is
+        // left to move, ask whether the units that stay may stop.
         match moving
             .map(|(unit, _)| unit)
             .min_by_key(|unit| waits.contains_key(*unit))

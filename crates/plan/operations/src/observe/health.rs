@@ -40,6 +40,7 @@ impl Observer<'_> {
         let cluster = self.cluster;
         let mut condition = Condition::of(cluster, id, target, order);
         let (mut settle_time, mut failure_limit) = (settle_time, FAILURE_LIMIT);
+        // A running site counts as failing if the fronts should reach it and do not.
         if let (Condition::Up(machine), None) = (condition.clone(), order) {
             match self.required_reach(id, &machine, target) {
                 None | Some(Reach::Reached) => {}
@@ -61,6 +62,7 @@ impl Observer<'_> {
             timers.run(attempt_timer.clone());
         }
         let failed = |reason| Verdict::Failed(failure_of(cluster, id, reason));
+        // `verdict` applies once `timer` has run for `limit`.
         let (timer, limit, verdict) = match condition {
             Condition::Done => return Verdict::Healthy,
             Condition::Failed(_, reason) => return failed(reason),

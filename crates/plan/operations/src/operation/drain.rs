@@ -110,6 +110,8 @@ pub(super) fn give_up(
     open: &[(usize, &Step)],
 ) -> Option<Vec<(usize, Step)>> {
     let cluster = observer.cluster;
+    // Group the steps by the machine that their unit has yet to leave. The `?` returns if any step
+    // is of another kind, or its unit has left: that step may still succeed.
     let mut by_machine = BTreeMap::<&MachineId, Vec<_>>::new();
     for &(index, step) in open {
         let stays = |machine: &&MachineId| {

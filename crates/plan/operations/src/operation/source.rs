@@ -227,6 +227,7 @@ fn cancel_rollout(cluster: &Cluster, service: &UnitName, stored: &Rollout, reaso
                 .with_reason(&reason),
         ],
         rollout: Some(Rollout {
+            // an update is rolled back; a restart or reload cannot be, and fails at once
             phase: stored.order.map_or(Phase::Restoring, |_| Phase::Failed),
             failure: Some(failure(unit, reason)),
             ..stored.clone()

@@ -21,7 +21,8 @@ const MAX_REMOVALS: usize = 40;
 /// contains the whole record. With 500 open steps, a write needs 10 outcomes.
 const OPEN_STEPS_PER_OUTCOME: usize = 50;
 
-/// Returns what to write for an operation.
+/// Returns what to write for an operation: its cancellation, or the outcomes of the steps in
+/// progress. When no step remains open, the next one begins.
 pub(super) fn advance(observer: &mut Observer<'_>, stored: &Operation) -> Option<Edit> {
     if let Some(reason) = stored
         .cancel_request()

@@ -46,6 +46,7 @@ impl<'a> Step<'a> {
         let present = Vec::from_iter(self.doubles());
         let kept = present.iter().map(|unit| (unit.name.clone(), unit.hash));
         let is_restoring = self.rollout.phase == Phase::Restoring;
+        // steps 3 and 4, or a rollback: keep the doubles only while targets still have to change
         if !present.is_empty() && (self.rollout.urgent || is_restoring || self.is_changing()) {
             needed.extend(kept.filter(|_| self.is_changing() || self.is_due()));
             return Some(true);
@@ -60,7 +61,7 @@ impl<'a> Step<'a> {
         if pairs.is_empty() || (present.is_empty() && !self.rollout.targets.keys().any(serves)) {
             return None;
         }
-        // start all doubles together, or the first one would take all requests
+        // steps 1 and 2: start all doubles together, or the first one would take all requests
         let is_free = |pair: &Pair| match self.cluster.units.get(&pair.double) {
             Some(unit) => unit.hash == pair.version && unit.desired == DesiredState::Launched,
             None => observer.is_removed(&pair.double),

@@ -30,7 +30,8 @@ impl Step<'_> {
             return true;
         };
         let present = self.cluster.units.get(&name);
-        if present.is_some_and(|unit| !unit.is_stand_in()) {
+        let is_name_taken = present.is_some_and(|unit| !unit.is_stand_in());
+        if is_name_taken {
             return true;
         }
         let is_restoring = self.rollout.phase == Phase::Restoring;

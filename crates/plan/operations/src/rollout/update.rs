@@ -258,7 +258,7 @@ impl Step<'_> {
     fn update_next_targets(&mut self, slots: &mut BTreeSet<Slot>, observer: &mut Observer<'_>) {
         let waiting = self.waiting_targets(slots);
         let mut updating = self.targets_in(Progress::InProgress).len();
-        let is_on_trial = self.has_activated_target_to_judge();
+        let is_version_unproven = self.has_activated_target_to_judge();
         for id in waiting {
             let target = self.rollout.targets[&id].clone();
             if target.from == target.to && target.current == target.to {
@@ -266,7 +266,8 @@ impl Step<'_> {
             } else if !is_launched(self.cluster, &id) && !is_activated(self.cluster, &id) {
                 // an idle service of a socket may start at any time, so it gets the version only
                 // after the running instances have proved it
-                if !(is_on_trial && is_loaded(self.cluster, &id)) {
+                let must_wait = is_version_unproven && is_loaded(self.cluster, &id);
+                if !must_wait {
                     self.set_version(&id, target.to, Progress::Done);
                 }
             } else if is_pending(self.cluster, &id) {

@@ -80,7 +80,7 @@ pub(crate) async fn follow(
     };
     if blocking.no_block {
         if !deployment.has_ended() {
-            // the exit code tells a script whether its backup was made
+            // wait for backups even with `--no-block`, so that the exit code reports their failure
             let needs_backup = deployment
                 .steps
                 .iter()
@@ -102,7 +102,7 @@ pub(crate) async fn follow(
         format!("{title} started")
     });
     let succeeded = data_steps().await? && await_outcome(client, deployment, blocking).await?;
-    // the units run, but not with the sizes that their files ask for
+    // warn of units that run with smaller sizes than their files ask for
     output::eprint(&String::from_iter(
         plan.shortfalls.iter().map(warnings::line),
     ));
@@ -144,6 +144,7 @@ pub(crate) async fn await_outcome(
     Ok(succeeded)
 }
 
+/// The message that a deployment continues although fleetctl no longer waits for it.
 fn continuation(deployment: &Deployment) -> String {
     let (title, set) = (title(deployment), shell_word(&deployment.set));
     format!("{title} continues; \"fleetctl history --set {set}\" shows its outcome")

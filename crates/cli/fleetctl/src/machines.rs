@@ -63,7 +63,7 @@ pub(crate) struct Machines {
 impl Machines {
     pub(crate) async fn read(client: &Client) -> Result<Self, ClientError> {
         let all = client.machine_summaries().await?;
-        // they only add detail, and a server without API v2 does not list them
+        // ignore an error: lost machines only add detail, and a server without API v2 lists none
         let lost = client.lost_machines().await.unwrap_or_default();
         Ok(Machines::new(all, lost))
     }
@@ -191,6 +191,7 @@ pub(crate) fn select<'a>(
     machines: impl IntoIterator<Item = &'a MachineSummary, IntoIter: Clone>,
     text: &str,
 ) -> anyhow::Result<Option<MachineRef>> {
+    // accept a shortened ID as tables print it: `113f16a7...`
     let text = text.strip_suffix("...").unwrap_or(text);
     let machines = machines.into_iter();
     let is_exact = |machine: &&MachineSummary| machine.machine_id == text;

@@ -46,6 +46,7 @@ pub(crate) async fn give_order(
         Verb::Stop => Goal::Stopped,
     };
     let serial = response.serial;
+    // the wait follows the rollouts in the results; the loop adds the units without a rollout
     let mut wait = Wait::new(goal, blocking.block_attempts, &response.results);
     for (before, result) in statuses.iter().zip(&response.results) {
         let name = &before.name;

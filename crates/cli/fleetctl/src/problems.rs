@@ -52,13 +52,13 @@ pub(crate) async fn of_set(client: &Client, set: &str, awaited: &[&String]) -> V
         problems.retain(|problem| {
             problem.severity <= Severity::Risk || is_awaited(problem) || costs_quorum(problem)
         });
-        // an earlier failover says nothing about this deployment
+        // leave out problems of data, because an earlier failover says nothing about this
+        // deployment
         problems.retain(|problem| problem.kind != ProblemKind::Data);
-        if problems
+        let has_all_results = problems
             .iter()
-            .all(|problem| problem.severity != Severity::Pending)
-            || Instant::now() > deadline
-        {
+            .all(|problem| problem.severity != Severity::Pending);
+        if has_all_results || Instant::now() > deadline {
             output::set_status_line("");
             return problems;
         }

@@ -124,9 +124,11 @@ struct Resolver<'a> {
     replace_up_to: Option<DesiredState>,
     /// Templates that have been requested.
     templates: HashMap<UnitName, Option<UnitFile>>,
+    /// `None` in a simulation, which needs no versions of credentials.
     credentials: Option<CredentialVersions<'a>>,
     trees: LocalTrees,
     quadlets: LocalQuadlets,
+    /// Translates unit files to the chosen namespace, if there is one.
     scope: Option<Scope>,
 }
 
@@ -264,8 +266,8 @@ impl<'a> Resolver<'a> {
         Ok(FileAction::Submit(file))
     }
 
-    /// Whether a file means something else than that of the cluster. A unit that is about to get
-    /// another file is submitted again: that ends its rollout.
+    /// Whether `file` differs in meaning from the unit's file in the cluster. Always true while a
+    /// rollout is about to give the unit another file, so that submitting `file` ends that rollout.
     async fn differs(&self, name: &UnitName, status: &UnitStatus, file: &UnitFile) -> bool {
         if !status.next_hash.is_empty() {
             return true;

@@ -68,7 +68,8 @@ pub(crate) async fn with_similar_units(
     let units = client.units().await.unwrap_or_default().into_iter();
     let names: Vec<String> = units.map(|unit| unit.name).collect();
     let similar = template(name, &names);
-    // the message stays a line of its own for scripts that search for it
+    // Scripts search for the message. They get only the suggestion of a template, on a separate
+    // line.
     match similar.or_else(|| similar_names(name, &names).filter(|_| !is_read_by_script())) {
         Some(similar) if is_read_by_script() => anyhow!("{message}\nDid you mean {similar}?"),
         Some(similar) => anyhow!("{} Did you mean {similar}?", as_sentence(message)),
@@ -80,8 +81,8 @@ fn as_sentence(message: &str) -> String {
     format!("{}.", message.trim_end_matches('.'))
 }
 
-/// Whether the output is that of `$(fleetctl status web 2>&1)`: scripts for fleet 1.0 compare it with
-/// the message.
+/// Whether stdout and stderr go to the same pipe or file, as in `$(fleetctl status web 2>&1)`.
+/// Scripts for fleet 1.0 compare that output with the exact message.
 fn is_read_by_script() -> bool {
     let file = |stat: nix::sys::stat::FileStat| (stat.st_dev, stat.st_ino);
     let (out, err) = (fstat(stdout()).map(file), fstat(stderr()).map(file));

@@ -21,12 +21,13 @@ const FAILED: &str = "Error sending the directory";
 
 const SHRINK: &str = "divide it into several sets, or ship large files with Files=";
 
-/// A directory in the form that its cluster takes. Each error is a [`Refusal`] of the directory, or a
-/// failed request.
+/// The request for a deployment, adapted to the cluster's release. Its methods fail either with a
+/// [`Refusal`] of the directory, or with the error of a request.
 pub(crate) struct Submission<'a> {
     client: &'a Client,
     request: ApplyRequest,
-    /// Whether the cluster leaves the backups before the deployment to its client.
+    /// Whether fleetctl must request the backups before the deployment, because the cluster's
+    /// release does not make them.
     needs_backups: bool,
     /// The plan that [`Self::apply`] has begun.
     begun: OnceLock<Plan>,
@@ -69,6 +70,8 @@ impl<'a> Submission<'a> {
             Err(error) => {
                 let mut comparison = self.piecemeal(set, error).await?;
                 let plan = comparison.preview()?;
+                // without a deployment no cluster makes the backups; with `needs_backups` they are
+                // done
                 if !self.needs_backups && self.request.backups == Some(BackupPolicy::Require) {
                     earlier_release::sets::back_up(client, &plan).await?;
                 }

@@ -105,7 +105,7 @@ fn without_repetitions(mut arguments: Vec<UnitArgument>) -> Vec<UnitArgument> {
     arguments
 }
 
-/// The unit that an argument names if the namespace does not apply to it.
+/// The unit name in an argument, without adding a namespace: `web.service` for `units/web`.
 pub(crate) fn whole_name(text: &str) -> String {
     with_suffix(base_name(text))
 }
@@ -144,6 +144,8 @@ pub(crate) async fn expand_patterns(
     Ok(expand(arguments, &names))
 }
 
+/// Replaces each pattern with the `units` that match it. If none does, tries the pattern's meaning
+/// in fleet 1.0: `db*.target` as `db*.target.service`.
 fn expand(arguments: Vec<UnitArgument>, units: &[String]) -> Vec<UnitArgument> {
     let select = |pattern: &UnitArgument| -> Vec<UnitArgument> {
         let selected = units.iter().filter(|unit| pattern.matches(unit));

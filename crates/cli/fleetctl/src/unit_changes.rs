@@ -38,9 +38,11 @@ pub(crate) struct UnitChange {
     pub(crate) file: Option<UnitFile>,
     /// The set that the unit is to belong to. If empty, it keeps its set.
     pub(crate) set: String,
-    /// How long the unit must run without a crash to count as started. If it runs already, it gets the
-    /// previous file back when it crashes. `None`: as in fleet 1.0, the end of the start job counts,
-    /// and a single unit is replaced at once.
+    /// How long the unit must run without a crash to count as started. If a running unit is updated
+    /// and crashes within this time, it gets its previous file back.
+    ///
+    /// `None` behaves like fleet 1.0: the unit counts as started when systemd's start job ends, and
+    /// a single unit is replaced without a rollout.
     pub(crate) settle_time: Option<Duration>,
     /// Whether the unit is started again where it is down although it is launched.
     pub(crate) start_again: bool,
@@ -277,11 +279,9 @@ pub(crate) async fn send_changes(
     if rollout && changes.len() > BATCH_SIZE {
         // send running units first: the first batch must begin the rollout that later batches join
         changes.sort_by_key(|change| {
-            !change
-                .before
-                .states
-                .iter()
-                .any(|state| state.active_state().is_up())
+            let mut states = change.before.states.iter();
+            let is_running = states.any(|state| state.active_state().is_up());
+            !is_running
         });
     }
     let request = PutUnits {

@@ -25,7 +25,8 @@ pub(crate) async fn list_with_sizes(client: &Client) -> anyhow::Result<Volumes> 
     Ok(listed)
 }
 
-/// All volumes, or none if the request fails: a remark must not end its command.
+/// Returns all volumes for a note or warning. Empty if the request fails, because a missing note
+/// must not fail the command.
 pub(crate) async fn for_remark(client: &Client) -> Vec<Volume> {
     client.volumes().await.unwrap_or_default().volumes
 }
@@ -104,8 +105,8 @@ pub(crate) async fn back_up(client: &Client, unit: &str) -> anyhow::Result<Strin
     ))
 }
 
-/// Names the data that stays behind when the selected units leave their machines. Sticky units have a
-/// warning of their own.
+/// Warns of the data that stays behind when units leave their machines. `leaves` gets a unit's name
+/// and a machine ID. Sticky units are left out, because they have a warning of their own.
 pub(crate) async fn warn_of_local_data(client: &Client, leaves: impl Fn(&str, &str) -> bool) {
     for volume in in_use(client)
         .await

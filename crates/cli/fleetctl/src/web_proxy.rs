@@ -102,6 +102,7 @@ impl Proxy {
         Ok(response)
     }
 
+    /// Exchanges a link for a session cookie, or forwards the request of a browser that has one.
     async fn route(&self, request: Request, user: User) -> Result<Response, Refusal> {
         let cookie = cookie_prefix(check_site(&request)?);
         let cookies = header_text(&request, header::COOKIE).split("; ");
@@ -111,7 +112,8 @@ impl Proxy {
             let mut response = text(StatusCode::SEE_OTHER, String::new());
             set_header(&mut response, header::LOCATION, &self.first_view);
             match self.redeem(link, user) {
-                // Lax: links in messages lead to views, and only a POST changes anything
+                // `SameSite=Lax` lets a link from another site, such as a chat, open a view. That
+                // is safe because only a POST changes anything.
                 Some(session) => set_header(
                     &mut response,
                     header::SET_COOKIE,
@@ -190,8 +192,10 @@ impl Proxy {
     }
 }
 
-/// Refuses requests that another site has caused: through a name of its own that resolves to 127.0.0.1, or
-/// with a form. Returns the port that the browser uses, which differs behind an SSH tunnel.
+/// Refuses requests that another site has caused. The check of `Host` stops DNS rebinding, and the
+/// check of `Origin` stops cross-site forms.
+///
+/// Returns the port that the browser uses, which may differ from the proxy's behind an SSH tunnel.
 fn check_site(request: &Request) -> Result<u16, Refusal> {
     let host = header_text(request, header::HOST);
     let (name, port) = host.split_once(':').unwrap_or((host, "80"));

@@ -137,7 +137,7 @@ impl LocalTrees {
     /// directory would give another digest, and restart its units.
     pub async fn keep_stored(&mut self, client: &Client, directory: &Path, file: &UnitFile) {
         let paths = named_paths(file);
-        let is_valid = !paths.is_empty() && paths.iter().all(|it| check_path(it).is_ok());
+        let is_valid = !paths.is_empty() && paths.iter().all(|path| check_path(path).is_ok());
         let key = Selection::new(directory, paths);
         if !is_valid || self.trees.contains_key(&key) {
             return;
@@ -152,6 +152,7 @@ impl LocalTrees {
         let is_stored =
             |tree: &LocalTree| stored.iter().any(|copies| copies.manifest == tree.digest);
         if !is_stored(&adapted) {
+            // read the files again without rewriting the modules, and look for that form
             self.trees.remove(&key);
             self.summaries.keeps_modules = true;
             let unchanged = self

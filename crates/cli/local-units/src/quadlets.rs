@@ -100,9 +100,12 @@ impl Quadlets {
         problems
     }
 
-    /// Forgets the problems of other files than those for which `is_kept` is true, and their drop-ins.
+    /// Keeps only the problems and advice of the files for which `is_kept` is true. A problem in
+    /// `web.container.d/a.conf` counts as one of `web.container`.
     pub fn keep_problems(&mut self, is_kept: impl Fn(&Path) -> bool) {
-        self.report.advice.retain(|it| is_kept(Path::new(&it.path)));
+        self.report
+            .advice
+            .retain(|advice| is_kept(Path::new(&advice.path)));
         self.report.problems.retain(|problem| {
             let owner = problem
                 .path
@@ -134,6 +137,10 @@ impl Quadlets {
     }
 
     /// Gives the Quadlets among `files` the digests of their images.
+    ///
+    /// First the machines pull the images that `pulls` selects. Each Quadlet then passes four
+    /// steps, where they apply: build its image, pin an image from this computer, pin a pulled
+    /// image, and warn of data that podman would delete with the container.
     ///
     /// # Errors
     /// An image cannot be pulled, or the cluster does not answer.
@@ -218,7 +225,7 @@ fn parse_source(file: &SourceFile) -> Option<Quadlet> {
             .to_str()?
             .strip_suffix(".d")
     };
-    // of a drop-in, only the kind is known
+    // a drop-in gets a made-up name of its kind: `any.container` for `web.container.d/a.conf`
     let name =
         name.or_else(|| QuadletName::parse(&format!("any.{}", directory()?.rsplit('.').next()?)))?;
     Some(Quadlet {
@@ -311,7 +318,7 @@ fn look(root: &Path, path: &Path) -> Found {
         let mut excludes = crate::files::Excludes::below(root);
         names.retain(|name| {
             let path = path.join(name);
-            // with invalid rules, nothing travels by mistake
+            // an invalid `.fleetignore` excludes the file, so that it is not shipped by mistake
             excludes
                 .excludes(&path, path.is_dir())
                 .is_ok_and(|is_excluded| !is_excluded)

@@ -149,6 +149,8 @@ fn find_files(root: &Path, mut substitution: Substitution) -> anyhow::Result<Vec
             let file = SourceFile::new(path).ok().filter(|_| !is_directory);
             files.extend(file.filter(is_optional));
         } else if is_directory {
+            // Before entering the first sub-directory, read the units beside it. With `Files=app`,
+            // `app/` contains data, and `app/x.service` is not a unit of the set.
             if !is_drop_in_directory(&path) && searched.insert(directory.below.clone()) {
                 data.extend(named_by_units(root, &directory.below, &mut substitution));
             }
@@ -256,8 +258,8 @@ fn max_bytes(kind: &FileKind) -> Option<usize> {
     }
 }
 
-/// The unit of the directory that a file is a link to. Links to files elsewhere only lend their
-/// content.
+/// If `path` is a symbolic link to a unit file below the root, returns that unit's name. A link to
+/// a file elsewhere is treated as an ordinary file.
 fn link_target(path: &Path, canonical_root: &Path) -> Option<UnitName> {
     if !path.is_symlink() {
         return None;

@@ -164,7 +164,8 @@ pub async fn remembered_variables(
     }))
 }
 
-/// Gives the new file of a unit the values that `apply` has filled in. Warns of a value that is not found.
+/// Fills the placeholders in a unit's new file with the values that `apply` has put into the stored
+/// file, so that `start --replace` keeps them. Warns if such a value is not found.
 pub async fn keep_values(
     client: &Client,
     unit: &UnitName,
@@ -336,6 +337,8 @@ impl Substitution {
                     .emptied_parts
                     .extend(Variables::default().select_sections(file));
                 let found = own_placeholders(file);
+                // no variables are given: note the file's first placeholder that looks like a
+                // mistake
                 let suspect = found
                     .iter()
                     .find(|placeholder| !is_credential || stands_for_secret(file, placeholder));
@@ -348,6 +351,8 @@ impl Substitution {
     /// Warns of the values that would not reach a program as they were typed.
     fn warn_of_alterations(&self, directory: &Path, files: &[SourceFile]) {
         let environments = environment_files(files);
+        // systemd parses unit files and environment files, but passes other credentials on as they
+        // are
         let is_parsed = |path: &PathBuf| {
             let is_credential = |file: &SourceFile| matches!(file.kind, FileKind::Credential(_));
             environments.iter().any(|file| file.path == *path)

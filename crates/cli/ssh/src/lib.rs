@@ -115,9 +115,10 @@ impl Ssh {
             return Ok(None);
         };
         // API requests need no keys on the bastion, so the agent is not forwarded
+        let forward_agent = false;
         let connection = self
             .tunnel
-            .get_or_try_init(|| self.log_in(bastion, false, None));
+            .get_or_try_init(|| self.log_in(bastion, forward_agent, None));
         connection.await.map(Some)
     }
 
@@ -178,7 +179,8 @@ impl Ssh {
         Ok(socket)
     }
 
-    /// Starts ssh and waits for the login, after which ssh runs `echo` locally.
+    /// Starts ssh and waits for the login. After the login ssh runs `LocalCommand=echo`, so a byte
+    /// on its stdout means success, and the end of stdout means failure.
     async fn start_master(&self, mut command: Command) -> Result<(Child, Guard), SshError> {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut ssh = command

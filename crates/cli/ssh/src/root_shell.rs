@@ -116,7 +116,7 @@ impl RootShell {
         };
         let socket = socket_dir()?.join(format!("fleetctl-{}-%C", std::process::id()));
         let mut ssh = command!("ssh", "-T", "-a", "-x", "-S", socket);
-        ssh.args(OPTIONS.iter().flat_map(|it| ["-o", it]));
+        ssh.args(OPTIONS.iter().flat_map(|option| ["-o", option]));
         ssh.args(["--", &self.destination, &quote::with_text(as_root, &script)]);
         // ssh may ask on the terminal for a passphrase, or about a host key
         let mut child = ssh
@@ -145,8 +145,8 @@ impl RootShell {
         }
     }
 
-    /// Sends the password and the input, and returns the output. Errors of writing are ignored, because
-    /// a script that stops reading says why.
+    /// Sends the password and the input, and returns the output. Write errors are ignored, because
+    /// the script's own error explains why it has stopped reading.
     async fn converse(
         &self,
         mut stdin: ChildStdin,
@@ -176,12 +176,15 @@ impl RootShell {
         let settings = command!("ssh", "-G", "--", self.destination)
             .run(Duration::from_secs(30))
             .await?;
-        let name = settings.lines().find_map(|it| it.strip_prefix("hostname "));
+        let name = settings
+            .lines()
+            .find_map(|line| line.strip_prefix("hostname "));
         Ok(name.ok_or(io::ErrorKind::NotFound)?.to_owned())
     }
 }
 
-/// Whether sudo or sudo-rs wants a password, or another one. They exit with 1 for every refusal.
+/// Whether sudo or sudo-rs has refused because the password is missing or wrong. Only the message
+/// tells, because both exit with 1 for every refusal.
 fn is_about_password(refusal: &str) -> bool {
     let message = refusal.to_lowercase();
     message.contains("password") || message.contains("authentication")

@@ -70,7 +70,8 @@ impl SshStderr {
     }
 }
 
-/// Messages that follow from an earlier one when a connection goes through a bastion.
+/// Messages that ssh prints after the real cause when a connection through a bastion fails. They
+/// serve as the reason only if there is no other message.
 const CONSEQUENCES: [&str; 3] = [
     "Connection closed by ",
     "kex_exchange_identification: ",

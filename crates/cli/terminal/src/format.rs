@@ -10,7 +10,7 @@ use client::MachineNames;
 use model::escape;
 pub use model::text::{duration, unit_count};
 
-/// People read these names instead of IDs.
+/// The names that are shown instead of machine IDs, once [`use_machine_names`] has set them.
 static MACHINE_NAMES: OnceLock<MachineNames> = OnceLock::new();
 
 /// Shows machines by their names from now on: in messages, and on stdout if that is a terminal. Scripts
@@ -33,7 +33,8 @@ fn machine_name(id: &str) -> Option<&'static str> {
     names_for_stdout()?.get(id)
 }
 
-/// A text for stdout that has reasons of the cluster, with names in place of IDs unless `full`.
+/// Replaces the machine IDs in a text for stdout with names. Changes nothing with `full`, or if
+/// stdout is not a terminal.
 pub fn with_names(text: &str, full: bool) -> String {
     let names = names_for_stdout().filter(|_| !full);
     names.map_or_else(|| text.to_owned(), |names| names.in_text(text))

@@ -106,7 +106,8 @@ pub fn set_status_lines(lines: &[String]) {
     let Some((width, height)) = terminal_size() else {
         return;
     };
-    // the cursor cannot return to a line that has wrapped, or has left the screen
+    // Limit width and height, because the cursor cannot return to a line that has wrapped or left
+    // the screen. With 24 rows, up to 23 lines fit; 30 lines become 22 and "and 8 more".
     let room = usize::from(height.saturating_sub(2));
     let hidden = (lines.len() > room + 1).then(|| format!("and {} more", lines.len() - room));
     let shown = lines

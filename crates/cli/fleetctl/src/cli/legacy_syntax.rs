@@ -50,7 +50,8 @@ pub(crate) fn command_path(args: &[OsString], definition: &Command) -> String {
 /// Inserts `--` between the options of `fleetctl ssh` and the rest, which may look like options:
 /// `fleetctl ssh MACHINE ls -l`.
 ///
-/// Options after the machine are only recognized with two dashes, as scripts have them there.
+/// Scripts also put options of fleetctl after the machine. There they need two dashes:
+/// `ssh m1 --ssh-port=2222 ls -l` becomes `ssh --ssh-port=2222 -- m1 ls -l`.
 fn separate_ssh_command(mut args: Vec<OsString>, definition: &Command) -> Vec<OsString> {
     let Some(ssh) = definition.find_subcommand("ssh") else {
         return args;
@@ -89,14 +90,14 @@ fn separate_exec_command(mut args: Vec<OsString>, definition: &Command) -> Vec<O
     let options = Options::of([definition].into_iter().chain(exec));
     if let Some(command) = command_position(&args, &options)
         && find_command(&args[command], definition) == Some("exec")
-        && let Some(unit) = command_position(&args[command..], &options)
-        && let end = command + unit + 1
-        && !args.iter().take(end + 1).any(|arg| arg == "--")
+        && let Some(unit_offset) = command_position(&args[command..], &options)
+        && let after_unit = command + unit_offset + 1
+        && !args.iter().take(after_unit + 1).any(|arg| arg == "--")
         && args
-            .get(end)
+            .get(after_unit)
             .is_some_and(|arg| !arg.as_encoded_bytes().starts_with(b"-"))
     {
-        args.insert(end, "--".into());
+        args.insert(after_unit, "--".into());
     }
     args
 }

@@ -15,7 +15,8 @@ use super::Cli;
 
 const DIRECTORY: &str = "tests/command-lines";
 
-/// The only word that may go, and must not come.
+/// The word for a required argument. A later release may drop it, unlike all other words, but must
+/// not add it.
 const REQUIRED: &str = "required";
 
 type Words = BTreeSet<String>;
@@ -101,7 +102,8 @@ fn parent(subject: &str) -> &str {
     subject.rsplit_once(' ').unwrap_or_default().0
 }
 
-/// Says how a line of a release no longer holds.
+/// Describes how today's words would break a script that relies on the released ones (`then`): a
+/// word is gone, or a new word restricts the use. `None` if they are compatible.
 fn breach(then: &Words, now: Option<&Words>) -> Option<String> {
     let Some(now) = now else {
         return Some("is missing".to_owned());

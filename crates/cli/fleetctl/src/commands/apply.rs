@@ -180,8 +180,10 @@ async fn apply(
     })
 }
 
-/// Reads and checks the files, and pins the images of Quadlets. Prints the problems, and returns `None` if
-/// one of them is an error.
+/// Reads and checks the directory, and pins the images of Quadlets. Returns its source files, the
+/// files that its units ship (`Files=`), and the variables that it uses.
+///
+/// Prints the problems, and returns `None` if one of them is an error.
 async fn checked_files(
     client: &Client,
     options: &Options,
@@ -230,7 +232,7 @@ async fn check_variables(
         return Ok(());
     }
     let name = set_name(client, options)?;
-    // the units may come from any other set
+    // with `--take-over`, the units may come from any set, so the variables of all sets count
     let known = remembered_variables(client, |set| set == name || options.take_over).await?;
     if !options.allow_empty {
         used.warn_of_emptied(&known, &options.directory);

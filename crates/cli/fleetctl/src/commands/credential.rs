@@ -111,8 +111,9 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
             .iter()
             .for_each(terminal::warnings::warn);
     }
+    let dry_run = false;
     let change = client
-        .set_credential(name, &value, false)
+        .set_credential(name, &value, dry_run)
         .await
         .with_context(|| format!("Unable to set {name}"))?;
     change.warnings.iter().for_each(terminal::warnings::warn);
@@ -127,7 +128,7 @@ async fn set(client: &Client, options: &CredentialSet) -> anyhow::Result<ExitCod
     Ok(exit_code(is_complete))
 }
 
-/// Whether a value is empty, apart from white space, and the credential has another one.
+/// Whether `value` is blank, and would replace a different value that is not empty.
 async fn erases_value(client: &Client, name: &str, value: &[u8]) -> anyhow::Result<bool> {
     if !value.trim_ascii().is_empty() {
         return Ok(false);
@@ -206,7 +207,8 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<ExitCode>
         .await
         .context("Unable to list the credentials")?;
     credentials.retain(|credential| client.namespace().contains(&credential.name));
-    // scripts know the column as `SET`, which people take for the set of the credential
+    // The column with the time keeps the header `SET` for scripts. People get `CHANGED`, because
+    // they would take `SET` for a set of units.
     let is_terminal = std::io::stdout().is_terminal();
     let time = if is_terminal { "CHANGED" } else { "SET" };
     let header = ["CREDENTIAL", "SIZE", time, "AUTHOR", "UNITS"];

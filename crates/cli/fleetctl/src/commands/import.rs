@@ -217,8 +217,8 @@ async fn units_of_other_cluster(
     Ok((source, candidates.collect()))
 }
 
-/// Names the units whose files systemd reads in another way than the lists of their options suggest.
-/// They are imported as they are, and mean what they have meant at the source.
+/// Warns of each unit whose file systemd reads differently from its list of options. Such a unit is
+/// imported unchanged, so it behaves as it did at the source.
 fn warn_of_misread_options(candidates: &[ImportCandidate]) {
     for unit in candidates
         .iter()
@@ -230,7 +230,7 @@ fn warn_of_misread_options(candidates: &[ImportCandidate]) {
     }
 }
 
-/// Sends the changes and reports refused ones. Returns their number.
+/// Sends the changes, prints an error for each refused unit, and returns how many were refused.
 async fn send(client: &Client, units: Vec<v1::Unit>) -> anyhow::Result<usize> {
     let request = PutUnits {
         units,

@@ -108,7 +108,7 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
         }
         Err(error) => return Err(error).context("Unable to read the journal"),
     };
-    // a server of an earlier release has ignored the filter
+    // a server of an earlier release ignores the filter, so fail instead of printing all entries
     if has_filter {
         let capabilities = client.capabilities().await?;
         capabilities.require(JOURNAL_FILTERS, "--grep or --priority")?;
@@ -191,6 +191,9 @@ fn last_lines(options: &Options) -> Option<u64> {
 }
 
 /// Prints a journal until it ends or stdout is closed. Returns whether every machine answered.
+///
+/// `stopped_unit` is the only requested unit, if it is not scheduled. An empty journal is then an
+/// error.
 async fn print(
     stream: &mut Watch<JournalItem>,
     printer: &mut Printer,

@@ -245,7 +245,7 @@ fn metadata(pairs: &BTreeMap<String, String>) -> String {
 fn explain_failure(error: ClientError) -> anyhow::Error {
     let causes = match error.code() {
         Some(503) => Wording::Fleet.error(503, ETCD_UNAVAILABLE, "").to_string(),
-        // with these, etcd is not the cause
+        // do not blame etcd if access is denied, or if the error has a remedy of its own
         code if error.remedy().is_some() || matches!(code, Some(401 | 403)) => return error.into(),
         _ => output::error_chain(&error),
     };

@@ -141,8 +141,10 @@ async fn add_addresses(client: &Client, rows: &mut [Row]) -> anyhow::Result<()> 
     Ok(())
 }
 
-/// The rows that match. fleet 1.0 does not list units that wait for a machine: they are only included
-/// if the list has details that fleet 1.0 does not have, or if the states are selected.
+/// Returns the rows that match the filter.
+///
+/// As in fleet 1.0, pending units are normally left out. They are included if the filter selects
+/// states, or with `has_details`: the output then has information that fleet 1.0 lacks.
 async fn rows(client: &Client, filter: &Filter, has_details: bool) -> anyhow::Result<Vec<Row>> {
     let rows: Vec<Row> = if has_details || filter.has_states() {
         let statuses = unit_statuses(client, filter).await?;
@@ -155,7 +157,7 @@ async fn rows(client: &Client, filter: &Filter, has_details: bool) -> anyhow::Re
     Ok(matching.collect())
 }
 
-/// Mentions pending units, which the list does not have, as in fleet 1.0.
+/// Prints how many pending units the list has left out.
 async fn report_pending(client: &Client, filter: &Filter) {
     // a server without API v2 does not have the summaries
     let units = client.unit_summaries().await.unwrap_or_default();

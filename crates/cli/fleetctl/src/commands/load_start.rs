@@ -121,7 +121,7 @@ fn change(unit: ResolvedUnit, goal: Goal) -> Option<UnitChange> {
     Some(UnitChange::set_state(unit.status))
 }
 
-/// Whether a machine does not run the launched unit, which has not finished either.
+/// Whether the launched unit needs another start on some machine. A finished job needs none.
 fn is_down(status: &UnitStatus) -> bool {
     let mut activities = status.states.iter().map(MachineUnitState::activity);
     activities.any(Activity::needs_start)

@@ -103,11 +103,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let addresses = MachineAddresses::new(online);
     let name = |id: &str| addresses.machine(id, false);
     let reboot = follow(client, reboot, options.no_block, name).await?;
-    let Some(machine) = reboot
-        .machine_ids
-        .get(reboot.done)
-        .filter(|_| !reboot.failure.is_empty())
-    else {
+    let has_stopped_early = !reboot.failure.is_empty();
+    let current_machine = reboot.machine_ids.get(reboot.done);
+    let Some(machine) = current_machine.filter(|_| has_stopped_early) else {
         return Ok(ExitCode::SUCCESS);
     };
     output::eprint(&format!(
@@ -161,11 +159,8 @@ async fn follow(
                 name(machine)
             ));
         }
-        let Some(machine) = reboot
-            .machine_ids
-            .get(done)
-            .filter(|_| !reboot.step.is_empty())
-        else {
+        let is_in_progress = !reboot.step.is_empty();
+        let Some(machine) = reboot.machine_ids.get(done).filter(|_| is_in_progress) else {
             return Ok(reboot);
         };
         let line = match (name(machine), &reboot.step, reboot.awaited.as_str()) {

@@ -19,7 +19,7 @@ use crate::earlier_release;
 use crate::unit_argument::find_argument;
 use crate::wait::{Goal, request_refused, until_operation_ends, wait_limit};
 
-/// How long a command that does not wait gives the leader to remove instances.
+/// How long the command waits for the removal of instances in spite of `--no-block`.
 const REMOVAL_LIMIT: Duration = Duration::from_secs(10);
 
 /// Set the number of instances of a template
@@ -70,7 +70,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
     let scaled = scaled.map_err(|error| match error {
-        // the message names the template or its instance
+        // a conflict needs no context: its message already names the template or an instance
         ClientError::Api { code: 409, .. } => anyhow::Error::new(error),
         error => anyhow::Error::new(error).context(format!("Unable to scale {template}")),
     })?;
@@ -117,7 +117,8 @@ async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::
     for unit in launched.iter().filter(|_| no_block || scaled.global) {
         output::print(&format!("Triggered {kind} {unit} start"));
     }
-    if no_block && launched.len() == operation.steps.len() {
+    let only_starts_units = launched.len() == operation.steps.len();
+    if no_block && only_starts_units {
         return Ok(true);
     }
     let limit = no_block

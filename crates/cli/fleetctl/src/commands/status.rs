@@ -70,10 +70,11 @@ pub(crate) async fn run(cluster: &Connection, options: &Options) -> anyhow::Resu
             }
         };
         let mut units = find().await;
-        if units
+        // every error but a failed request means that the unit is missing or not loaded
+        let is_missing = units
             .as_ref()
-            .is_err_and(|error| !error.is::<ClientError>())
-        {
+            .is_err_and(|error| !error.is::<ClientError>());
+        if is_missing {
             wait::until_created(client, &[UnitArgument::new(client.namespace(), &name)]).await;
             units = find().await;
         }

@@ -99,7 +99,8 @@ pub(crate) async fn run(
     Ok(exit_code(failed.is_empty() && !any_refused))
 }
 
-/// Whether a unit runs that the cluster has not started, on its machine or, if it is global, on any.
+/// Whether a unit runs although its desired state is only `loaded`, for example because a socket
+/// has activated it. For a global unit, one machine is enough.
 fn runs_while_loaded(unit: &UnitStatus) -> bool {
     let is_loaded = unit.desired_state == DesiredState::Loaded;
     let mut states = unit.states.iter();
@@ -162,12 +163,12 @@ fn change(goal: Goal, status: UnitStatus) -> Option<UnitChange> {
     (!goal.is_state_of(&status)).then(|| UnitChange::set_state(status))
 }
 
-fn print_success(goal: Goal, units: &[&str], all: bool) {
+fn print_success(goal: Goal, units: &[&str], all_succeeded: bool) {
     let done = match goal {
         Goal::Stopped => "stopped",
         _ => "unloaded",
     };
-    if all || !units.is_empty() {
+    if all_succeeded || !units.is_empty() {
         output::eprint(&format!("Successfully {done} units [{}].", units.join(" ")));
     }
 }

@@ -73,7 +73,8 @@ pub(crate) async fn run(client: Client, options: &Options) -> anyhow::Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// Returns the path and query of a view.
+/// Returns the path and query of a view. `web@1` becomes `/units/web@1`, and
+/// `http://127.0.0.1:7480/sets` becomes `/sets`.
 fn parse_view(text: &str) -> Result<String, &'static str> {
     let address = if text.contains('/') {
         text.to_owned()
@@ -86,7 +87,8 @@ fn parse_view(text: &str) -> Result<String, &'static str> {
         .ok_or("expected a unit, or a path such as /machines/n1")
 }
 
-/// Reports problems of the connection on the terminal instead of in the browser.
+/// Fails unless fleetd serves the page to this user, so that the error appears on the terminal
+/// instead of in the browser.
 async fn check_server(client: &Client) -> anyhow::Result<()> {
     match client.page("/icon.svg", None).await?.status() {
         StatusCode::OK => Ok(()),

@@ -105,10 +105,8 @@ async fn undo_set(client: &Client, set: &str, options: &Options) -> anyhow::Resu
         }
     }
     let plan = client.undo_set(set, &request).await.with_context(failed)?;
-    if let Some(number) = plan
-        .deployment
-        .returns_to
-        .filter(|_| !plan.deployment.has_ended())
+    if let Some(number) = plan.deployment.returns_to
+        && !plan.deployment.has_ended()
     {
         output::eprint(&format!("Returning set {set} to deployment {number}"));
     }

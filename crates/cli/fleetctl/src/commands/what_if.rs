@@ -181,7 +181,8 @@ fn format_moves(simulation: &Simulation, addresses: &MachineAddresses, full: boo
         return String::new();
     }
     let machine = |id: &str| {
-        if id.starts_with("new-") {
+        let is_added_by_simulation = id.starts_with("new-");
+        if is_added_by_simulation {
             id.to_owned()
         } else {
             addresses.machine(id, full)

@@ -91,11 +91,10 @@ fn format_explanation(explanation: &Explanation, full: bool) -> String {
     let status = &explanation.status;
     let mut text = placement(status, full) + "\n";
     text += &health(status, full);
-    if status
-        .states
-        .iter()
-        .any(|state| state.active_state() == model::ActiveState::Failed && state.restarts > 0)
-    {
+    let has_failed_after_restarts = |state: &MachineUnitState| {
+        state.active_state() == model::ActiveState::Failed && state.restarts > 0
+    };
+    if status.states.iter().any(has_failed_after_restarts) {
         text += &format!(
             "systemd has given up restarting it (Restart=, StartLimitBurst=); \"fleetctl start {}\" tries again.\n",
             status.name

@@ -21,6 +21,7 @@ pub(super) async fn follow(client: &Client, plan: &Deployment) -> Result<bool, C
                 .iter()
                 .take_while(|step| step.has_passed())
                 .count();
+            // print the steps that have passed, and the current one
             for step in change.steps.iter().take(passed + 1) {
                 // Derive the opening line from the task, because the stream may first show a step
                 // when it has ended. Only a step with a backup has a line for its result.
@@ -50,6 +51,7 @@ pub(super) async fn follow(client: &Client, plan: &Deployment) -> Result<bool, C
                 (DataTask::Find(_), Some(_), true) => {
                     format!("{title} failed. Nothing was changed")
                 }
+                // the deployment has ended for another reason than a failed step
                 (_, _, true) => return Ok(true),
                 (_, _, false) => continue,
             });

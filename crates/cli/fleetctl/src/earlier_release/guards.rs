@@ -16,7 +16,7 @@ use unitfile::{UnitFile, UnitName};
 
 use crate::volumes;
 
-/// Names the data that stays behind, or that the cluster gives up.
+/// Warns of data that a move, drain or reboot leaves behind, or that `forget` gives up.
 pub(crate) async fn warn_of_proposal(client: &Client, changes: &Proposal) {
     if !changes.concerns_machines() {
         return;
@@ -50,7 +50,8 @@ pub(crate) async fn warn_of_proposal(client: &Client, changes: &Proposal) {
     }
 }
 
-/// Warns of what single units of a namespace share with units outside.
+/// Warns if `units`, which are submitted to a namespace without a deployment, share something with
+/// units outside of it. Does nothing if the server makes this check.
 ///
 /// # Errors
 /// If the request fails.

@@ -19,8 +19,8 @@ use crate::args::Blocking;
 use crate::unit_changes::{UnitChange, apply_changes, send_changes};
 use crate::wait::Goal;
 
-/// How long a global unit may take to stop on all machines, and a machine to report a running unit as
-/// launched. systemd kills units after 90 s.
+/// How long `wait_until` waits: for a global unit to stop on all machines, or for a running unit to
+/// be reported as launched. It exceeds the 90 s after which systemd kills a stopping unit.
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Restarts or stops units. The first failure ends a restart. Returns the names of the units that
@@ -67,7 +67,7 @@ async fn restart(client: &Client, blocking: &Blocking, unit: &UnitStatus) -> any
         output::eprint(&format!("INFO: Unit({name}) already loaded, starting."));
         return bring_to(client, blocking, name, Goal::Started).await;
     }
-    // even with `--no-block`: otherwise the unit could not be started again
+    // wait for the stop even with `--no-block`, or the start could cancel it before it happens
     let waiting = Blocking {
         no_block: false,
         ..*blocking

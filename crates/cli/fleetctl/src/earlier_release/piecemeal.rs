@@ -1,6 +1,8 @@
-//! Applies a directory in separate requests, without a deployment: the cluster takes no deployments,
-//! or its server none of this size. The plan comes from the same code as that of a deployment;
-//! fleetctl makes the changes itself.
+//! Applies a directory in separate requests. This is the fallback if the cluster does not support
+//! deployments, or refuses this one as too large.
+//!
+//! fleetctl rebuilds the cluster's state from the API, plans with the same code as a server does,
+//! and makes the changes itself.
 
 mod changes;
 
@@ -98,7 +100,7 @@ impl<'a> Comparison<'a> {
     pub(crate) fn preview(&mut self) -> Result<v2::Plan, Refusal> {
         let mut described = self.plan()?.describe(&self.cluster);
         described.without_deployment(&self.cause);
-        // the cluster records nothing
+        // no deployment is recorded, so the plan has neither a number nor a state
         described.deployment.number = 0;
         described.deployment.state = Default::default();
         Ok(described)
@@ -234,8 +236,8 @@ async fn delete_credential(client: &Client, name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Whether the units of the set that stay as they are have survived the changes: they restart with
-/// the units that they depend on. Failures are reported.
+/// Reports the unchanged units of the set that have failed, and returns whether there are none.
+/// They are at risk because they restart with the changed units that they depend on.
 async fn others_have_survived(client: &Client, deployment: &Deployment) -> anyhow::Result<bool> {
     let is_new = |unit: &DeploymentUnit| unit.action == Action::Add;
     if deployment.unchanged == 0 || deployment.units.iter().all(is_new) {

@@ -39,7 +39,11 @@ pub(crate) async fn rebalance(
     Ok(())
 }
 
-/// Waits for a unit whose move was requested after the status `before`.
+/// Waits for the outcome of a move to the machine `to`. `before` is the unit's status before the
+/// request.
+///
+/// Fails if the leader does not reassign the unit in time. That time starts anew as long as the
+/// disruption budget delays the move, and a reassigned unit may take any time to start.
 pub(crate) async fn until_moved(
     client: &Client,
     before: &UnitStatus,
@@ -93,9 +97,11 @@ pub(crate) async fn until_drained(
             }
         }
 
+        // collect the units that cannot leave; the wait ends when only these remain
         let status = client.machine(machine).await?;
         let mut blocked = status.drain_blocked;
         match drains.remove(machine) {
+            // the machine is no longer being drained
             None => blocked.extend(
                 status
                     .units

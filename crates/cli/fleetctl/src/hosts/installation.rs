@@ -54,7 +54,8 @@ pub(crate) fn all_or_errors<T>(results: Vec<Result<T>>) -> Result<Vec<T>> {
 }
 
 impl<'a> Installation<'a> {
-    /// Plans the upgrade of a machine. A program that it lacks comes only from the packages' directory.
+    /// Plans the upgrade of a machine. A missing Caddy or restic is installed only if `directory`
+    /// has a download of it.
     pub(crate) fn of_upgrade(
         host: &'a Host,
         package: Package,
@@ -92,6 +93,7 @@ impl<'a> Installation<'a> {
             gets_caddy: false,
         };
         let lacking = host.lacking_programs(has_front);
+        // restic is installed only together with Flotilla's package
         let wanted = lacking.filter(|(program, _)| needs_package || *program != Program::Restic);
         for source in plan.sources(wanted, packages.directory()).await {
             match source {

@@ -75,15 +75,19 @@ pub(crate) async fn join(
     machine
         .start_fleetd(&connect_to_this_machine(global)?)
         .await?;
-    // a machine that was removed and joins again needs another key
+    // delete the key of this join, so that joining again after a removal generates a new one
     let _ = std::fs::remove_file(machine.join_file());
     output::eprint("fleet.service enabled and started");
     output::print(&format!("Machine {} joined the cluster", machine.name()));
     Ok(())
 }
 
-/// Saves where the members are now, for the next start of fleetd. Returns `false` if a member does not
-/// accept the identity that an earlier `join` has saved.
+/// Tries the `identity` that an earlier `join` has saved with each of `members`. If all accept it,
+/// saves their addresses for the next start of fleetd, and returns `true`.
+///
+/// Returns `false` if the machine needs a new certificate. That is the case if a member refuses the
+/// present one, if the cluster has replaced its CA, or after a restore (`has_left_this_machine`).
+/// In all other cases, a token for another CA is an error.
 async fn reconnect(
     global: &GlobalOptions,
     members: &[Endpoint],
@@ -167,7 +171,8 @@ fn names(members: &[Endpoint]) -> String {
     names.join(", ")
 }
 
-/// The addresses of this machine, without one that it has from an earlier membership.
+/// The addresses of this machine, except those on the interface of the cluster's private network,
+/// which may remain from an earlier membership.
 fn own_addresses() -> Vec<std::net::IpAddr> {
     let all = nix::ifaddrs::getifaddrs().into_iter().flatten();
     let outside = all.filter(|interface| interface.interface_name != model::network::INTERFACE);
@@ -262,14 +267,15 @@ fn is_temporary(error: &ClientError, token: &JoinToken) -> bool {
     match error {
         ClientError::Http(HttpError::Unreachable { source, .. }) => tls_error(source).is_none(),
         ClientError::Http(_) => true,
-        // `cluster init` activates a chosen token after fleetd has started
+        // A token that the operator has chosen names no CA. It may be refused at first, because
+        // `cluster init` activates it only after fleetd has started.
         ClientError::Api { code: 403, .. } => token.ca.is_none(),
         ClientError::Api { code, .. } => *code >= 500,
         _ => false,
     }
 }
 
-/// Whether no server has shown a certificate.
+/// Whether the member was unreachable for another reason than a TLS error.
 fn is_unanswered(error: &ClientError) -> bool {
     matches!(error, ClientError::Http(HttpError::Unreachable { source, .. }) if tls_error(source).is_none())
 }

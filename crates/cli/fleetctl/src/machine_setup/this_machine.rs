@@ -59,7 +59,8 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// Time after which fleetctl no longer waits for the machine to become a member.
 const MEMBER_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// Time for the other voters to answer. Waiting longer is useless if most of them do not.
+/// How long the store may lack voters before fleetctl gives up. The machine cannot become a member
+/// without their majority.
 const VOTERS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The machine on which fleetctl runs.

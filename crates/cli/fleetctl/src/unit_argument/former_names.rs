@@ -91,7 +91,8 @@ pub(crate) async fn resolve_former_names(
     resolved
 }
 
-/// Returns the names that an argument may stand for, if the cluster may no longer have the unit.
+/// Returns both the present and the former meaning of an argument. This is for units that may have
+/// been destroyed, so that the cluster cannot tell which one is meant.
 pub(crate) fn possible_names(client: &Client, text: &str) -> Vec<String> {
     let argument = UnitArgument::new(client.namespace(), text);
     let former = argument.former().map(|former| former.name);

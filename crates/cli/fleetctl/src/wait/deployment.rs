@@ -92,7 +92,8 @@ struct FollowedDeployment<'a> {
     printed: BTreeSet<String>,
     failures: Vec<RolloutFailure>,
     stalls: Stalls,
-    /// On a terminal, where each unit that is done runs. The lines of services then replace those of units.
+    /// For each unit that is done, its machine or its number of machines. `Some` only on a
+    /// terminal, which shows one line for each service instead of one for each unit.
     machines: Option<BTreeMap<&'a str, String>>,
 }
 
@@ -197,6 +198,7 @@ impl<'a> FollowedDeployment<'a> {
         self.report_begun(&begun.collect::<Vec<_>>());
         self.report_done(with(&[Progress::Done]).collect()).await;
         self.report_failures(&change.failures, change.time).await;
+        // a rollback gets one line for each restored service, and one for each removed new unit
         let mut restored = BTreeSet::new();
         for unit in with(&[Progress::RolledBack]) {
             let service = service_of(&unit.name);
@@ -234,10 +236,12 @@ impl<'a> FollowedDeployment<'a> {
     /// Prints the lines of `fleetctl start`, which scripts read.
     fn report_begun(&mut self, units: &[&DeploymentUnit]) {
         for unit in units.iter().filter(|unit| unit.previous_hash != unit.hash) {
-            let is_in_rollout = is_update(unit)
-                || (is_template(&unit.name)
+            let is_template_of_update = || {
+                is_template(&unit.name)
                     && unit.action != Action::Add
-                    && self.updated_services.contains(&unit.name));
+                    && self.updated_services.contains(&unit.name)
+            };
+            let is_in_rollout = is_update(unit) || is_template_of_update();
             // omit the line on a terminal, where a person would take it for a failure
             if !is_in_rollout && !std::io::stdout().is_terminal() {
                 self.print_once(format!("Unit {} inactive", unit.name), output::print);
@@ -280,6 +284,8 @@ impl<'a> FollowedDeployment<'a> {
         }
     }
 
+    /// Prints each new failure. There are three cases: a unit that the deployment does not change,
+    /// a failed update of a running unit, and a unit that has not reached its desired state.
     async fn report_failures(&mut self, failures: &[RolloutFailure], began: u64) {
         for failure in failures {
             if self.failures.contains(failure) {

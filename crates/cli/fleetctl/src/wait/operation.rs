@@ -21,8 +21,8 @@ use crate::handover::still_running_note;
 /// How long `fleetctl move` waits for a leader.
 const LEADER_LIMIT: Duration = Duration::from_secs(15);
 
-/// Prints each step whose progress changes after `known`, results with `print`. Returns the operation
-/// at its end, or as it is after `limit`.
+/// Follows an operation from its state `known`, and prints the outcomes of its steps. Successes go
+/// to `print`, and failures to stderr. Returns the operation at its end, or as it is after `limit`.
 ///
 /// # Errors
 /// If the connection to the server is lost and cannot be restored.
@@ -81,7 +81,8 @@ impl Subject for FollowedOperation<'_> {
             .into_iter()
             .rfind(|record| record.id == self.known.id)
         else {
-            // an operation without a number shares its record with the next request of its kind
+            // A later request has overwritten the record. Operations without a number have only
+            // one record for successive requests of their kind.
             self.known.state = Phase::Cancelled.into();
             "another request has followed".clone_into(&mut self.known.cancellation);
             return;

@@ -157,7 +157,8 @@ impl Wait {
         };
         match unit.outcome(is_polled) {
             Some(Ok(())) => {
-                if !(self.omits_skipped && Success::of(&unit.status).is_skipped()) {
+                let is_omitted = self.omits_skipped && Success::of(&unit.status).is_skipped();
+                if !is_omitted {
                     let (verb, place) = (
                         unit.order.map(|order| order.verb),
                         Machine::of(&unit.status),
@@ -168,6 +169,7 @@ impl Wait {
                 self.stalls.record_outcome();
                 self.units.remove(name);
             }
+            // Keep waiting. In `start web db`, web may fail only because db is not there yet.
             Some(Err(FailureCause::Failed(problem)))
                 if unit.may_recover() && self.names_other_unit(name, &problem) => {}
             Some(Err(cause)) => self.fail(name, cause),

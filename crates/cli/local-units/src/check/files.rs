@@ -34,7 +34,7 @@ pub(super) async fn problems(
     let has_programs = |unit: &UnitFiles| matches!(&unit.tree, Some(Ok(tree)) if tree.types.values().any(is_program));
     let mut machines = Vec::new();
     if files.units.values().any(has_programs) {
-        // the request for systemd's check reports a cluster that does not answer
+        // ignore an error: the check by systemd also asks the cluster, and reports its failure
         machines = client.machine_summaries().await.unwrap_or_default();
     }
 
@@ -42,7 +42,8 @@ pub(super) async fn problems(
         let findings = match (tree, files_option(file)) {
             (Some(Err(error)), Some(option)) => vec![(option, format!("{error:#}"))],
             (Some(Ok(tree)), Some(option)) => {
-                let uses = uses::find(name, file, true);
+                let has_files = true;
+                let uses = uses::find(name, file, has_files);
                 let mut findings = uses::problems(&uses, Some(&tree.manifest));
                 findings.extend(about_contents(tree).map(|message| (option, message)));
                 findings.extend(about_working_directory(file, &uses));
@@ -50,7 +51,10 @@ pub(super) async fn problems(
                 findings.extend(about_processors(tree, &uses, option, &possible));
                 findings
             }
-            _ => uses::problems(&uses::find(name, file, false), None),
+            _ => {
+                let has_files = false;
+                uses::problems(&uses::find(name, file, has_files), None)
+            }
         };
         problems.extend(findings.into_iter().map(|(option, message)| FileProblem {
             error: matches!(tree, Some(Err(_))),

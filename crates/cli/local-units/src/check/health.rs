@@ -40,6 +40,7 @@ fn names_the_cluster(check: &str) -> bool {
 /// count.
 fn shell_operator(command: &str) -> Option<&str> {
     let (mut quote, mut is_escaped) = (None, false);
+    // split at white space that is neither quoted nor escaped
     let words = command.split(|c: char| {
         match c {
             _ if std::mem::take(&mut is_escaped) => return false,
@@ -61,8 +62,8 @@ fn shell_operator(command: &str) -> Option<&str> {
             rest
         };
         let is_separator = SEPARATOR_OPTIONS.contains(&words[index - 1]);
-        ((word.starts_with('|') || word == "&&") && is_program(next) && !is_separator)
-            .then_some(word)
+        let is_operator = word.starts_with('|') || word == "&&";
+        (is_operator && is_program(next) && !is_separator).then_some(word)
     })
 }
 

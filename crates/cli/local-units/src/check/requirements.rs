@@ -17,7 +17,8 @@ const MAX_PER_FILE: usize = 20;
 
 /// Returns the units, or everything that keeps the files from being applied.
 pub(super) fn read(files: &[SourceFile]) -> Result<Units, BTreeSet<FileProblem>> {
-    read_once(files, true).map_err(|first| all_problems(files.to_vec(), first))
+    let is_complete = true;
+    read_once(files, is_complete).map_err(|first| all_problems(files.to_vec(), first))
 }
 
 /// Returns the problems that were `found`, and those that they hide. The parser and the rules stop
@@ -36,13 +37,15 @@ fn all_problems(
         }
         for problem in &found {
             let is_concerned = |file: &SourceFile| file.path.as_os_str() == problem.path.as_str();
-            if problem.line == 0 {
+            let concerns_whole_file = problem.line == 0;
+            if concerns_whole_file {
                 files.retain(|file| !is_concerned(file));
             } else if let Some(file) = files.iter_mut().find(|file| is_concerned(file)) {
                 remove_line(file, problem.line);
             }
         }
-        found = read_once(&files, false).err().unwrap_or_default();
+        let is_complete = false;
+        found = read_once(&files, is_complete).err().unwrap_or_default();
     }
     problems
 }

@@ -74,7 +74,8 @@ pub(super) fn scan(
     let root = fs::canonicalize(directory.join(".")).with_context(cannot_read("its directory"))?;
     let mut named: BTreeSet<&str> = paths.iter().map(String::as_str).collect();
     let mut listing = Listing::default();
-    // an export has a copy of the project in its place
+    // Read the directory of `Project=`, unless there is a copy at `PROJECT_PATH`, as in an export.
+    // The loop below lists such a copy like any other path.
     if let Some(project) = project
         .as_ref()
         .filter(|_| !root.join(PROJECT_PATH).exists())
@@ -90,10 +91,10 @@ pub(super) fn scan(
             || listing.files.iter().any(|file| file.path == *path);
         if !is_listed {
             let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-            if parents
+            let is_below_link = parents
                 .clone()
-                .any(|parent| matches!(listing.entries.get(parent), Some(Entry::Link(_))))
-            {
+                .any(|parent| matches!(listing.entries.get(parent), Some(Entry::Link(_))));
+            if is_below_link {
                 continue;
             }
             listing
@@ -135,8 +136,8 @@ fn locate(root: &Path, path: &str) -> anyhow::Result<PathBuf> {
 }
 
 impl Listing {
-    /// Adds a project without its usual secrets, whatever its `.fleetignore` says. `units` is the
-    /// directory with the credentials.
+    /// Adds the files of a project. Always leaves out `.git`, `.env`, and the applied directory
+    /// `units` with its credentials, whatever `.fleetignore` says.
     fn add_project(&mut self, project: &Path, units: &Path) -> anyhow::Result<()> {
         let project =
             fs::canonicalize(project).with_context(cannot_read("the directory of Project="))?;

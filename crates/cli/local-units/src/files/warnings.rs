@@ -1,4 +1,5 @@
-//! What an operator should know about files that may travel. None of it fails `fleetctl check`.
+//! Warnings about shipped files, such as secrets or scripts that cannot run. None of them fails
+//! `fleetctl check`.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -54,6 +55,8 @@ impl DirectoryFiles {
     }
 }
 
+/// Warns of shipped files that only their owner may read here, or that equal a `--var-file`.
+/// `variables` has the digests of the variable files.
 fn about_secrets(tree: &LocalTree, variables: &[Digest]) -> Option<String> {
     let entries = tree.manifest.entries().iter();
     let with_variables = entries.filter(|(_, entry)| {

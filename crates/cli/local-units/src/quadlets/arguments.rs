@@ -73,8 +73,9 @@ impl LocalQuadlets {
         self.directories.entry(directory.to_owned()).or_default()
     }
 
-    /// The unit file that a Quadlet gives in place of `path`, with the digest that its image has in the
-    /// cluster. `None` if there is no such Quadlet.
+    /// Returns the unit file for a `path` such as `web.service`, translated from a Quadlet in the
+    /// same directory, such as `web.container`. An unchanged tag keeps the digest that it has in
+    /// the cluster. `None` if there is no such Quadlet.
     ///
     /// # Errors
     /// The Quadlet has an error, or the cluster does not answer.
@@ -84,11 +85,18 @@ impl LocalQuadlets {
         path: &Path,
     ) -> anyhow::Result<Option<UnitFile>> {
         let (quadlets, files) = self.beside(client, path).await;
-        let is_unit = |name: &UnitName| path.file_name().is_some_and(|it| it == name.as_str());
+        let is_unit = |name: &UnitName| {
+            path.file_name()
+                .is_some_and(|file_name| file_name == name.as_str())
+        };
         let source = files
             .iter()
             .find(|file| matches!(&file.kind, FileKind::Unit(name) if is_unit(name)));
-        let mut errors = quadlets.report.problems.iter().filter(|it| it.error);
+        let mut errors = quadlets
+            .report
+            .problems
+            .iter()
+            .filter(|problem| problem.error);
         let error = errors.find(|error| {
             let owner = error
                 .path
@@ -150,6 +158,7 @@ impl LocalQuadlets {
         if check.has_errors() {
             bail!("podman rejects a Quadlet");
         }
+        // send the images that come from this computer
         for (quadlets, files) in self.directories.values() {
             let is_dry_run = false;
             let mut sender = Sender::new(client, &quadlets.present, is_dry_run);
@@ -157,6 +166,7 @@ impl LocalQuadlets {
                 sender.pin(&unit, &quadlet).await?;
             }
         }
+        // have the machines pull the images that still lack a digest
         let units = submitted
             .iter()
             .filter_map(|(name, file)| Some(((*name).clone(), Quadlet::of(file)?)));

@@ -69,7 +69,7 @@ pub(super) async fn resolve(
         let file = known.map_or(quadlet.file.clone(), |pin| {
             with_pinned_image(&quadlet.file, pin)
         });
-        // the pull gets the credentials of the namespace
+        // name the namespace in the unit file, so that the pull uses that namespace's credentials
         let in_namespace = client
             .namespace()
             .get()
@@ -83,6 +83,7 @@ pub(super) async fn resolve(
         let pulled = pull(client, &image, request).await;
         output::set_status_line("");
         let Some(pin) = pulled? else {
+            // no machine has podman, so the other images cannot be pulled either
             break;
         };
         let digest = pin

@@ -92,7 +92,7 @@ impl Comments {
                 .iter()
                 .filter(|line| options().any(|option| option.value.contains(&line.whole))),
         );
-        // a cluster without certificates has none
+        // ignore an error: a cluster without certificates has no credentials
         let stored = client.credentials().await.unwrap_or_default();
         for file in &self.credentials {
             let FileKind::Credential(name) = &file.kind else {
@@ -117,10 +117,12 @@ impl Comments {
                     .iter()
                     .any(|credential| credential.name == name && credential.set == set);
             let [short, whole] = &self.readings;
-            if differs(short).await != Some(true) {
+            let would_change = differs(short).await == Some(true);
+            if !would_change {
                 continue;
             }
-            if differs(whole).await == Some(false) {
+            let is_stored_with_comment = differs(whole).await == Some(false);
+            if is_stored_with_comment {
                 shortened.extend(self.lines_of(file));
             } else if may_be_of_1_2 {
                 for Line { place, name, .. } in self.lines_of(file) {

@@ -31,14 +31,16 @@ belong to another cluster are refused.
 Example:
   fleetctl cluster add root@d";
 
-/// How long the token for one machine is valid. Its local users can see it while it joins.
+/// How long a join token is valid. The time is short, because the local users of the joining
+/// machine can see the token in the command line.
 const TOKEN_SECONDS: u64 = 120;
 
 const JOIN: &str = r#"read -r address token; fleetctl cluster join "$address" "$token""#;
 
 pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     let hosts = Host::inspect_all(&options.hosts).await?;
-    admit(client, &hosts, &options.packages, false).await?;
+    let gets_front = false;
+    admit(client, &hosts, &options.packages, gets_front).await?;
     crate::problems::check_machines(client).await;
     Ok(())
 }

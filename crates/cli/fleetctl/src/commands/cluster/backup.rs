@@ -127,6 +127,7 @@ fn open_stream(path: &Path) -> io::Result<Option<File>> {
         .transpose()
 }
 
+/// Writes the backup to `file`: the records, and then the files of units, if there are any.
 async fn write(
     client: &Client,
     options: &Options,
@@ -160,7 +161,8 @@ fn recipients(options: &Options) -> anyhow::Result<Vec<Recipient>> {
     Ok(recipients)
 }
 
-/// Returns the records, and the manifests that they name. Warns of those that no machine has.
+/// Returns the records, and the manifests whose files can be downloaded. Warns of each manifest
+/// that no online machine has.
 async fn read_records(
     client: &Client,
     options: &Options,

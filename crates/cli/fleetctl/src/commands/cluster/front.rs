@@ -162,7 +162,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
                 .await
                 .with_context(|| format!("Unable to change {host}"))?;
             let front =
-                crate::front::settled(client, |domain| domain.url.split('/').nth(2) == Some(host))
+                crate::front::settled(client, |domain| host_of_url(&domain.url) == Some(host))
                     .await?;
             output::print(&format!("Site {host} changed"));
             output::eprint(&domains::problem_lines(&front));
@@ -187,11 +187,16 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
             let mut front = client.front().await?;
             front
                 .domains
-                .retain(|domain| domain.url.split('/').nth(2) == Some(host));
+                .retain(|domain| host_of_url(&domain.url) == Some(host));
             output::eprint(&domains::problem_lines(&front));
         }
     }
     Ok(())
+}
+
+/// Returns `shop.example.com` for `https://shop.example.com/api`.
+fn host_of_url(url: &str) -> Option<&str> {
+    url.split('/').nth(2)
 }
 
 /// Returns the host name in an argument, which may have a scheme as in `Domain=http://HOST`.

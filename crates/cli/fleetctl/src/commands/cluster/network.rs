@@ -130,12 +130,12 @@ pub(super) async fn enable(client: &Client, request: &NetworkRequest) -> anyhow:
     // `wait` first calls `has_result` when all machines are set up, which starts this clock
     let all_set_up = OnceLock::new();
     let has_result = |status: &NetworkStatus| {
-        let has_failed = status
+        let has_failed_machine = status
             .machines
             .iter()
-            .any(|machine| !machine.problem.is_empty())
-            || (all_set_up.get_or_init(Instant::now).elapsed() > PATH_PATIENCE
-                && !problems(status).is_empty());
+            .any(|machine| !machine.problem.is_empty());
+        let is_patience_over = || all_set_up.get_or_init(Instant::now).elapsed() > PATH_PATIENCE;
+        let has_failed = has_failed_machine || (is_patience_over() && !problems(status).is_empty());
         has_failed || status.network.is_none_or(|network| network.active)
     };
     let status = wait(client, has_result).await?;

@@ -39,7 +39,8 @@ pub(super) async fn wait(client: &Client) -> anyhow::Result<()> {
 }
 
 async fn is_ready(client: &Client) -> Result<bool, ClientError> {
-    // the previous fleetd still answers, but cannot read the machines
+    // Reading the machines tells the new fleetd from the previous one, which may still answer
+    // other requests.
     let machines = client.machines().await?;
     Ok(client.cluster_status().await?.writable && !machines.is_empty())
 }

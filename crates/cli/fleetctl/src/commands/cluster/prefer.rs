@@ -31,7 +31,8 @@ Example:
   fleetctl cluster prefer 10.0.0.0/24";
 
 fn network(text: &str) -> Result<PreferredNetwork, &'static str> {
-    match (text != "none").then(|| text.parse()).transpose() {
+    let network_or_none = (text != "none").then(|| text.parse()).transpose();
+    match network_or_none {
         Ok(network) => Ok(PreferredNetwork { network }),
         Err(_) => Err("expected a network such as 10.0.0.0/24, or none"),
     }

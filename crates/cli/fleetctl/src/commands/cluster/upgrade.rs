@@ -65,7 +65,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     // those that have the package already. The leader follows the others, so that the lead moves
     // only once.
     turns.sort_by_key(|(member, _, installation, _)| {
-        (is_up(member), installation.has_package(), member.leader)
+        let needs_package = installation.has_package();
+        (is_up(member), needs_package, member.leader)
     });
     for (_, host, installation, version) in turns {
         if installation.has_package() {

@@ -150,10 +150,8 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         let server = client.capabilities().await?;
         server.require_of_server(CA_REPLACEMENT, "--expires")?;
     }
-    if let Some(namespace) = client
-        .namespace()
-        .get()
-        .filter(|_| options.namespaces.is_empty())
+    if let Some(namespace) = client.namespace().get()
+        && options.namespaces.is_empty()
     {
         terminal::warnings::warn(&WarningKind::OutsideNamespace.says(format!(
             "{name} gets the whole cluster; to limit the user, add --namespaces {namespace}"
@@ -258,7 +256,7 @@ async fn list(client: &Client, format: OutputFormat) -> anyhow::Result<()> {
         .iter()
         .all(|user| user.expires.is_none() && !user.needs_certificate)
     {
-        // scripts read the two columns of earlier releases
+        // drop the column EXPIRES, because scripts expect the two columns of earlier releases
         rows.iter_mut().for_each(|row| drop(row.pop()));
     }
     if users.iter().any(|user| !user.namespaces.is_empty()) {

@@ -11,7 +11,7 @@ use compose::{Entry, Output, PRINT_COMMAND, Problem, Project};
 use local_units::local_file::{self, MAX_SOURCE_BYTES};
 use terminal::output;
 
-/// Files that are left out of a copied directory. The variables have become credentials.
+/// Files that are left out of a copied directory. The variables of `.env` become credentials.
 const NOT_COPIED: [&str; 2] = [".git", ".env"];
 
 /// Files that only keep an empty directory in version control.
@@ -124,6 +124,7 @@ impl Project for Directory {
 }
 
 impl Directory {
+    /// Creates `path` below the output `directory`. Only the owner may read `credentials/`.
     fn write(&self, directory: &Path, path: &str, content: &Output) -> io::Result<()> {
         let is_secret = path.starts_with("credentials/");
         let (target, mode) = (directory.join(path), if is_secret { 0o700 } else { 0o777 });
@@ -175,7 +176,8 @@ fn is_public_text(path: &Path, budget: &mut usize) -> bool {
     }
 }
 
-/// Copies a file or a directory. `output` may be inside of it, and is left out.
+/// Copies a file or a directory. Skips `output`, the directory that the conversion writes: if it
+/// lies inside `source`, it would be copied into itself.
 fn copy(source: &Path, target: &Path, output: &Path) -> io::Result<()> {
     let kind = source.symlink_metadata()?.file_type();
     if kind.is_symlink() {

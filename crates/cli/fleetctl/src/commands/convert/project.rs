@@ -42,6 +42,8 @@ fn domain(text: &str) -> Result<Domain, &'static str> {
         .ok_or("expected a host name such as shop.example.com")
 }
 
+/// Converts the project in `source`, and writes its units to `directory`. The default for the
+/// project `shop` is `shop/deploy/shop`.
 pub(super) fn run(source: &Path, directory: Option<&Path>, options: &Options) -> Result<ExitCode> {
     let project = resolve(source)?;
     let default = || {
@@ -164,7 +166,7 @@ fn resolve(path: &Path) -> Result<PathBuf> {
     Ok(resolved.join(path.strip_prefix(existing)?))
 }
 
-/// The way from one absolute directory to another.
+/// The relative path between two absolute directories: `../..` from `/app/deploy/shop` to `/app`.
 fn relative(from: &Path, to: &Path) -> PathBuf {
     let common = from
         .iter()

@@ -14,9 +14,11 @@ use crate::journal_format::Formatter;
 pub(super) struct Printer {
     formatter: Formatter,
     is_following: bool,
-    /// Past entries that are not printed yet. Every machine sends as many as are wanted in all.
+    /// Past entries that are not printed yet. For `--lines=10`, three machines send up to 30
+    /// entries, of which the last 10 remain here.
     past: VecDeque<String>,
-    /// How many past entries to print; all if `None`, and after the past entries.
+    /// How many entries `past` keeps. `None` if entries are printed as they arrive: there is no
+    /// limit, or the past entries have been printed.
     max_past: Option<usize>,
     has_entries: bool,
     /// The boot of the last entry.

@@ -69,7 +69,8 @@ impl Filter {
         is_selected(&self.namespace, &self.units, name)
     }
 
-    /// Whether a list without states leaves out a unit only because the unit is pending.
+    /// Whether a pending unit counts for the note "Not listed": its name matches, and the filter
+    /// selects neither states nor a machine.
     pub(super) fn matches_pending(&self, name: &str) -> bool {
         !self.has_states() && self.machine_id.is_none() && self.matches_name(name)
     }
@@ -78,15 +79,18 @@ impl Filter {
         let state = &row.state;
         let is_on_machine = |id: &String| *id == state.machine_id;
         let is_selected = |name: &String| self.states.contains(name);
-        self.matches_name(&state.name)
-            && self.machine_id.as_ref().is_none_or(is_on_machine)
-            && (!self.has_states()
-                || is_selected(&state.systemd_load_state)
+        let has_selected_state = || {
+            is_selected(&state.systemd_load_state)
                 || is_selected(&state.systemd_active_state)
                 || is_selected(&state.systemd_sub_state)
-                || row
-                    .activity
-                    .is_some_and(|activity| self.activities.contains(&activity)))
+        };
+        let has_selected_activity = || {
+            row.activity
+                .is_some_and(|activity| self.activities.contains(&activity))
+        };
+        self.matches_name(&state.name)
+            && self.machine_id.as_ref().is_none_or(is_on_machine)
+            && (!self.has_states() || has_selected_state() || has_selected_activity())
     }
 }
 

@@ -65,7 +65,8 @@ async fn adopt(client: &Client, unit: &str, options: &Options) -> anyhow::Result
             .require(SET_ASIDE, "a return to data that was set aside")?;
     }
     let all = match client.volume_candidates(unit).await {
-        // an earlier release has no such list, and the request itself reports a wrong unit
+        // A plain adoption works without the list, which an earlier release does not offer. If the
+        // unit is wrong, the adoption itself reports that.
         Err(_) if !options.wants_set_aside() && !options.dry_run => Vec::new(),
         listed => listed?.candidates,
     };
@@ -157,7 +158,10 @@ impl Options {
         chosen.retain(|state| Some(&state.machine_id) == chosen_machine.as_ref());
         // Keep the first candidate of each volume, which is the newest. With `--machine`, the
         // directory in place comes first, because an operator may have put the data there.
-        chosen.sort_by_key(|state| (&state.volume, machine.is_empty() || !is_in_place(state)));
+        chosen.sort_by_key(|state| {
+            let comes_first = !machine.is_empty() && is_in_place(state);
+            (&state.volume, !comes_first)
+        });
         chosen.dedup_by_key(|state| &state.volume);
         let volumes = all
             .chunk_by(|one, other| one.volume == other.volume)

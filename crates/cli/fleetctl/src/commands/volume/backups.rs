@@ -165,8 +165,8 @@ impl Remove {
             }
         }
         let is_wanted = |backup: &&VolumeBackup| {
-            (self.all && (self.foreign || !backup.foreign))
-                || self.backups.iter().any(|id| backup.id.starts_with(id))
+            let is_covered_by_all = self.all && (self.foreign || !backup.foreign);
+            is_covered_by_all || self.backups.iter().any(|id| backup.id.starts_with(id))
         };
         let selected = Vec::from_iter(all.iter().filter(is_wanted).cloned());
         ensure!(

@@ -128,7 +128,9 @@ async fn restore(client: &Client, unit: &str, options: &Options) -> anyhow::Resu
         from: from.unwrap_or_default(),
     };
     let earlier = restores(client, unit).await;
-    let backup = match super::replace::replace_data(client, unit, action, &machine, true).await {
+    let restarts = true;
+    let replaced = super::replace::replace_data(client, unit, action, &machine, restarts).await;
+    let backup = match replaced {
         Err(error) if error.is::<volumes::ConnectionLost>() => {
             follow_record(client, unit, earlier).await.ok_or(error)??;
             which
@@ -195,11 +197,14 @@ async fn find_backup(client: &Client, unit: &str, id: &str, machine: &str) -> Op
             .filter(|backup| backup.id.starts_with(id));
         return matching
             .next()
+            // an ambiguous prefix selects no backup
             .filter(|first| matching.all(|other| other.id == first.id));
     }
     let all = listed
         .inspect_err(|error| warnings::warn(&WarningKind::NoBackup.says(format!("{error:#}"))))
         .ok()?;
+    // Show the cluster's choice, and the last few backups of each series. `all` has the oldest
+    // first, so the count below is 1 for the newest of a series.
     let recent = all.iter().enumerate().filter(|(index, backup)| {
         backup.latest
             || all[*index..]

@@ -73,6 +73,7 @@ async fn put_units(client: &Client, puts: &[Put], blocking: &Blocking) -> anyhow
     let sent = send_changes(client, Goal::Loaded, &changes).await?;
     succeeded &= bring_to(Goal::Started).await?;
 
+    // do not wait for a follower whose starter, such as its timer, was rolled back or skipped
     let started = followers.iter().filter(|_| !blocking.no_block);
     let (names, starters): (Vec<_>, Vec<_>) = started
         .filter_map(|unit| Some((unit.name.as_str(), unit.started_by.as_ref()?.to_string())))
@@ -102,7 +103,8 @@ async fn bring_to(
     puts: &[&Put],
     blocking: &Blocking,
 ) -> anyhow::Result<bool> {
-    // units with different sets need two requests, and the second one replaces the rollout of the first
+    // A request names one set, so units outside the set need a second request. Wait in between,
+    // because the second request would replace the rollout of the first.
     let with_goal = puts.iter().copied().filter(|put| put.goal() == goal);
     let (outside, in_set): (Vec<&Put>, _) = with_goal.partition(|put| put.set.is_empty());
     let mut succeeded = true;

@@ -29,7 +29,7 @@ pub(super) struct Use<'a> {
 enum Target {
     /// A path in the unit's directory, as far as it is known before the unit runs.
     Path(String),
-    /// A directory that is named after the unit, but in another way.
+    /// A mistaken name of the unit's directory, such as `web.service` or `%n` instead of `%N`.
     WrongDirectory(String),
 }
 
@@ -93,7 +93,8 @@ pub(super) fn find<'a>(unit: &UnitName, file: &'a UnitFile, has_files: bool) -> 
     uses
 }
 
-/// The directories of a path that precede the first variable, specifier or pattern.
+/// The directories of a path that precede the first variable, specifier or pattern: `conf` for
+/// `conf/app-$ENV.ini`. A path without any of these is returned whole.
 fn known_part(path: &str) -> &str {
     match path.find(PLACEHOLDERS) {
         Some(start) => path[..start]
@@ -134,7 +135,8 @@ fn problem(found: &Use<'_>, manifest: Option<&Manifest>) -> Option<String> {
     }
 }
 
-/// Whether the name of a file has a delimiter, such as a space, at which `path` was cut off.
+/// Whether `path` may be a shipped file's name that was cut off at a delimiter, as `my` is for
+/// `my app.conf`.
 fn continues_after_delimiter(manifest: &Manifest, path: &str) -> bool {
     let later = manifest.entries().range(path.to_owned()..);
     let mut rests = later.map_while(|(name, _)| name.strip_prefix(path));

@@ -127,7 +127,8 @@ impl fmt::Display for Endpoint {
 fn split_scheme(url: &str) -> Option<(&str, &str)> {
     let (scheme, rest) = url.split_once(':')?;
     let is_scheme = !scheme.is_empty() && scheme.bytes().all(|byte| byte.is_ascii_alphabetic());
-    (is_scheme && rest.starts_with('/') || scheme == "unix").then_some((scheme, rest))
+    let has_scheme_and_slash = is_scheme && rest.starts_with('/');
+    (has_scheme_and_slash || scheme == "unix").then_some((scheme, rest))
 }
 
 fn parse_unix(url: &str, rest: &str) -> Result<Endpoint, EndpointError> {

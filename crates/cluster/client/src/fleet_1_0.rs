@@ -25,7 +25,9 @@ impl Client {
             ..PutResult::default()
         };
         for part in [file, state] {
-            if result.code < 300 && !(part.options.is_empty() && part.desired_state.is_empty()) {
+            let has_succeeded_so_far = result.code < 300;
+            let is_empty = || part.options.is_empty() && part.desired_state.is_empty();
+            if has_succeeded_so_far && !is_empty() {
                 let request = self.unit_request::<()>(Method::PUT, &unit.name).json(&part);
                 let response = self.http.exchange(&request.message).await?;
                 result.code = response.status().as_u16();
@@ -48,7 +50,8 @@ impl Client {
         Ok(self.machines().await?.into_iter().map(summary).collect())
     }
 
-    /// The status of all units without the list of API v2, which 1.0.0 lacks as well.
+    /// Lists the units, and requests their statuses by name. This is for servers without the list
+    /// of statuses: fleet 1.0, and also Flotilla 1.0.0.
     pub(crate) async fn unit_statuses_by_name(&self) -> Result<Vec<UnitStatus>, ClientError> {
         let names = Vec::from_iter(self.units().await?.into_iter().map(|unit| unit.name));
         self.statuses_of(&names).await
@@ -96,13 +99,17 @@ impl Client {
 }
 
 fn status(unit: &v1::Unit, machines: &[v1::Machine]) -> UnitStatus {
-    let machine = machines.iter().find(|it| it.id == unit.machine_id);
+    let machine = machines
+        .iter()
+        .find(|machine| machine.id == unit.machine_id);
     let mut status = UnitStatus {
         exists: true,
         desired_state: Extensible::from_name(&unit.desired_state),
         current_state: Extensible::from_name(&unit.current_state),
         machine_id: unit.machine_id.clone(),
-        primary_ip: machine.map(|it| it.primary_ip.clone()).unwrap_or_default(),
+        primary_ip: machine
+            .map(|machine| machine.primary_ip.clone())
+            .unwrap_or_default(),
         scheduled_machines: usize::from(!unit.machine_id.is_empty()),
         ..UnitStatus::default()
     };

@@ -142,7 +142,8 @@ impl<T: Send + 'static> Watch<T> {
     }
 }
 
-/// Makes a request after a pause. Reports the first failed attempt, and retries for a while.
+/// Repeats a request until it succeeds or `RETRY_LIMIT` has passed, with a pause before each
+/// attempt. Reports only the first failure to `on_connection_lost`.
 pub(crate) async fn retry<T, F>(client: &Client, request: impl Fn() -> F) -> Result<T, ClientError>
 where
     F: Future<Output = Result<T, ClientError>>,

@@ -305,7 +305,7 @@ impl Etcd {
         let start = Instant::now();
         let cancellation = CountIfDropped(&self.indeterminate_requests);
         let result = self.attempts(operation, timeouts, request).await;
-        // the call was not cancelled, and failed attempts have been counted
+        // disarm the guard: the call was not cancelled, and `attempts` has counted its own failures
         std::mem::forget(cancellation);
         self.metrics
             .record(operation, start.elapsed(), result.is_err());

@@ -55,7 +55,7 @@ impl fmt::Display for EtcdCause {
         let etcd_client::Error::GRpcStatus(status) = &self.0 else {
             return self.0.fmt(f);
         };
-        // the embedded store sends this prefix too
+        // drop etcd's prefix, which would mislead when the embedded store sends it
         f.write_str(status.message().trim_start_matches("etcdserver: "))?;
         let causes = std::iter::successors(status.source(), |cause| (*cause).source());
         let root = causes.last().map(ToString::to_string);

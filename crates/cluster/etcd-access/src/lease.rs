@@ -180,7 +180,8 @@ impl Etcd {
             }
             self.fail_over(turn);
             self.health.note_failure(&self.health.renewals, &error);
-            // a call may take longer than the lease lasts
+            // Ask whether the lease has expired. Wait only one interval, because the usual timeout
+            // of a call may be longer than the lease.
             match timeout(interval, self.lease_info(lease)).await {
                 Ok(Ok(info)) if info.is_expired() => return LeaseExpired,
                 Ok(Ok(_)) => tracing::debug!("the lease still exists"),
@@ -237,9 +238,11 @@ impl Etcd {
         }
     }
 
-    /// Limits a renewal to the timeout of one attempt, and to the time between two renewals: another
-    /// server must have its turn before the lease expires.
-    /// The embedded store is the only server, and repeats a renewal by itself.
+    /// Returns the time limit of one renewal.
+    ///
+    /// For an external etcd, it is the timeout of an attempt plus the `delay` of a proxy, but at
+    /// most `interval`, so that another server can be tried before the lease expires. The embedded
+    /// store gets longer: it is the only server, and repeats a renewal by itself.
     fn renewal_limit(&self, interval: Duration, delay: Duration) -> Duration {
         if self.is_external() {
             (self.attempt_timeout() + delay).min(interval)

@@ -20,8 +20,8 @@ use crate::server::{Credentials, Server};
 /// more often than every five seconds (its `--grpc-keepalive-min-time`).
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The least and the longest time after which a connection without answers is closed. Without a limit
-/// for requests, a server that has lost its power must be noticed all the same.
+/// A connection without answers is closed after the request timeout, clamped to these bounds. The
+/// upper bound detects a server that has lost its power even if requests have no time limit.
 const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 const MAX_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(20);
 

@@ -115,8 +115,10 @@ impl Server {
         }
     }
 
-    /// Replaces the token of a silent server. A restored etcd does not refuse a token from before the
-    /// restore: it waits until its log is as long as it was then.
+    /// Gets a new token in the background after a timeout, unless the present one is recent.
+    ///
+    /// The token may be the cause. A restored etcd does not refuse a token from before the restore,
+    /// but blocks the request until its raft log is as long as when the token was issued.
     pub(crate) fn suspect_token(&self) {
         if let Ok(Some(time)) = self.token_time.try_lock().map(|time| *time)
             && time.elapsed() > MIN_TOKEN_AGE
@@ -132,7 +134,9 @@ impl Server {
         let (mut client, token_time) = (self.client.clone(), self.token_time.clone());
         let login = Box::pin(async move {
             let mut token_time = token_time.lock().await;
-            if *token_time <= refused {
+            // `None` sorts before every time, so a missing token is always requested
+            let needs_token = *token_time <= refused;
+            if needs_token {
                 client.update_user(Some((username, password))).await?;
                 *token_time = Some(Instant::now());
             }

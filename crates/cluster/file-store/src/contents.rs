@@ -60,7 +60,7 @@ pub(crate) struct Shared {
 }
 
 impl Contents {
-    /// Touches neither the disk nor the network. Uploads need [`run`](Self::run).
+    /// Creates the handle without any I/O. Uploads work only while [`run`](Self::run) is running.
     pub fn new(options: Options) -> Self {
         Contents(Arc::new(Shared {
             machine: options.machine,
@@ -148,7 +148,7 @@ async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) 
     }
 }
 
-/// A client is about to name a manifest in a unit file.
+/// Keeps a manifest from being deleted while a client is about to name it in a unit file.
 pub(crate) struct Reservation {
     pub(crate) until: Instant,
     /// Whether a unit file has named the manifest since the last request.

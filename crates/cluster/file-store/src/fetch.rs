@@ -86,7 +86,8 @@ impl Contents {
         for source in sources {
             let mut result = self.download_all(source, digest, &missing).await;
             if let Err(Error::Mismatch(_) | Error::Gap(_)) = result {
-                // the beginning of a content came from a damaged copy, or before a power cut
+                // Ask the same source once more. The fault may lie in the bytes that were here
+                // before: they came from a damaged copy, or a power cut has damaged them.
                 missing = self.missing(digest, manifest).await;
                 result = self.download_all(source, digest, &missing).await;
             }
@@ -143,7 +144,10 @@ impl Contents {
     async fn sources(&self, manifest: Digest) -> Result<Vec<MachineId>, Error> {
         let sources = |copies| plan::sources(copies, &manifest, &self.0.machine);
         let known = self.0.copies.borrow().clone().unwrap_or_default();
-        if known.holders(&manifest).any(|it| *it != self.0.machine) {
+        if known
+            .holders(&manifest)
+            .any(|holder| *holder != self.0.machine)
+        {
             return Ok(sources(&known));
         }
         let read = self.0.registry.copies().await;

@@ -95,7 +95,11 @@ impl Situation<'_> {
             }
             let complete = local.holding == Some(Holding::Complete);
             // without any complete copy, the damaged ones may add up to one
-            let is_lost = is_named && self.copies.holders(manifest).all(|it| it == self.machine);
+            let is_lost = is_named
+                && self
+                    .copies
+                    .holders(manifest)
+                    .all(|holder| holder == self.machine);
             let repairs = is_lost && local.holding.is_some();
             let fetches = !complete && (repairs || self.is_chosen(manifest, &ranking));
             if fetches {
@@ -116,6 +120,7 @@ impl Situation<'_> {
         plan
     }
 
+    /// Whether a manifest that is no longer needed has been idle for long enough to be deleted.
     fn has_expired(&self, local: &Local) -> bool {
         let is_given_up = local.was_named || self.needs_space;
         local.idle >= if is_given_up { GRACE } else { ABANDONED }
@@ -157,8 +162,10 @@ impl Situation<'_> {
         };
         let mut eligible = Vec::from_iter(ranking.iter().copied().filter(is_candidate));
         let mut chosen = self.take_for_zones(&holders, &mut eligible);
-        // machines of earlier releases have no zone, and count on all others to follow the ranking
-        if self.copies.zones.len() < self.copies.machines.len() {
+        // A machine without a zone may run an earlier release, which expects all machines to follow
+        // the plain ranking. The copies for zones are then made in addition to the missing ones.
+        let has_machine_without_zone = self.copies.zones.len() < self.copies.machines.len();
+        if has_machine_without_zone {
             chosen.extend(ranking.iter().copied().filter(is_candidate).take(missing));
         } else {
             let missing = missing.saturating_sub(chosen.len());
@@ -167,7 +174,8 @@ impl Situation<'_> {
         has_source && chosen.contains(&self.machine)
     }
 
-    /// Takes one of the `candidates` for each zone without a copy, until there is a zone for each voter.
+    /// Removes and returns the first of the `candidates` in each zone without a copy, until as many
+    /// zones are covered as there are voters. Only the first `ZONE_CANDIDATES` machines qualify.
     fn take_for_zones<'m>(
         &self,
         holders: &BTreeSet<&MachineId>,
@@ -176,7 +184,8 @@ impl Situation<'_> {
         let Copies {
             zones, machines, ..
         } = self.copies;
-        let mut covered = BTreeSet::from_iter(holders.iter().filter_map(|it| zones.get(*it)));
+        let mut covered =
+            BTreeSet::from_iter(holders.iter().filter_map(|holder| zones.get(*holder)));
         let end = machines.iter().nth(ZONE_CANDIDATES);
         let adds_zone = |machine: &mut &MachineId| {
             covered.len() < self.voters
@@ -205,7 +214,7 @@ pub fn candidates(copies: &Copies, voters: usize) -> usize {
 /// Whether a manifest has fewer complete copies than a large cluster maintains.
 pub fn lacks_copies(copies: &Copies, voters: usize) -> bool {
     let mut manifests = copies.records.values();
-    manifests.any(|records| records.values().filter(|it| it.complete).count() < voters)
+    manifests.any(|records| records.values().filter(|record| record.complete).count() < voters)
 }
 
 /// The machines to ask for a manifest and its contents, in order. Each machine has its own order,
@@ -231,7 +240,10 @@ pub fn sources(copies: &Copies, manifest: &Digest, machine: &MachineId) -> Vec<M
 pub fn sources_for_upload(copies: &Copies, machine: &MachineId) -> Vec<MachineId> {
     let mut asked = vec![machine];
     for manifest in copies.records.keys() {
-        if !copies.holders(manifest).any(|it| asked.contains(&it)) {
+        if !copies
+            .holders(manifest)
+            .any(|holder| asked.contains(&holder))
+        {
             asked.extend(copies.holders(manifest).next());
         }
     }

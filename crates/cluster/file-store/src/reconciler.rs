@@ -77,7 +77,10 @@ impl Contents {
         loop {
             let membership = memberships.borrow_and_update().clone();
             reconciler.reconcile(membership).await;
-            let has_failure = reconciler.manifests.values().any(|it| it.failure.is_some());
+            let has_failure = reconciler
+                .manifests
+                .values()
+                .any(|tracked| tracked.failure.is_some());
             let interval = if has_failure {
                 FAILURE_INTERVAL
             } else {
@@ -129,6 +132,9 @@ impl Contents {
 }
 
 impl Reconciler {
+    /// Makes one pass: observes the disk and the records, plans, and then fetches, publishes and
+    /// deletes. Does nothing on a machine that has never had to deal with files and cannot be
+    /// chosen for a copy.
     async fn reconcile(&mut self, membership: Option<Membership>) {
         let shared = self.contents.0.clone();
         let space_requests = std::mem::take(&mut *shared.space_requests.lock());
@@ -138,7 +144,7 @@ impl Reconciler {
             || !shared.reservations.lock().is_empty();
         let has_zone = membership
             .as_ref()
-            .is_some_and(|it| !it.machine.zone.is_empty());
+            .is_some_and(|own| !own.machine.zone.is_empty());
         if !is_involved
             && !self
                 .contents
@@ -205,12 +211,12 @@ impl Reconciler {
             tracked.was_named |= copies.named.contains(manifest);
             let reserved = reservations
                 .get(manifest)
-                .is_some_and(|it| !it.is_fulfilled);
+                .is_some_and(|reservation| !reservation.is_fulfilled);
             if reserved || copies.is_needed(manifest) {
                 tracked.last_needed = now;
             }
             let holding = holdings.get(manifest).copied();
-            // a fetch that stores contents has overcome the failure, however long it takes
+            // clear the last failure as soon as the store grows during a retry, which may take long
             let is_receiving = tracked.fetching.is_some_and(|before| stored > before);
             if is_receiving || holding == Some(Holding::Complete) {
                 tracked.failure = None;
@@ -236,8 +242,8 @@ impl Reconciler {
                 continue;
             };
             let mut failure = tracked.failure.iter();
-            let is_due =
-                tracked.fetching.is_none() && failure.all(|it| it.at.elapsed() >= INTERVAL);
+            let is_due = tracked.fetching.is_none()
+                && failure.all(|failure| failure.at.elapsed() >= INTERVAL);
             if !is_due || self.fetches.len() >= MAX_FETCHES {
                 continue;
             }

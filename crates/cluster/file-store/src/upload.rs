@@ -139,7 +139,9 @@ impl Contents {
     }
 
     /// Asks other machines for the missing contents, once for each upload: they may belong to a
-    /// version that this machine does not have. Returns what to wait for.
+    /// version that this machine does not have.
+    ///
+    /// Returns a token that is cancelled when the fetch has ended; `None` if no machine is asked.
     fn gather(
         &self,
         digest: Digest,
@@ -155,7 +157,7 @@ impl Contents {
             let (contents, manifest, missing) = (self.clone(), manifest.clone(), missing.to_vec());
             tokio::spawn(async move {
                 let _done = done.drop_guard();
-                // the client sends the rest
+                // ignore a failure: the client sends whatever is still missing
                 _ = contents
                     .fetch_from(&sources, digest, &manifest, missing)
                     .await;

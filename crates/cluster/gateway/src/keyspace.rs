@@ -47,6 +47,7 @@ impl Keyspace {
     pub(crate) fn range(&self, key: &Binary, end: &Binary) -> Result<(Vec<u8>, Vec<u8>), Error> {
         let key = self.key(key)?;
         let end = match end.0[..] {
+            // no end means this key alone
             [] => [&key[..], &[0]].concat(),
             // etcd's notation for "all further keys": end at `key0`, the first key after the prefix
             // `key/`
@@ -65,9 +66,13 @@ impl Keyspace {
         format!("{}lease/{lease}", self.prefix).into_bytes()
     }
 
-    /// Returns a transaction for the store. It counts the writes of all branches.
+    /// Translates the application's transaction to the keys of the store. Adds the writes of both
+    /// branches to `usage`, because either may run.
     pub(crate) fn txn(&self, txn: Transaction, usage: &mut Usage) -> Result<Txn, Error> {
-        let compares = txn.compare.into_iter().map(|it| self.compare(it));
+        let compares = txn
+            .compare
+            .into_iter()
+            .map(|comparison| self.compare(comparison));
         let compares: Vec<_> = compares.collect::<Result<_, _>>()?;
         let mut branch = |ops: Vec<Op>| -> Result<Vec<TxnOp>, Error> {
             ops.into_iter().map(|op| self.op(op, usage)).collect()
@@ -126,7 +131,12 @@ pub(crate) struct Usage {
 impl Usage {
     /// Counts all records below [`Keyspace::prefix`].
     pub(crate) fn of(records: &[KeyValue]) -> Self {
-        let entry = |it: &KeyValue| (it.key().to_vec(), size(it.key(), it.value().len()));
+        let entry = |record: &KeyValue| {
+            (
+                record.key().to_vec(),
+                size(record.key(), record.value().len()),
+            )
+        };
         let sizes = BTreeMap::from_iter(records.iter().map(entry));
         let total = sizes.values().sum();
         Usage { sizes, total }

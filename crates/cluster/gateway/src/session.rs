@@ -53,6 +53,7 @@ impl Session {
         let _turn = login.turn_to_write().await?;
         let txn = login.keyspace.txn(guarded(op), &mut self.usage().await?)?;
         let written = self.client.txn(txn).await?;
+        // there is no response only if `guarded` has suppressed the write
         let result = written.op_responses().pop().ok_or(Error::OtherLeader)?;
         Ok(response::write(&result, written.header()).1)
     }
@@ -81,7 +82,8 @@ impl Session {
         ]))
     }
 
-    /// Renews a lease. That of another owner looks like an expired one, which has no TTL.
+    /// Renews a lease of this login. The lease of another owner is reported as expired, without a
+    /// TTL.
     async fn keep_alive(&mut self, lease: i64) -> Result<Value, Error> {
         let key = self.login.keyspace.lease_key(lease);
         let owned = self.client.get(key, None).await?;

@@ -17,9 +17,10 @@ const NEW_CA_KEY_FILE: &str = "new-ca.key";
 /// Addresses of members, one per line.
 const MEMBERS_FILE: &str = "members";
 
-/// Only after `fleetctl cluster join`: the machine needs a new copy of the records.
+/// An empty marker that `fleetctl cluster join` writes: the machine needs a new copy of the
+/// records.
 const NEW_MEMBER_FILE: &str = "new-member";
-/// Only on a copy of a member: the address of that member.
+/// Marks this machine as a copy (a clone) of a member, and contains that member's address.
 const COPY_FILE: &str = "copy-of";
 
 /// A machine's membership: its certificate and how to reach the other members.
@@ -69,7 +70,7 @@ impl MachineIdentity {
             ca: read_pem(CA_FILE)?,
             certificate: read_pem(CERTIFICATE_FILE)?,
             key: read_pem(KEY_FILE)?,
-            // fleetd also knows the members from the access list
+            // this file is optional, because fleetd also knows the members from the access list
             members: read(MEMBERS_FILE)
                 .unwrap_or_default()
                 .lines()

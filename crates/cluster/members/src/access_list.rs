@@ -144,7 +144,7 @@ impl CurrentAccessList {
             .list
             .borrow()
             .peer(&self.machine)
-            .is_some_and(|it| it.behind_nat)
+            .is_some_and(|peer| peer.behind_nat)
         {
             self.unknown_machine.notify_one();
         }
@@ -155,7 +155,7 @@ impl CurrentAccessList {
         self.list
             .borrow()
             .network
-            .is_some_and(|it| it.range.contains(ip.to_canonical()))
+            .is_some_and(|network| network.range.contains(ip.to_canonical()))
     }
 
     /// Returns the other members and their addresses.
@@ -199,7 +199,7 @@ impl CurrentAccessList {
         let list = self.list.borrow();
         let replacement = list.ca_replacement.as_ref();
         matches!(owner.subject, Subject::Machine(_))
-            && replacement.is_some_and(|it| owner.ca_generation < it.generation)
+            && replacement.is_some_and(|new_ca| owner.ca_generation < new_ca.generation)
     }
 }
 

@@ -99,7 +99,7 @@ pub(super) struct Connection {
     pub(super) connector: MemberConnector,
     pub(super) owner: Option<CertificateOwner>,
     pub(super) addresses: ConnectionAddresses,
-    /// `None` for another member.
+    /// The limits of a user or an anonymous client. `None` for another member.
     pub(super) client: Option<Arc<ClientLimits>>,
     /// Why all requests are refused.
     pub(super) refusal: Option<LimitReached>,
@@ -236,8 +236,10 @@ impl Connection {
         response.unwrap_or_else(|never: Infallible| match never {})
     }
 
-    /// Whether a machine asks if the cluster continues without it. It may have been removed: it must
-    /// not continue an earlier incarnation of the cluster then.
+    /// Whether this is the request that describes the cluster, sent with a machine's certificate.
+    ///
+    /// It is allowed even if the access list lacks the machine. A removed machine must learn that
+    /// the cluster continues without it, or it might revive an earlier incarnation.
     fn may_ask_for_the_cluster(&self, path: &str) -> bool {
         let is_machine = |owner: &CertificateOwner| matches!(owner.subject, Subject::Machine(_));
         path == store::DESCRIBE_PATH && self.owner.as_ref().is_some_and(is_machine)

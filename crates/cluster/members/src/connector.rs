@@ -119,7 +119,9 @@ impl MemberConnector {
         Ok((owner, stream))
     }
 
-    /// The addresses to try, in order.
+    /// The addresses to try, in order: where the machine was found lately, the given `address`, and
+    /// the address in the access list. The last one moves to the front if it is in the cluster's
+    /// private network, as for a member behind NAT.
     fn candidates(&self, machine: Option<&MachineId>, address: &str) -> Vec<String> {
         let found = match machine {
             Some(machine) => self.addresses.of(machine),
@@ -130,10 +132,12 @@ impl MemberConnector {
         // the store uses the cluster's network only for a member that has no other address
         let is_tunneled = |address: &String| {
             let address = address.parse::<std::net::SocketAddr>();
-            address.is_ok_and(|it| self.access_list.is_in_network(it.ip()))
+            address.is_ok_and(|socket| self.access_list.is_in_network(socket.ip()))
         };
         let mut candidates = Vec::from_iter(published.clone().filter(is_tunneled));
-        let found = found.into_iter().filter(|it| !is_tunneled(it));
+        let found = found
+            .into_iter()
+            .filter(|candidate| !is_tunneled(candidate));
         for candidate in found.chain(given).chain(published) {
             if !candidates.contains(&candidate) {
                 candidates.push(candidate);

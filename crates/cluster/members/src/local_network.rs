@@ -22,8 +22,8 @@ const ALL_NODES: Ipv6Addr = Ipv6Addr::new(0xff02, 0, 0, 0, 0, 0, 0, 1);
 /// Maximum number of addresses that are announced.
 const MAX_ADDRESSES: usize = 16;
 
-/// The socket for announcements, with the number of the cluster's port. While WireGuard has that
-/// number, all members use the next one.
+/// The UDP socket for announcements. It uses the number of the cluster's TCP port, such as 7443.
+/// While WireGuard occupies that UDP port, all members use the next one, 7444.
 pub(super) struct LocalNetwork {
     socket: UdpSocket,
     port: u16,
@@ -72,7 +72,7 @@ impl LocalNetwork {
         let (Ok(sender), Ok(signer)) = (sender, Signer::new(&identity.key)) else {
             return;
         };
-        let is_ipv6 = self.socket.local_addr().is_ok_and(|it| it.is_ipv6());
+        let is_ipv6 = self.socket.local_addr().is_ok_and(|local| local.is_ipv6());
         for (address, neighbors) in links(reader).into_iter().take(MAX_ADDRESSES) {
             let announcement = Announcement {
                 address: (address, self.port).into(),
@@ -81,7 +81,7 @@ impl LocalNetwork {
             let Ok(packet) = announcement.encode(sender, &signer) else {
                 return;
             };
-            for port in ports.iter().map(|it| it.wrapping_add(self.offset)) {
+            for port in ports.iter().map(|port| port.wrapping_add(self.offset)) {
                 let mut target = neighbors;
                 target.set_port(port);
                 if let (SocketAddr::V4(ipv4), true) = (target, is_ipv6) {

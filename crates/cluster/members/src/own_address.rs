@@ -70,8 +70,8 @@ impl OwnAddress {
         }
     }
 
-    /// Whether this machine has an address, and not for a unit. If the kernel does not tell, nothing
-    /// is taken to have changed.
+    /// Whether `address` belongs to this machine itself, rather than to one of its units. If the
+    /// kernel does not list the addresses, any IP address counts, so that the published one stays.
     pub fn is_own(&self, address: &str) -> bool {
         address.parse().is_ok_and(|ip: IpAddr| {
             ip.is_loopback() || self.reader.0().is_none_or(|own| own.contains(&ip))

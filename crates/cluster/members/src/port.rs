@@ -174,7 +174,7 @@ impl ClusterPort {
     /// [`serve_store`](Self::serve_store) was called before. Later calls have no effect.
     pub fn serve_gateway(&self, passwords: Arc<dyn Passwords>) {
         let services = &self.port.services;
-        let store = services.store.get().map(|it| it.all_keys.clone());
+        let store = services.store.get().map(|store| store.all_keys.clone());
         // fails only if it is set already
         let _ = services.gateway.set(Gateway::new(store, passwords));
     }
@@ -227,6 +227,11 @@ impl Drop for ClusterPort {
 }
 
 impl Port {
+    /// Serves one connection: does the handshake, identifies the caller, and applies its limits.
+    ///
+    /// A new connection is *pending*, and newer ones may displace it. That ends when it is admitted
+    /// as a member or a user, or uses a login of the gateway. The connection of a member or a user
+    /// is closed when its certificate no longer counts.
     async fn serve(
         self: Arc<Self>,
         stream: TcpStream,
@@ -237,7 +242,7 @@ impl Port {
         let Ok(local_address) = stream.local_addr() else {
             return;
         };
-        // IPv4 addresses arrive as a part of IPv6
+        // an IPv6 socket reports the IPv4 client 10.0.0.1 as `::ffff:10.0.0.1`
         let client_address = address.ip().to_canonical();
         let pending = self.pending.add(client_address);
         let accepted = tokio::select! {
@@ -335,7 +340,7 @@ impl Port {
 
     /// Does the TLS handshake. Returns `None` if it fails.
     async fn accept_tls(&self, mut stream: TcpStream) -> Option<TlsStream<TcpStream>> {
-        // responses are small and must not be delayed; without this they are only slower
+        // send small responses at once; a failure is ignored, because it only makes them slower
         let _ = stream.set_nodelay(true);
         let handshake = async {
             let mut first_byte = [0];

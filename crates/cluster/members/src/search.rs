@@ -83,7 +83,7 @@ impl Search {
             }).ok();
             let wireguard_toggled = async {
                 _ = list
-                    .wait_for(|it| it.network.is_some() != has_wireguard)
+                    .wait_for(|latest| latest.network.is_some() != has_wireguard)
                     .await;
                 // after the network was disabled, wait until WireGuard's interface is gone and has
                 // freed the UDP port
@@ -118,7 +118,8 @@ impl Search {
         let mut interval = MIN_INTERVAL;
         for round in 1_u32.. {
             self.access_list.refresh_behind_nat();
-            self.announce(true).await;
+            let is_searching = true;
+            self.announce(is_searching).await;
             self.ask_members().await;
             if leader.borrow().is_some() {
                 return;
@@ -239,7 +240,8 @@ impl Search {
             let may_answer = last_answer.is_none_or(|last| last.elapsed() > ANSWER_INTERVAL);
             if announcement.is_searching && may_answer {
                 last_answer = Some(Instant::now());
-                self.announce(false).await;
+                let is_searching = false;
+                self.announce(is_searching).await;
             }
         }
     }

@@ -30,7 +30,8 @@ impl Vault {
         Ok(view)
     }
 
-    /// Keeps a view of the values below several prefixes up to date. Its first change has all of them.
+    /// Keeps a view of the values below several prefixes up to date. The view is first published
+    /// when all prefixes have been read.
     pub async fn follow<T: Default>(
         &self,
         prefixes: &[&str],
@@ -53,6 +54,7 @@ impl Vault {
             let entries = self.decrypt(entries).await?;
             view.send_modify(|view| {
                 if is_complete {
+                    // the watch has listed its prefix again, so drop all earlier values below it
                     let replaced = names
                         .iter()
                         .filter(|name| name.starts_with(prefixes[index]));
@@ -83,8 +85,9 @@ impl Vault {
                 .entries(name)
                 .await?
                 .into_iter()
-                .find(|it| it.name == name);
-            let (revision, before) = stored.map_or((0, None), |it| (it.revision, it.value));
+                .find(|entry| entry.name == name);
+            let (revision, before) =
+                stored.map_or((0, None), |entry| (entry.revision, entry.value));
             let mut value = before.as_deref().map(serde_json::from_slice).transpose()?;
             let result = change(&mut value);
             let after = value.as_ref().map(serde_json::to_vec).transpose()?;
@@ -114,7 +117,7 @@ impl Vault {
     async fn write(&self, name: &str, revision: i64, plain: Option<Vec<u8>>) -> io::Result<bool> {
         let cipher = self.cipher().await?;
         let value = plain
-            .map(|it| cipher.encrypt(&label(name), &it))
+            .map(|bytes| cipher.encrypt(&label(name), &bytes))
             .transpose()
             .map_err(io::Error::other)?;
         let entry = VaultEntry {

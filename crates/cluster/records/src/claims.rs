@@ -50,7 +50,8 @@ impl Membership {
         assignment: Option<&Assignment>,
         gone_after: Duration,
     ) -> Result<ClaimOutcome, MemberError> {
-        self.claim_for(service, unit, assignment, gone_after, false)
+        let is_running = false;
+        self.claim_for(service, unit, assignment, gone_after, is_running)
             .await
     }
 
@@ -159,6 +160,7 @@ impl Membership {
                 (_, Some(record)) if replaced_revision != record.mod_revision() => {
                     replaced_revision = record.mod_revision();
                 }
+                // the machine's registration is missing, or is on another lease
                 _ if !found.iter().any(|record| record.lease() == self.lease) => {
                     return Err(self.not_member());
                 }

@@ -70,6 +70,7 @@ impl Leadership {
             revision = written.await?.unwrap_or(revision);
         }
         for (index, change) in in_order_of_writing(changes) {
+            // the loop above has handled the headers, so only their events remain
             let writes = if deletes_header(change) {
                 Vec::new()
             } else {
@@ -88,7 +89,8 @@ impl Leadership {
     /// [`CommitError::Deposed`] if another machine leads.
     #[boxed::future]
     pub async fn begin_epoch(&mut self, number: u64) -> Result<(), CommitError> {
-        let mut batch = Batch::new(false);
+        let is_summarized = false;
+        let mut batch = Batch::new(is_summarized);
         let epoch = self.write_record(&(), Some(Epoch { number }));
         batch.writes.push(epoch);
         self.write(batch).await?;

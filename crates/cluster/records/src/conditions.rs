@@ -137,7 +137,8 @@ impl Membership {
             let deletions = withdrawn.map(|subject| keyspace.delete::<Condition>(&id(subject)));
             let writes: Vec<TxnOp> = puts.chain(deletions).collect();
             for batch in writes.chunks(MAX_TXN_OPS) {
-                // etcd refuses the lease of a membership that has ended
+                // no comparison guards the puts: etcd refuses the lease of a membership that has
+                // ended
                 registry
                     .etcd
                     .txn(PUBLISHING, Txn::new().and_then(batch))
@@ -150,7 +151,8 @@ impl Membership {
         }
     }
 
-    /// The records of this machine. One on another lease counts as outdated.
+    /// Reads the stored conditions of this machine. A record that is malformed or on another lease
+    /// gets the default value, so that the caller rewrites or deletes it.
     async fn stored_conditions(&self) -> Result<Conditions, Error> {
         let (registry, keyspace) = (&self.registry, &self.registry.keyspace);
         let prefix =

@@ -73,7 +73,8 @@ impl Registry {
         let (_, found) = self.read_ranges("reading copies", 0, &ranges).await?;
         let mut records = Records::default();
         for record in &found {
-            records.apply(self, record, false);
+            let deleted = false;
+            records.apply(self, record, deleted);
         }
         Ok(records.copies)
     }
@@ -198,15 +199,16 @@ impl Records {
     }
 
     fn apply_copy(&mut self, id: (Digest, MachineId), value: Option<(CopyRecord, i64)>) {
-        let of_manifest = self.copies.records.entry(id.0).or_default();
+        let (manifest, machine) = &id;
+        let of_manifest = self.copies.records.entry(*manifest).or_default();
         if let Some((record, lease)) = value {
-            of_manifest.insert(id.1.clone(), record);
+            of_manifest.insert(machine.clone(), record);
             self.leases.insert(id, lease);
             return;
         }
-        of_manifest.remove(&id.1);
+        of_manifest.remove(machine);
         if of_manifest.is_empty() {
-            self.copies.records.remove(&id.0);
+            self.copies.records.remove(manifest);
         }
         self.leases.remove(&id);
     }

@@ -132,6 +132,9 @@ impl Registry {
     }
 
     /// Changes the record of a set, unless the set has no deployments.
+    ///
+    /// `change` must be idempotent: the loop ends only when it reads a record that `change` leaves
+    /// as it is.
     async fn change_set(&self, set: &str, change: impl Fn(&mut SetRecord)) -> Result<(), Error> {
         loop {
             let stored = self.read_set(set).await?;
@@ -165,7 +168,8 @@ impl Registry {
         let latest = latest.and_then(|latest| cluster.deployment_content(latest));
         let kept: BTreeSet<Hash> = latest.iter().flat_map(Content::unit_files).collect();
         for (hash, file) in &plan.files {
-            if !(kept.contains(hash) && cluster.files.contains_key(hash)) {
+            let is_safe_to_skip = kept.contains(hash) && cluster.files.contains_key(hash);
+            if !is_safe_to_skip {
                 let value = records::encode(&File::from(&**file));
                 records.push((keyspace.key::<File>(hash), value));
             }

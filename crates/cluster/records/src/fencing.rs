@@ -17,7 +17,8 @@ const FENCING: &str = "fencing a machine";
 
 /// The exclusive right to switch a lost machine off. That machine cannot register meanwhile.
 ///
-/// The lock has a lease of its own: the machine's lease outlives a crash of fleetd.
+/// The lock has a lease of its own, so that it expires if the holder's fleetd crashes. The lease of
+/// the holder's machine would outlive such a crash.
 #[derive(Debug)]
 pub struct FenceLock {
     registry: Registry,

@@ -60,6 +60,7 @@ impl<PathOf: Fn(&Digest) -> Option<PathBuf>> ContentSource for PathOf {
 struct Uploader<'a, Source, Progress> {
     client: &'a Client,
     manifest: &'a [u8],
+    /// The digest and size of `manifest`, which is uploaded like the content of a file.
     content: Content,
     source: Source,
     progress: Progress,
@@ -127,6 +128,8 @@ where
         Ok(false)
     }
 
+    /// Sends the missing contents in requests of up to `batch_bytes`, each with at least one part.
+    /// `total` is the number of bytes that counts as 100% of the progress.
     async fn send(&mut self, missing: &[MissingContent], total: u64) -> Result<(), TransferError> {
         let mut parts = missing.iter().flat_map(parts_of).peekable();
         while parts.peek().is_some() {
@@ -165,7 +168,9 @@ where
         if let Err(ClientError::Api { code: 422, .. }) = result {
             // The server has got other bytes than it expected. Fail if a local file has changed.
             // Otherwise the server's partial copy was damaged, and the retry sends it again.
-            contents.iter().try_for_each(|it| self.verify(*it))?;
+            contents
+                .iter()
+                .try_for_each(|content| self.verify(*content))?;
         }
         result?;
         self.retry.made_progress();
@@ -216,7 +221,11 @@ where
 /// The offsets of the parts to send, at least one: it completes the content even if it is empty.
 fn parts_of(missing: &MissingContent) -> impl Iterator<Item = (Content, u64)> + use<> {
     let content = missing.content();
-    let next = move |offset: &u64| offset.checked_add(MAX_PART).filter(|it| *it < content.size);
+    let next = move |offset: &u64| {
+        offset
+            .checked_add(MAX_PART)
+            .filter(|following| *following < content.size)
+    };
     let offsets = std::iter::successors(Some(missing.offset.min(content.size)), next);
     offsets.map(move |offset| (content, offset))
 }

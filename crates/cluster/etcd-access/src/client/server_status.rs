@@ -68,7 +68,8 @@ impl Etcd {
         for server in self.servers() {
             let answer = self.status_of(server).await;
             statuses.push(answer.map(|(status, log)| {
-                self.known_log().update(log, false);
+                let is_new = false;
+                self.known_log().update(log, is_new);
                 status
             }));
         }
@@ -83,6 +84,7 @@ impl Etcd {
         let log = match self.status_of(server).await {
             Ok((_, log)) => log,
             Err(error) if error.is_unreachable() && known.is_some() => return Err(error),
+            // without a status, as for a user who may not read it, no restore can be detected here
             Err(_) => return Ok(false),
         };
         // Compare the applied entries only if the same member has answered both requests. Behind a

@@ -106,7 +106,8 @@ impl WatchTask {
 
     /// Runs until the receiver is dropped.
     pub(super) async fn run(mut self) {
-        if self.next_revision > 0 && !self.watch().await {
+        let skips_first_list = self.next_revision > 0;
+        if skips_first_list && !self.watch().await {
             return;
         }
         while self.list().await && self.watch().await {}
@@ -127,9 +128,12 @@ impl WatchTask {
                             .into_iter()
                             .map(|record| KeyChange { record, deleted }),
                     );
-                    let latest = changes.iter().max_by_key(|it| it.record.mod_revision());
+                    let latest = changes
+                        .iter()
+                        .max_by_key(|change| change.record.mod_revision());
                     self.last_change = latest.cloned();
-                    return self.send(changes, true).await;
+                    let is_complete = true;
+                    return self.send(changes, is_complete).await;
                 }
                 Err(error) => self.back_off(&mut backoff, &error).await,
             }
@@ -239,7 +243,8 @@ impl WatchTask {
         if response.created() {
             return self.handle_created(revision, server).await;
         }
-        // a negative id answers a request for progress, which in etcd may overtake changes
+        // Ignore etcd's answer to a progress request, which has a negative ID. It may overtake
+        // changes, so its revision does not prove that they were delivered.
         if response.watch_id() < 0 && self.etcd.is_external() {
             return None;
         }
@@ -263,7 +268,8 @@ impl WatchTask {
             self.last_change = Some(last.clone());
             self.has_stalled = false;
         }
-        let is_received = self.send(changes, false).await;
+        let is_complete = false;
+        let is_received = self.send(changes, is_complete).await;
         (!is_received).then_some(StreamEnd::ReceiverDropped)
     }
 

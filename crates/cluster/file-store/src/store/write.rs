@@ -81,7 +81,8 @@ impl ContentStore {
         })
     }
 
-    /// Adds a part to the beginning of a large content.
+    /// Appends a part to the incomplete file of a large content. Deletes that file if it turns out
+    /// not to match the digest.
     fn append(&self, part: &Part<'_>) -> Result<(), Error> {
         let content = part.content;
         let shared = {
@@ -126,6 +127,7 @@ impl ContentStore {
         let mut file = opened.map_err(&failed)?;
         catch_up(&file, hashed).map_err(&failed)?;
         let (arrived, hasher) = hashed;
+        // if the file has 150 bytes and the part begins at 100, the part's first 50 bytes are known
         let known = arrived.checked_sub(part.offset).ok_or(Error::Gap(digest))?;
         let known = usize::try_from(known).unwrap_or(usize::MAX);
         let new = part.bytes.get(known..).unwrap_or_default();

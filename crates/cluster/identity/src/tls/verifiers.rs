@@ -63,7 +63,8 @@ impl ServerCertVerifier for ServerTrust {
         match self {
             ServerTrust::Cluster { usual, trusted } => {
                 verify(usual, intermediates).map_err(|error| {
-                    let is_later = |issuer: Lineage| trusted.iter().all(|it| issuer.succeeds(*it));
+                    let is_later =
+                        |issuer: Lineage| trusted.iter().all(|known| issuer.succeeds(*known));
                     if Lineage::of_later_issuer(end_entity).is_some_and(is_later) {
                         Error::Other(OtherError(Arc::new(AuthorityReplaced)))
                     } else {
@@ -72,7 +73,9 @@ impl ServerCertVerifier for ServerTrust {
                 })
             }
             ServerTrust::Token(token) => {
-                let ca = intermediates.iter().find(|it| token.is_for_der(it));
+                let ca = intermediates
+                    .iter()
+                    .find(|certificate| token.is_for_der(certificate));
                 let mut roots = RootCertStore::empty();
                 roots.add(ca.ok_or(CertificateError::UnknownIssuer)?.clone())?;
                 verify(&*usual_verifier(roots)?, &[])
@@ -139,7 +142,7 @@ impl ClientCertVerifier for IgnoreExpiry {
         intermediates: &[CertificateDer<'_>],
         _now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        // all certificates are valid from 1970 on
+        // verify as if it were 1970: all certificates are valid from then on, and none has expired
         let beginning = UnixTime::since_unix_epoch(Duration::ZERO);
         self.0
             .verify_client_cert(end_entity, intermediates, beginning)

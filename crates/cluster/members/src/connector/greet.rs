@@ -25,7 +25,7 @@ use crate::{Caller, MemberConnector};
 /// while its previous address is tried.
 const ACCEPT_TIMEOUT: Duration = Duration::from_millis(1200);
 
-/// Maximum time for a busy fleetd to answer then.
+/// Maximum time for the handshake and the greeting in `instance_at`. The other fleetd may be busy.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(4);
 
 impl MemberConnector {
@@ -67,7 +67,7 @@ impl MemberConnector {
         let is_twin = other.instance != own.instance
             && member
                 .as_ref()
-                .is_some_and(|it| self.access_list().is_this_machine(it));
+                .is_some_and(|machine| self.access_list().is_this_machine(machine));
         if own.is_copy || other.is_copy || is_twin {
             return Err(copy_error());
         }
@@ -83,6 +83,7 @@ impl MemberConnector {
             }
             _ => Ok(CancellationToken::new()),
         };
+        // a verdict that names an original tells the receiver that it is a copy
         let original = admitted.as_ref().err().cloned();
         send(stream, &Verdict { original }).await?;
         let verdict: Verdict = receive(stream).await?;
@@ -108,7 +109,8 @@ impl MemberConnector {
         let answer = async {
             let mut stream = self.handshake(Some(machine), stream).await.ok()?;
             let session = stream.get_ref().1;
-            certificate_owner(session).filter(|it| it.fingerprint == owner.fingerprint)?;
+            certificate_owner(session)
+                .filter(|presented| presented.fingerprint == owner.fingerprint)?;
             if !is_expected(session) {
                 return Some(String::new());
             }

@@ -23,8 +23,8 @@ use super::{FenceAgent, FenceError};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Pause before each check whether a lost machine answers.
 const PROBE_PAUSE: Duration = Duration::from_millis(500);
-/// The number of members that probe a lost machine for each fencer, again and again. Only the holder of
-/// the lock asks the others, once.
+/// How many witnesses each fencer asks in its repeated checks. A witness is a member that tries to
+/// reach the lost machine. The remaining witnesses are asked only once, by the holder of the lock.
 const REGULAR_WITNESSES: usize = 16;
 /// Pause after the agent has failed for a machine.
 const RETRY_PAUSE: Duration = Duration::from_secs(30);
@@ -118,6 +118,8 @@ impl Fencer {
         self.power_off(&membership, machine, &cluster, lock).await
     }
 
+    /// Whether a regular witness reaches the machine, or a recent rollback of the records may
+    /// explain why it is not registered. Pauses first, so that it can be called in a loop.
     async fn may_be_alive(&self, machine: &MachineId) -> Result<bool, Error> {
         sleep(PROBE_PAUSE).await;
         let cluster = self.registry.snapshot(&RECORDS).await?;
@@ -150,6 +152,8 @@ impl Fencer {
         witness.is_some()
     }
 
+    /// Runs the fence agent, and releases the machine's claims if it succeeds. Aborts the agent if
+    /// the lock is lost, or if the machine may be alive after all.
     async fn power_off(
         &self,
         membership: &Membership,

@@ -201,6 +201,7 @@ impl IdentityRecords {
             ])
             .and_then([value.clone(), put(key.clone(), &write.record)]);
         self.etcd.txn(RESTORING, both).await?;
+        // if only one of the two existed, add the other
         for (key, put) in [(value_key, value), (key.clone(), put(key, &write.record))] {
             let txn = Txn::new().when([compare::absent(key)]).and_then([put]);
             self.etcd.txn(RESTORING, txn).await?;
@@ -287,8 +288,9 @@ impl IdentityRecords {
         Ok(credentials.iter().filter_map(write).collect())
     }
 
-    /// Returns the operation that makes the previous value the latest one again, with its condition.
-    /// `None` if the withdrawn value is not the latest one.
+    /// Prepares the rollback of a credential from `value.version` to `value.previous`. Returns the
+    /// comparison that its record is unchanged, and the write. `None` if `value.version` is no
+    /// longer the latest version, or if one of the two values is missing.
     pub(crate) async fn withdrawal(
         &self,
         value: &WithdrawnValue,

@@ -64,6 +64,9 @@ impl WatchTask {
 
     /// Whether etcd's history agrees with what was delivered: at the known revision, the last
     /// change is the latest one in the range.
+    ///
+    /// For example, the watch has reached revision 100, and its last change wrote the key `a` at
+    /// 90. A read at revision 100 must then find that same `a`, and no record written after 90.
     async fn has_same_history(&self) -> Result<bool, Error> {
         let at_known_revision = || GetOptions::new().with_revision(self.next_revision - 1);
         let last_change = self.last_change.as_ref();

@@ -109,7 +109,9 @@ fn ended_by(error: Error) -> StreamEnd {
 pub(super) fn unique_end(range: &Range) -> Vec<u8> {
     let random = random_u64().to_be_bytes();
     match range.end.split_last() {
+        // a single key
         None => [&range.start[..], &[0], &random].concat(),
+        // a last byte of 0 cannot be lowered, so this end stays as it is
         Some((0, _)) => range.end.clone(),
         Some((last, rest)) => [rest, &[last - 1, 0xff], &random].concat(),
     }

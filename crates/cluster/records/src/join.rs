@@ -106,8 +106,10 @@ impl Registry {
                 ..machine.clone()
             };
             let was_absent_for = std::mem::take(&mut absent_for);
+            let twin_may_run_units = twin_stops_after.is_some_and(|time| was_absent_for < time);
+            // `None` means that this attempt has not joined, and the loop reads everything again
             let joined = match owner {
-                None if twin_stops_after.is_some_and(|time| was_absent_for < time) => {
+                None if twin_may_run_units => {
                     if was_absent_for.is_zero() {
                         tracing::warn!(
                             seconds = twin_stops_after.unwrap_or_default().as_secs(),

@@ -95,6 +95,7 @@ impl Registry {
         let mut watch = RangeWatch::small(self.etcd.clone(), key);
         loop {
             let update = watch.next().await;
+            // a complete update without changes means that the record does not exist
             if update.changes.is_empty() && !update.is_complete {
                 continue;
             }
@@ -190,6 +191,8 @@ impl Leadership {
         for (machine, record) in &edit.displaced {
             writes.push(registry.put_or_delete(machine, record.as_ref()));
         }
+        // A cordon must be unchanged since the plan. A deleted key passes the comparison of
+        // revisions, so a cordon that the plan has seen must also still exist.
         for (machine, cordon) in &edit.cordons {
             let key = || keyspace.key::<Cordon>(machine);
             when.push(compare::written_until(key(), cluster.revision));

@@ -135,6 +135,7 @@ impl Registry {
                 .and_then(self.keyspace.destroy(name))
                 .or_else([self.keyspace.get::<Unit>(name)]);
             let response = self.etcd.txn(DESTROYING, txn).await?;
+            // the unit may also be gone through another client, or an attempt whose answer was lost
             if response.succeeded() || txn_records(&response).is_empty() {
                 return Ok(true);
             }
@@ -170,6 +171,7 @@ impl Registry {
                 return Ok(());
             }
             let found = txn_records(&response);
+            // keep only the units whose preconditions hold for the next attempt
             let size_before = batch.len();
             batch.retain(|&index| match self.failure_of(&writes[index], &found) {
                 Some(outcome) => {

@@ -119,16 +119,17 @@ pub(crate) async fn look_after_members(
         if leads {
             let (heard, volunteers) = node.clients.heard();
             missing.take_if(|(earlier, _)| *earlier != heard);
-            let (_, missing) = missing.get_or_insert_with(|| {
+            let (_, silent_clients) = missing.get_or_insert_with(|| {
                 let others = (cluster.others)().into_iter().map(|(name, _)| name);
                 let others = others.filter(|name| heard.binary_search(name).is_err());
                 let others = others.filter(|name| copies.values().all(|copy| copy.name != *name));
                 (heard.clone(), others.collect())
             });
-            silent.extend_from_slice(missing);
+            silent.extend_from_slice(silent_clients);
             may_change = !node.clients.is_empty() || copies.len() > node.wanted_copies();
             if may_change && !is_replacing.load(Ordering::Relaxed) {
-                node.change_copies(&volunteers, copies_changed.elapsed() < FIRST_ANSWER);
+                let may_be_new = copies_changed.elapsed() < FIRST_ANSWER;
+                node.change_copies(&volunteers, may_be_new);
             }
         }
         if *silent_members.borrow() != silent {

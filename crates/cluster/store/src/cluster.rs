@@ -191,7 +191,8 @@ impl Replica {
         _ = leadership.wait_for(|it| it.decides_alone).await;
     }
 
-    /// Removes the other members in one step: a failure must not leave some of them out.
+    /// Removes all other members with one proposal, so that a failure cannot remove only some of
+    /// them. Repeats the proposal until they are gone.
     async fn remove_all_but_this(&self) {
         let own_id = self.node.member.identity.member_id;
         let is_alone = |members: &Arc<Members>| members.keys().all(|id| *id == own_id);

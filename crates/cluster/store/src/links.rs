@@ -101,6 +101,8 @@ impl Links {
                 member,
                 is_large,
             };
+            // Test the voter's links to the missed members. Its other links matter only if it
+            // reaches a missed member.
             let mut is_promising = false;
             for (member, answered) in view.missed() {
                 let is_reached = self.period(voter, member, view.now).is_some();
@@ -144,7 +146,8 @@ impl Links {
         let is_regained = |(member, answered): &(u64, Instant)| {
             self.period(voter, *member, view.now).is_some_and(|period| {
                 let since = period.first.max(*answered + MISSED_AFTER);
-                period.last >= since + (since - *answered).min(MAX_RECONNECT)
+                let outage = since - *answered;
+                period.last >= since + outage.min(MAX_RECONNECT)
             })
         };
         view.missed().filter(is_regained).count()

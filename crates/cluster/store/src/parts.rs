@@ -347,7 +347,8 @@ impl Changes<'_> {
         Ok(())
     }
 
-    /// Lets the leader choose another client.
+    /// Logs why this member cannot take a copy, and pauses so that the leader can choose another
+    /// client.
     async fn decline(&self, error: &Error) -> Result<(), Stopped> {
         tracing::error!(
             error = error as &dyn std::error::Error,
@@ -371,6 +372,8 @@ impl Changes<'_> {
         )
     }
 
+    /// Turns a dismissed standby into a client: attaches as a client, leaves raft, and deletes the
+    /// copy. Keeps the copy if the client finds no leader in time, or the member has got a vote.
     async fn give_up_copy(&self, replica: Replica) -> Result<(), Stopped> {
         let (shared, client) = (self.shared, self.start_client(&replica));
         let attached = shared
@@ -403,6 +406,7 @@ impl Changes<'_> {
         self.shared.set_parts(Parts::Client(client));
         // free the records now, because idle services still hold a reference to the node
         *replica.node.state_mut() = State::default();
+        // clear the flag, and notify the receivers only if it was set
         self.shared.quota_exceeded.send_if_modified(std::mem::take);
         let dir = self.options.dir.clone();
         run_blocking(move || delete_copy(&dir)).await;

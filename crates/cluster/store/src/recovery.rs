@@ -236,10 +236,11 @@ fn replace(dir: &Path, mut state: State) -> Result<Option<PathBuf>, Error> {
         state.replay(&members::remove(&member.name));
     }
     // also stay above the store that is replaced, if it can be read
-    let replaced = DiskLog::open(dir).ok().flatten();
-    let replaced = replaced.and_then(|disk| disk.revision().ok());
-    let replaced = replaced.max(client::read_view(dir).map(|view| view.incarnation));
-    let revision = last_revision.max(replaced.unwrap_or(0)) + SKIPPED_REVISIONS;
+    let replaced_disk = DiskLog::open(dir).ok().flatten();
+    let copy_revision = replaced_disk.and_then(|disk| disk.revision().ok());
+    let client_revision = client::read_view(dir).map(|view| view.incarnation);
+    let replaced_revision = copy_revision.max(client_revision).unwrap_or(0);
+    let revision = last_revision.max(replaced_revision) + SKIPPED_REVISIONS;
     state.restore_revision(revision);
     // no watch can continue across the gap
     state.replay(&Op::Compact(CompactionRequest {

@@ -103,6 +103,8 @@ fn wanted_voters(
     Some(eligible[..count].iter().map(|member| member.id).collect())
 }
 
+/// Returns the changes after which the `wanted` members vote, the other registered members are
+/// standbys (raft's learners), and the rest have no role.
 fn changes(
     leader: u64,
     members: &[Candidate<'_>],
@@ -117,7 +119,8 @@ fn changes(
     let all = registered.iter().chain(&voters).chain(&learners);
     let all: BTreeSet<u64> = all.copied().collect();
     let change = |id: u64| {
-        let kind = match (wanted.contains(&id), registered.contains(&id)) {
+        let (should_vote, is_registered) = (wanted.contains(&id), registered.contains(&id));
+        let kind = match (should_vote, is_registered) {
             (true, _) if voters.contains(&id) => return None,
             (true, _) => ConfChangeType::AddNode,
             (false, false) => ConfChangeType::RemoveNode,

@@ -21,7 +21,8 @@ pub struct ClusterStatus {
     /// The address of a member that continues with a later incarnation of the cluster, which does
     /// not admit this one.
     pub superseded_by: Option<String>,
-    /// Whether that member is of the same incarnation, and so has all records that this one has had.
+    /// Whether this member was merely removed: the member at `superseded_by` is of the same
+    /// incarnation, and so has all records that this member had.
     pub is_removed: bool,
 }
 

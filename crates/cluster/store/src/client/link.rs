@@ -123,6 +123,7 @@ impl Link {
         answered
     }
 
+    /// Exchanges beats and pulses until that fails, and records the reason in the link's state.
     async fn run(self: Arc<Self>, client: Arc<Client>, renewals: mpsc::UnboundedReceiver<Renewal>) {
         let Err(status) = self.exchange(&client, renewals).await;
         tracing::debug!(copy = self.name, %status, "the link to a copy of the store has ended");
@@ -259,7 +260,9 @@ impl Beats {
         }
     }
 
-    /// When a beat without a renewal is due. A copy answers that one even if it has no leader.
+    /// When the next beat without a renewal is due. A copy answers such a beat even if it has no
+    /// leader. If a beat at 0 s gets no answer, further beats follow at 0.5 s, when the copy
+    /// becomes late, and at 2 s, when it becomes silent.
     fn next(&self) -> Instant {
         match (self.unanswered, self.pace) {
             (Some(since), Pace::Prompt) => since + LATE_AFTER,

@@ -143,11 +143,9 @@ impl<'a> Search<'a> {
                     incarnation,
                 } => {
                     let (address, cluster) = (link.address.clone(), (cluster_id, incarnation));
-                    if self
-                        .refused_by
-                        .replace(super::Refusal { address, cluster })
-                        .is_none()
-                    {
+                    let refusal = super::Refusal { address, cluster };
+                    let is_first_refusal = self.refused_by.replace(refusal).is_none();
+                    if is_first_refusal {
                         report_refusal(&link.address);
                     }
                     REFUSED_DELAY
@@ -221,8 +219,9 @@ impl<'a> Search<'a> {
     }
 }
 
-/// While there is no leader, asks a few members for the copies that they know. All that this client
-/// knows may have been replaced while it was off, or lost before a backup was restored.
+/// While there is no leader, asks a few members for the copies that they know. The copies that this
+/// client remembers may all have been replaced while it was off, or lost before a backup was
+/// restored.
 async fn ask_around(client: &Client, hints: mpsc::Sender<Vec<CopyStatus>>) -> Infallible {
     let ask = async |(name, address): (String, String)| {
         let mut peer = incarnation::client(&name, &address, &client.cluster.connect);

@@ -75,6 +75,7 @@ struct Watcher {
     filter: WatchFilter,
     /// The next revision that the client needs.
     next: i64,
+    /// Whether the client has asked for progress notifications.
     progress: bool,
 }
 
@@ -111,7 +112,7 @@ impl ServerWatchStream {
         let closing = self.closing.clone();
         let mut progress = progress_timer();
         loop {
-            let idle = !self.watches.values().any(|watcher| watcher.progress);
+            let wants_progress = self.watches.values().any(|watcher| watcher.progress);
             tokio::select! {
                 () = closing.cancelled() => return Ok("etcdserver: server stopped"),
                 () = &mut leader_lost => return Ok("etcdserver: no leader"),
@@ -121,7 +122,7 @@ impl ServerWatchStream {
                     self.handle(request).await?;
                 }
                 () = self.unsynced.marked() => self.catch_up().await?,
-                _ = progress.tick(), if !idle => self.notify_progress().await?,
+                _ = progress.tick(), if wants_progress => self.notify_progress().await?,
             }
         }
     }
@@ -277,7 +278,8 @@ impl ServerWatchStream {
     }
 
     /// Reads the next events of a watcher, and the revision they were read at. Marks the watcher
-    /// again if there are more. The error is the compacted revision that has swallowed events.
+    /// again if there are more. If the events were compacted, the error is the revision of the
+    /// compaction. Returns `None` if the watcher no longer exists.
     fn read(&mut self, id: i64, from: i64) -> Option<(Result<Vec<Event>, i64>, i64)> {
         let watcher = self.watches.get_mut(&id)?;
         let state = self.node.state();

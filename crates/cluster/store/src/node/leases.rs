@@ -128,6 +128,8 @@ impl Node {
         if renew && !self.leadership.borrow().leads {
             return Ok(None);
         }
+        // Either the caller only asks for the time, or a lease to renew was unknown. Apply all
+        // committed entries first, because one of them may grant the lease.
         self.linearize().await?;
         Ok(self.unconfirmed_lease_seconds(leases, renew))
     }
@@ -147,6 +149,8 @@ impl Node {
         Ok(seconds.filter(|seconds| !seconds.contains(&0)))
     }
 
+    /// Reads or renews leases in this member's queue, without asking the voters whether it still
+    /// leads. Returns `None` if it knows that it does not.
     fn unconfirmed_lease_seconds(&self, leases: &[i64], renew: bool) -> Option<Vec<i64>> {
         if !self.leadership.borrow().leads {
             return None;

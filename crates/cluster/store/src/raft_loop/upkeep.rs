@@ -288,6 +288,8 @@ impl RaftLoop {
         self.upkeep.last_current.extend(current);
     }
 
+    /// Judges all members. A member that answers still counts as offline if its disk hangs, or if
+    /// it votes and does not keep up.
     fn health(&self) -> Health {
         let own_id = self.node.member.identity.member_id;
         let last = self.raft_node.last_index();

@@ -98,6 +98,7 @@ impl Replica {
                 match answer {
                     Answer::Left(cluster) => {
                         self.write_mark(&cluster.address);
+                        // restart, either to join the new cluster or to stop voting
                         if cluster.is_open || may_vote {
                             return cluster;
                         }
@@ -111,10 +112,12 @@ impl Replica {
             }
             node.is_removed
                 .send_replace(removed_by.is_some() && !is_superseded);
+            // a superseded member keeps the known address if this round has found none
             if removed_by.is_some() || !is_superseded {
                 node.superseded_by.send_replace(removed_by);
             }
-            if may_vote || is_superseded {
+            let is_vote_decided = may_vote || is_superseded;
+            if is_vote_decided {
                 if self.is_leaderless() {
                     sleep(LEADERLESS_INTERVAL).await;
                 }

@@ -21,6 +21,8 @@ use crate::netlink::{self, Change, Monitor, Placement};
 use crate::plan;
 use crate::{AddressFiles, Grant, Report};
 
+/// The `problem` of a report when nothing is wrong.
+const NO_PROBLEM: &str = "";
 /// Pause before another attempt to add the address.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How long the service waits for fleetd to ask for the address, such as after a manual start.
@@ -61,7 +63,7 @@ pub async fn hold(files: AddressFiles, ip: IpAddr) -> io::Result<()> {
         ended = work => ended,
         _ = terminated.recv() => Ok(()),
     };
-    holder.remove("")?;
+    holder.remove(NO_PROBLEM)?;
     ended
 }
 
@@ -107,7 +109,7 @@ impl Holder {
             ));
         }
         let Some(grant) = grant.filter(|grant| grant.is_valid(boot_time())) else {
-            self.remove("")?;
+            self.remove(NO_PROBLEM)?;
             return Ok(boot_time() + RETRY_PAUSE);
         };
         let followed = self.follow(&grant).await;
@@ -146,7 +148,7 @@ impl Holder {
         let placement = Placement::new(&grant.address, interface);
         let previous = self.held.as_ref().map(|held| held.placement);
         if previous.is_some_and(|previous| previous.interface != placement.interface) {
-            self.remove("")?;
+            self.remove(NO_PROBLEM)?;
         }
         if self.held.is_none() {
             return self.add(grant, interface, &interfaces).await;
@@ -179,8 +181,9 @@ impl Holder {
             return self.remove(&in_use(ip, mac));
         }
         let placement = Placement::new(&grant.address, interface);
-        let Some(renew_at) = self.apply(&plan::changes(ip, Some(placement), true, interfaces))?
-        else {
+        let must_renew = true;
+        let changes = plan::changes(ip, Some(placement), must_renew, interfaces);
+        let Some(renew_at) = self.apply(&changes)? else {
             return Ok(());
         };
         println!("added {ip} to {}", interface.name);
@@ -208,7 +211,7 @@ impl Holder {
         });
         let changes = plan::changes(self.ip, Some(placement), !is_current, interfaces);
         if changes.is_empty() {
-            return self.report(true, "");
+            return self.report(true, NO_PROBLEM);
         }
         let renew_at = self.apply(&changes)?;
         let Some(held) = &mut self.held else {
@@ -236,7 +239,7 @@ impl Holder {
             let Some(lifetime) = lifetime else {
                 return Ok(None);
             };
-            self.report(true, "")?;
+            self.report(true, NO_PROBLEM)?;
             for change in changes {
                 netlink::apply(change, lifetime.seconds)?;
             }
@@ -254,7 +257,8 @@ impl Holder {
         else {
             return;
         };
-        // After a pause of this process, another machine may have the address. Its packets would come here.
+        // Check the grant again. If this process was paused, another machine may have the address
+        // by now, and an announcement would draw its packets here.
         let grant = self.files.read_grant(self.ip);
         if grant.is_some_and(|grant| grant.is_valid(boot_time())) {
             // the next step notices an interface that has lost its carrier

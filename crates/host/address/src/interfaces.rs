@@ -110,6 +110,7 @@ impl Interfaces {
         let external = self.0.iter().filter(|it| it.state != LinkState::Internal);
         let external = external.filter(|it| it.name != model::network::INTERFACE);
         let addresses = external.flat_map(Interface::own_addresses);
+        // for IPv6, the kernel's flag "secondary" marks a temporary address
         let lasting = addresses.filter(|it| it.network.ip.is_ipv4() || !it.is_secondary);
         lasting.map(|address| address.network.ip).collect()
     }

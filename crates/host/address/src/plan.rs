@@ -43,6 +43,7 @@ pub(crate) fn changes(
     must_renew: bool,
     interfaces: &Interfaces,
 ) -> Vec<Change> {
+    // `before` and `after` are the changes that precede and follow the `Put` of the address
     let (mut before, mut after, mut is_in_place) = (Vec::new(), Vec::new(), false);
     for interface in &interfaces.0 {
         let is_target = target.is_some_and(|target| target.interface == interface.index);
@@ -90,6 +91,7 @@ fn undo_legacy_form(
         let promote = has_secondaries.then_some(Change::PromoteSecondaries(interface.index));
         return promote.into_iter().chain([delete]).collect();
     }
+    // IPv6: restore the machine's own addresses that provide the route to this network
     let with_route = in_network.filter(|it| it.is_own() && it.has_prefix_route && !it.is_secondary);
     // an interface has an IPv6 address only once, and `Put` has changed it
     let delete = (!is_target).then_some(delete);

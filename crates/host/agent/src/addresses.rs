@@ -35,7 +35,7 @@ use service::{AddressService, CHECK_PAUSE};
 /// Pause between two checks of an address that cannot be added for the time being.
 const PROBLEM_CHECK_PAUSE: Duration = Duration::from_millis(500);
 
-/// The addresses that units need. One has a grant once this machine has claimed it.
+/// The addresses that units need. The value is `None` until this machine has claimed the address.
 type Needed = BTreeMap<IpAddr, Option<GrantedAddress>>;
 
 /// The addresses that the units need, and those that this machine may have.
@@ -107,8 +107,14 @@ impl Addresses {
         let tenure = self.claims.tenure()?;
         // write the claim unless it is current, in which case only the unit or the options of the
         // address have changed
-        if self.with_grant(ip, |granted| self.claims.is_current(&granted.tenure)) != Some(true) {
-            let written = self.claims.write(&tenure, claim, assignment, false).await;
+        let has_current_claim =
+            self.with_grant(ip, |granted| self.claims.is_current(&granted.tenure)) == Some(true);
+        if !has_current_claim {
+            let is_in_use = false;
+            let written = self
+                .claims
+                .write(&tenure, claim, assignment, is_in_use)
+                .await;
             let wait = written.as_ref().err().and_then(Failure::wait);
             if matches!(wait, Some(Wait::Address(..))) {
                 self.revoke(ip).await;
@@ -116,7 +122,8 @@ impl Addresses {
             }
             written?;
             let grant = self.files.read_grant(ip);
-            if grant.is_none_or(|grant| grant.until.is_zero()) {
+            let is_first_grant = grant.is_none_or(|grant| grant.until.is_zero());
+            if is_first_grant {
                 self.claims.check_rollback(claim)?;
             }
         }

@@ -77,12 +77,13 @@ impl Checks {
             .checks()
             .map(|check| (&check.version.spec.names.record, check));
         let listed = BTreeMap::from_iter(listed);
+        // Tell obsolete checks to end. Keep their entries until they have cleaned up, so that the
+        // unit's next check can wait for that.
         self.0.retain(|name, running| {
-            if running.subject
-                != listed
-                    .get(name)
-                    .map(|check| (check.run, check.version.hash))
-            {
+            let wanted = listed
+                .get(name)
+                .map(|check| (check.run, check.version.hash));
+            if running.subject != wanted {
                 (running.subject, running.keep) = (None, None);
             }
             running.subject.is_some()
@@ -182,7 +183,8 @@ impl CheckJob {
         let began = Instant::now();
         let mut due = began + ready_by.map_or(self.offset(), |_| Duration::ZERO);
         loop {
-            // a refused connection costs the unit nothing, so it need not wait for the next check
+            // retry a starting unit's closed port before the next check is due, because a refused
+            // connection costs the unit nothing
             let early =
                 Instant::now() + CLOSED_PORT_PAUSE.max(began.elapsed() / CLOSED_PORT_DIVISOR);
             let is_early = ready_by.is_some() && connector.is_refused && early < due;
@@ -210,7 +212,9 @@ impl CheckJob {
             let had_passed = std::mem::replace(&mut has_passed, result.is_ok());
             let has_passed_again = had_passed && has_passed;
             unreported += u64::from(has_passed_again);
-            if unreported == series || (unreported > 0 && !has_passed) {
+            let is_series_complete = unreported == series;
+            let is_series_broken = unreported > 0 && !has_passed;
+            if is_series_complete || is_series_broken {
                 let (run, count) = (self.run, std::mem::take(&mut unreported));
                 self.report(UnitEvent::Passed { run, count });
                 series = (2 * series).min(MAX_UNREPORTED);

@@ -120,8 +120,8 @@ impl Asker {
         Ok(units.iter().map(awaits).map(Answer::AwaitsFetch).collect())
     }
 
-    /// Whether another machine leads, and has not recorded that `machine` leaves. It may be dead, and
-    /// then leads until its lease ends.
+    /// Whether another machine leads, and has not recorded that `machine` leaves. That leader may
+    /// have failed: it stays in the records until its lease ends.
     async fn is_leader_unaware(&self, machine: &MachineId) -> Result<bool, records::Error> {
         let kinds = [RecordKind::Leader, RecordKind::LostMachines];
         let cluster = self.registry.snapshot(&kinds).await?;

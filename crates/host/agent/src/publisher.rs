@@ -114,7 +114,8 @@ impl Publisher {
         let goes_well = state
             .as_ref()
             .is_some_and(|new| new.starting || new.is_ready());
-        content.is_urgent |= !(was_starting && goes_well);
+        let is_progress_of_start = was_starting && goes_well;
+        content.is_urgent |= !is_progress_of_start;
         match state {
             Some(state) => content.states.insert(name.clone(), state),
             None => content.states.remove(name),

@@ -134,6 +134,7 @@ impl Reconciler {
         self.driver.act(&self.intents);
         self.driver.run_checks();
         self.publish();
+        // a removal is complete when the machine no longer has the unit
         let mut completed = self.schedule.removals.clone();
         completed.retain(|name, _| is_confirmed && !self.driver.machine.has(name));
         self.agent.publisher.set_completed_removals(completed);
@@ -212,6 +213,7 @@ impl Reconciler {
         let (agent, results) = (Arc::clone(&self.agent), self.result_sender());
         self.driver.spawn(async move {
             agent.fence.recover().await;
+            // the empty result wakes the loop for a new plan
             drop(results.send(TaskResult::Observed(Vec::new())));
         });
     }

@@ -62,7 +62,7 @@ impl StartStop {
             .runs
             .observe(self.agent.systemd(), &versions)
             .await;
-        // a stop during a pause could not be clean, and the other units do not wait for its end
+        // set paused units aside: they cannot stop cleanly yet, and must not delay the others
         let is_paused = |stop: &Stop| self.agent.fence.is_paused(&stop.version.spec.names.record);
         let (paused, mut stops): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_paused);
         // sockets, timers and paths are first, so that they do not start their services again
@@ -77,6 +77,9 @@ impl StartStop {
             .into_iter()
             .zip(queued)
             .partition(|(_, job)| is_cycle(job));
+        // Wait for the queued jobs, and then repeat those that were refused as a cycle, one at a
+        // time. Meanwhile, stop each paused unit when its pause ends. `None` means that `stop_unit`
+        // must still queue the job.
         let queued = queued.into_iter().map(|(stop, job)| (stop, Some(job)));
         let paused = paused.into_iter().map(|stop| (stop, None));
         let stop_unit = |(stop, queued)| self.stop_unit(stop, queued, requested_at);
@@ -100,7 +103,8 @@ impl StartStop {
                     .files
                     .has_order_in_drop_in(&version.spec.names.systemd)
         };
-        if batch.len() < 2 || (related.is_empty() && !batch.iter().any(has_order)) {
+        let is_unordered = || related.is_empty() && !batch.iter().any(has_order);
+        if batch.len() < 2 || is_unordered() {
             return Hold::default();
         }
         related.extend(

@@ -27,12 +27,13 @@ impl AddressFilter {
         self.denied.extend(parse_list(denied));
     }
 
-    /// Whether it keeps the service from any address.
+    /// Whether `IPAddressDeny=` lists any network.
     pub fn denies_any(&self) -> bool {
         !self.denied.is_empty()
     }
 
-    /// Whether the service may exchange packets with an address.
+    /// Whether the service may exchange packets with an address. `IPAddressAllow=` wins over
+    /// `IPAddressDeny=`, and an address in neither list is permitted.
     pub fn permits(&self, ip: IpAddr) -> bool {
         let has = |list: &[Network]| list.iter().any(|network| network.contains(ip));
         has(&self.allowed) || !has(&self.denied)

@@ -119,6 +119,8 @@ impl<'a> Query<'a> {
         }
     }
 
+    /// Builds the three sections of a reply: the matching records, the SOA record if there are
+    /// none, and the addresses of SRV targets. An empty `name` is the cluster's domain itself.
     fn answer(
         &self,
         question: &Question<ParsedName<&[u8]>>,
@@ -150,7 +152,8 @@ impl<'a> Query<'a> {
             .iter()
             .try_for_each(|ip| push_address(&mut answer, owner, *ip));
         for target in &targets {
-            let record = Srv::new(0, 1, target.port, host_name(&target.host)?);
+            let (priority, weight) = (0, 1);
+            let record = Srv::new(priority, weight, target.port, host_name(&target.host)?);
             pushed = pushed.and_then(|()| answer.push((owner, TTL_SECONDS, record)));
         }
         if name.is_empty() && kind == Rtype::SOA {
@@ -158,7 +161,8 @@ impl<'a> Query<'a> {
         } else if name.is_empty() && kind == Rtype::NS {
             pushed = answer.push((owner, TTL_SECONDS, Ns::new(absolute_name(MEMBER)?)));
         }
-        // the records that fit stay, for clients that do not ask again over TCP
+        // Mark an overfull reply as truncated. Keep the records that fit, for clients that do not
+        // ask again over TCP.
         answer.header_mut().set_tc(pushed.is_err());
 
         let mut authority = answer.authority();

@@ -87,7 +87,8 @@ pub async fn serve(files: &NameFiles, role: Role) -> io::Result<()> {
             "no sockets: only systemd runs this command",
         ));
     }
-    // the authority may only ever be asked for the routes of the front
+    // the authority requests the zone only when a query needs it, because its clients may want
+    // nothing but the routes of the front
     if role != Role::Authority {
         server.wait_for_first_zone().await;
     }
@@ -133,6 +134,7 @@ impl Server {
             let request = tokio::spawn(async move {
                 let mut pause = FIRST_ZONE_POLL;
                 while server.zone.get().is_none() {
+                    // opening this file is the request
                     drop(std::fs::File::open(server.files.zone_request()));
                     sleep(pause).await;
                     pause = (pause + FIRST_ZONE_POLL).min(FIRST_ZONE_TIMEOUT / 10);
@@ -163,7 +165,8 @@ impl Server {
             };
             let address = ends.server.and_then(RelayAddress::of);
             let forwarded = self.forwarded[address.map_or(0, |it| it.server)].clone();
-            if !query.must_be_forwarded() && !self.awaits_first_zone(&query) {
+            let can_answer_at_once = !query.must_be_forwarded() && !self.awaits_first_zone(&query);
+            if can_answer_at_once {
                 datagram::send(&socket, self.reply(&query, address), ends).await;
             } else if let Ok(permit) = forwarded.try_acquire_owned() {
                 let (server, socket, bytes) = (self.clone(), socket.clone(), bytes.to_vec());
@@ -270,8 +273,9 @@ impl Server {
         }
     }
 
-    /// Returns the name server that an address stands for; none if the client could not reach it. A
-    /// client may have read its addresses when the machine had more servers.
+    /// Returns the name server that a relay address stands for; none if the client's filter forbids
+    /// it. `machines` are the machine's own name servers. The index wraps around, because the
+    /// client may have read its addresses when there were more servers.
     fn server_behind(&self, address: RelayAddress, machines: &[SocketAddr]) -> Option<SocketAddr> {
         let views = self.views.get();
         let view = views.get(address.view)?;

@@ -127,14 +127,14 @@ impl NameUnits {
         for name in RENAMED {
             let former = former_name(name);
             let path = self.directory.join(&former);
-            if is_alias(&path)
-                || !fs::read_to_string(&path).is_ok_and(|text| text.starts_with(HEADER))
-            {
+            let is_former_file = !is_alias(&path)
+                && fs::read_to_string(&path).is_ok_and(|text| text.starts_with(HEADER));
+            if !is_former_file {
                 continue;
             }
             fs::remove_file(path)?;
             systemd.reload().await.map_err(io::Error::other)?;
-            // a unit that still has a file is that of a user
+            // replace only a service that now runs without a file: any other file is a user's
             if has_status(systemd, &former, |it| it.is_up() && it.load == "not-found").await? {
                 if self.directory.join(name).exists() {
                     systemd

@@ -192,8 +192,9 @@ impl GuardFiles {
         self.marked(PAUSED_SUFFIX)
     }
 
-    /// Tells the guard that no other machine can take a resource before `until`. That ends its pause.
-    /// A confirmation that is written late thus has no effect.
+    /// Tells the guard that no other machine can take a resource before `until`, which ends its
+    /// pause. `until` is an absolute time, so a confirmation that is written too late has no
+    /// effect.
     pub fn confirm(&self, resource: &Resource, until: Duration) -> io::Result<()> {
         write_time(&self.mark(resource, CONFIRMED_SUFFIX), until)
     }

@@ -83,8 +83,8 @@ impl Linux {
         fs::read_link(self.files.grant(volume)).ok()
     }
 
-    /// Sends a signal to the writers of a volume as they are found, apart from the processes of some
-    /// units. Returns these writers.
+    /// Searches for the writers of a volume on another thread, and signals each as soon as it is
+    /// found. Skips the processes of the `spared` units. Returns the other writers.
     fn signal_writers(
         &self,
         volume: &Resource,
@@ -109,6 +109,8 @@ impl Linux {
             };
             let signal_and_log = |pid| {
                 if signal == Signal::SIGSTOP {
+                    // do not note a process that is stopped already: the end of the pause continues
+                    // every noted process
                     if is_stopped(pid) {
                         return Some(pid);
                     }
@@ -127,6 +129,7 @@ impl Linux {
 
 /// Whether a service is a unit, or runs in its context.
 fn belongs_to(unit: &UnitName, service: &str) -> bool {
+    // for web.service, these are fleet-exec-ID-web.service and fleet-health-web.service
     let command = || Some(service.strip_prefix("fleet-exec-")?.split_once('-')?.1);
     let health_check = service.strip_prefix("fleet-health-");
     [Some(service), health_check, command()].contains(&Some(unit.as_str()))

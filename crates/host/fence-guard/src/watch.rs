@@ -72,7 +72,7 @@ pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
         let mut revoked = files.revoked();
         if lease_end <= now {
             for resource in files.unconfirmed(now) {
-                // without its mark, the resource must end all the same
+                // if the mark cannot be written, treat the resource as revoked
                 if files.expire(&resource, lease_end).is_err() || files.is_revoked(&resource) {
                     revoked.entry(resource).or_insert(lease_end);
                 }

@@ -131,7 +131,7 @@ fn is_hidden(path: &Path) -> bool {
 }
 
 fn look_for_file(path: &Path) -> io::Result<Sight> {
-    // such a link may lead into a hidden directory
+    // a link that seems to dangle may lead into a directory that the sandbox hides
     let is_dangling = |part: &Path| part.is_symlink() && !part.exists();
     match fs::metadata(path) {
         _ if is_hidden(path) => Ok(Sight::Hidden(path.to_owned())),
@@ -194,7 +194,8 @@ fn look_for_executable(path: &Path) -> io::Result<Sight> {
     })
 }
 
-/// A program, and its interpreter if it is a script.
+/// Looks for a program, and for its interpreter if it is a script. For `#!/usr/bin/env python3`
+/// that is `python3`. After an option, as in `env -S`, the interpreter is not checked.
 fn look_for_script(path: &Path) -> io::Result<Sight> {
     let sight = look_for_executable(path)?;
     if sight != exists(true) {

@@ -20,8 +20,8 @@ use crate::ports;
 /// How long the rest of a response is read. Servers log an error if a client leaves in the middle of one.
 const BODY_TIME: Duration = Duration::from_millis(250);
 
-/// The age, in milliseconds, at which a request counts if no program has accepted its connection. Older
-/// ones stay in the queue even after a repair.
+/// The ages, in milliseconds, at which a connection that no program has accepted counts as ignored.
+/// Older connections prove nothing, because they stay in the queue even after a repair.
 const IGNORED_REQUEST_AGE: Range<u64> = 5_000..60_000;
 
 /// What a client of HTTP/2 sends first, with empty settings (RFC 9113, section 3.4).
@@ -30,8 +30,9 @@ const PREFACE_LIMIT: Duration = Duration::from_secs(10);
 
 const COMMAND_LIMIT: Duration = Duration::from_secs(2);
 
-/// Sends the request of the unit's health check. Without one, the unit's own machine looks at what has
-/// become of the visitors' requests.
+/// Checks a site with the request of the unit's health check. If there is no such request, the
+/// unit's own machine looks for connections that no program accepts, and the check passes on all
+/// other machines.
 pub(crate) async fn check(site: &SiteCheck) -> Condition {
     let answers = match &site.request {
         Some(request) => responds(site.address, request).await.unwrap_or(false),

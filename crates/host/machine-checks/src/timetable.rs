@@ -46,7 +46,8 @@ struct Entry {
 }
 
 impl Timetable {
-    /// Adds subjects that are about to be checked. Other components own the conditions of the other kinds.
+    /// Adds subjects that are about to be checked. Skips the kinds that other components check,
+    /// such as the store and backups.
     pub(crate) fn add(&mut self, subjects: &BTreeSet<Subject>, keep_until: Instant) {
         let is_foreign = |subject: &Subject| {
             matches!(
@@ -123,6 +124,7 @@ impl Timetable {
         let pause = if crate::needs::starts_service(subject) {
             LONG_INTERVAL
         } else if result.is_false() && !subject.is_need() {
+            // 0.5 s, 1 s, 2 s and so on; the limit of the exponent only prevents an overflow
             let is_site = matches!(subject, Subject::Site(_));
             let longest = if is_site { MAX_SITE_PAUSE } else { interval };
             longest.min(FIRST_PAUSE * (1 << entry.failures.min(16)))

@@ -88,13 +88,15 @@ impl NetlinkDeserializable for Link {
 
     /// Reads `struct ifinfomsg` and the attributes that follow it.
     fn deserialize(_: &NetlinkHeader, payload: &[u8]) -> io::Result<Link> {
+        const MESSAGE_SIZE: usize = 16;
+        const INDEX_OFFSET: usize = 4;
         let (message, attributes) = payload
-            .split_at_checked(16)
+            .split_at_checked(MESSAGE_SIZE)
             .ok_or(io::ErrorKind::InvalidData)?;
         let number = |bytes: &[u8]| bytes.first_chunk().copied().map(u32::from_ne_bytes);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).replace('\0', "");
         Ok(Link {
-            index: number(&message[4..]).unwrap_or_default(),
+            index: number(&message[INDEX_OFFSET..]).unwrap_or_default(),
             name: text(attribute(attributes, IFLA_IFNAME)),
             kind: text(attribute(
                 &attribute(attributes, IFLA_LINKINFO),

@@ -24,7 +24,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 const RELOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
-/// Runs until the kernel stops announcing changes.
+/// Restores podman's rules whenever they disappear. Runs until the kernel stops announcing changes.
 pub(crate) async fn keep() -> io::Result<()> {
     let (tables, mut had_rules) = (nftables::monitor()?, false);
     loop {
@@ -67,8 +67,9 @@ async fn restore() -> io::Result<bool> {
     Ok(false)
 }
 
-/// Without the rules, a connection to a published port ends at the socket with which podman reserves
-/// the port, and never gets an answer. After a reset, the front and other clients try again.
+/// Resets the connections to published ports that were opened while the rules were missing, so that
+/// their clients try again. They ended at the socket with which podman reserves the port, and would
+/// never get an answer.
 async fn reset_stranded_connections() -> io::Result<()> {
     let containers: Vec<Container> =
         serde_json::from_str(&podman(&["ps", "--format=json"]).await?)?;

@@ -50,7 +50,8 @@ impl Listeners {
         BTreeSet::from_iter(sockets.map(|(_, owner)| owner)) == BTreeSet::from([&Owner::Machine])
     }
 
-    /// Looks again. `receipts` is the directory that has a file for each unit of the cluster.
+    /// Forgets the closed sockets, and finds the owners of new ones. `receipts` is the directory
+    /// that has a file for each unit of the cluster.
     ///
     /// # Errors
     /// The kernel or systemd does not tell the owner of a socket.
@@ -67,6 +68,7 @@ impl Listeners {
         if new.iter().any(|(_, socket)| self.cgroup(socket).is_none()) {
             self.cgroups = read_cgroups()?;
         }
+        // a socket that has no cgroup even in a fresh list may belong to a `.socket` unit
         let mut socket_units = String::new();
         if new.iter().any(|(_, socket)| self.cgroup(socket).is_none()) {
             let mut list = command!(

@@ -108,7 +108,8 @@ impl Service {
         let collision = link::collision(mesh, has_used)?;
         // a route that appears later does not end a network that works
         let owns_range = collision.is_none() || has_used;
-        // the administrator may come by the colliding route, so its packets are not filtered
+        // do not filter the packets of a colliding route: the administrator may be connected over
+        // it
         let filtered = filter.reconcile(files, mesh, collision.is_some()).await;
         let ports = filtered.as_ref().ok().cloned();
         let connected = if owns_range {
@@ -136,6 +137,8 @@ impl Service {
         files.report().write(&Report { state, ports })
     }
 
+    /// Sets up the interface, and updates WireGuard's peers if their inputs have changed or
+    /// `TUNNEL_CHECK_INTERVAL` has passed.
     async fn connect(&mut self, files: NetworkFiles, mesh: &Mesh) -> io::Result<()> {
         let named = |error| io::Error::other(format!("cannot set up {INTERFACE}: {error}"));
         link::guard(Some(mesh.network.range)).map_err(named)?;

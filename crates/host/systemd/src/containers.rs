@@ -65,7 +65,8 @@ impl ContainerUnits {
         self.units.is_empty()
     }
 
-    /// Returns the container whose control group has this name, and its unit.
+    /// Returns the container whose control group has this name, and its unit. The name is
+    /// `libpod-ID.scope`, `docker-ID.scope`, or Docker's bare ID.
     pub fn find_group(&self, name: &str) -> Option<(&Container, &str)> {
         if self.is_empty() {
             return None;
@@ -75,7 +76,8 @@ impl ContainerUnits {
             Some(id) => (Engine::Podman, id),
             None => (Engine::Docker, name.strip_prefix("docker-").unwrap_or(name)),
         };
-        if id.len() != 64 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        let is_container_id = id.len() == 64 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+        if !is_container_id {
             return None;
         }
         let container = match engine {

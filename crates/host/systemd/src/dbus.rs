@@ -76,11 +76,13 @@ impl Systemd for DbusSystemd {
     }
 
     async fn start(&self, name: &UnitName) -> Result<Job, SystemdError> {
-        self.queue_start(name, true).await
+        let resets_limit = true;
+        self.queue_start(name, resets_limit).await
     }
 
     async fn start_unknown(&self, name: &UnitName) -> Result<Job, SystemdError> {
-        self.queue_start(name, false).await
+        let resets_limit = false;
+        self.queue_start(name, resets_limit).await
     }
 
     async fn hold_jobs(&self, names: &BTreeSet<UnitName>) -> Hold {

@@ -257,7 +257,8 @@ fn without_previous_run(entries: &[Entry], started_at: SystemTime) -> &[Entry] {
     stop.map_or(entries, |stop| &entries[..stop])
 }
 
-/// Returns the entries before the first restart.
+/// Returns the entries before the first restart. `entries` are sorted from new to old, so these are
+/// at the end.
 fn first_run(entries: &[Entry]) -> &[Entry] {
     let restart = entries.iter().rposition(|entry| entry.id == RESTARTED);
     restart.map_or(entries, |restart| &entries[restart + 1..])

@@ -264,14 +264,16 @@ fn scan(
         .ok()?;
         // whether an empty directory counts as the volume; it may be just the mount point of an
         // unmounted image
-        let is_valid = || match (entry.custody.held, entry.custody.size) {
+        let counts_if_empty = || match (entry.custody.held, entry.custody.size) {
+            // held in an image
             (Some(_), Some(_)) => place.has_subvolume(),
+            // held as a plain directory
             (Some(_), None) => place.directory.is_dir(),
             (None, _) => {
                 entry.is_in_use && records.managed(&name).is_none() && place.directory.is_dir()
             }
         };
-        let has_data = || has_entries(&place.directory) || is_valid();
+        let has_data = || has_entries(&place.directory) || counts_if_empty();
         // look again after adding the watch, so that data which appears in between is not missed
         let absent = !has_data() && {
             watch(&place.directory);

@@ -132,8 +132,12 @@ impl Keeper {
         }
     }
 
-    /// What the machine's units ask of the volume. Units without `VolumeMode=` end its management only if no
-    /// other unit names a mode: that one may just have left, and waits for the data.
+    /// Returns what the machine's units ask of the volume.
+    ///
+    /// A unit without `VolumeMode=` would end the volume's management. That is ignored while any
+    /// unit of the cluster has a managed mode for it. For example, db.service with
+    /// `VolumeMode=follow` may just have moved away and wait for the data, while a unit without a
+    /// mode is still here.
     async fn demand(&mut self) -> Demand {
         let demand = self.volumes.demand(&self.name);
         let is_held = self.volumes.ledger.get(&self.name).custody.held.is_some();
@@ -261,6 +265,8 @@ impl Keeper {
         access
     }
 
+    /// Takes one step of the plan. A pull is only started, and a write changes only the record. Any
+    /// other step changes the files if necessary, and then notes the new custody in the ledger.
     async fn carry_out(&mut self, step: &Step, record: Option<&VolumeRecord>) -> Result<()> {
         if *step == Step::Open {
             self.put_under_guard().await?;
@@ -296,7 +302,8 @@ impl Keeper {
             }
             Step::Note(_) => None,
             Step::Install(claim) => Some(Change::Install(claim)),
-            // keep it for good: it has writes that came after the copy
+            // the directory has writes that came after the copy, so it must not count as merely
+            // moved
             Step::SetAside(_) if self.has_spared_writers => {
                 Some(Change::SetAside(OldKind::Replaced))
             }
@@ -389,7 +396,7 @@ impl Keeper {
         }
         let [shortest, longest] = RETRY_DELAYS;
         let longest = match step {
-            // the units start as soon as the lease returns
+            // retry quickly, so that the units start as soon as the lease returns
             Step::Open => shortest,
             // while its fleetd is down, a holder pauses its writers if no replica follows it
             Step::Pull(_) if self.pulling.has_lost_holder() => RECONNECT_DELAY,

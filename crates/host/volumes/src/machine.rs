@@ -178,7 +178,8 @@ impl Volumes {
 }
 
 impl Shared {
-    /// The volumes that need a keeper on this machine.
+    /// The volumes that need a keeper on this machine: those that the ledger or a local unit treats
+    /// as managed, and those whose records name this machine as holder, replica or destination.
     pub(crate) fn managed_names(&self) -> BTreeSet<VolumeName> {
         let entries = self.ledger.entries.borrow().clone();
         let mut names = BTreeSet::from_iter(

@@ -155,7 +155,7 @@ impl<'a> OwnOperation<'a> {
         Ok(())
     }
 
-    /// Records the outcome of this machine's open step, if it is selected.
+    /// Records the outcome of this machine's open step, if `selects` accepts the step's action.
     async fn report(&self, selects: fn(Action) -> bool, result: &Result<String>) {
         let (progress, text) = match result {
             Ok(text) => (model::Progress::Done, text.clone()),

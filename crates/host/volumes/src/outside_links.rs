@@ -29,7 +29,8 @@ const WITHOUT_DATA: [&str; 12] = [
     model::files::DIRECTORY,
 ];
 
-/// Returns a link below `volume` to a directory with data, unless the cluster looks after that as well.
+/// Returns a symbolic link below `volume` that leads to data outside of it, such as `pg_wal ->
+/// /mnt/wal`. Skips targets that the cluster manages too (`is_managed`).
 pub(crate) fn find(volume: &Path, is_managed: impl Fn(&Path) -> bool) -> Option<OutsideLink> {
     find_outside(volume, |target| holds_no_data(target) || is_managed(target))
 }

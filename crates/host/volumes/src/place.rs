@@ -99,6 +99,8 @@ pub(crate) struct Place {
 
 impl Place {
     pub(crate) fn find(volume: &Volume) -> Result<Place> {
+        // `directory` has the data, and `public` is the path beside which the work directory lies.
+        // With `DynamicUser=`, they are `/var/lib/private/db` and `/var/lib/db`.
         let (directory, public) = match &volume.name {
             VolumeName::Podman(name) => {
                 let own = resolve(&podman_volumes().join(name), 0)?;

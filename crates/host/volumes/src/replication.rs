@@ -153,7 +153,9 @@ impl Volumes {
             self.record_last_snapshot(name, last).await;
         }
         tracing::info!(volume = %name, "waiting until a replica has the last writes");
-        self.await_replicas(name, last, 1, Duration::ZERO).await
+        let (wanted_replicas, tolerated_absence) = (1, Duration::ZERO);
+        self.await_replicas(name, last, wanted_replicas, tolerated_absence)
+            .await
     }
 
     /// Records which snapshot has all writes, so that a successor with that snapshot knows that it

@@ -255,6 +255,7 @@ impl Volumes {
             sources.len() == subject.options.names.len(),
             "not all volumes are ready"
         );
+        // count the replicas before the claim, to wait for the same number at the end
         let mut replicated = Vec::new();
         for name in subject
             .names()
@@ -281,6 +282,8 @@ impl Volumes {
         progress
             .say(format!("Replacing the data of {}", subject.unit))
             .await;
+        // A stamp identifies each claim. Wait until the claim has left the ledger: it has succeeded
+        // if the held data then has its stamp.
         let mut entries = self.ledger.entries.subscribe();
         let mut states = BTreeMap::new();
         for (name, stamp) in stamps {

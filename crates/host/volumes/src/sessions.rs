@@ -96,7 +96,9 @@ impl Volumes {
         to: MachineId,
         input: Body,
     ) -> Result<Body> {
-        let (task, held) = match session {
+        // a session that reads the volume also gets a permission, and ends when that no longer
+        // holds
+        let (task, permission) = match session {
             Session::Replica(name, generation) => (
                 Task::SendReplica(self.ledger.volume(&name), generation),
                 None,
@@ -142,7 +144,7 @@ impl Volumes {
         };
         let chunks = task.exchange(input).await?;
         let is_given_up = async move {
-            match held {
+            match permission {
                 Some((mut changes, may_send)) => changes.until(|| !may_send()).await,
                 None => std::future::pending().await,
             }

@@ -75,7 +75,8 @@ impl Driver {
         }
     }
 
-    /// Adds an action to its group, or carries it out if it has none.
+    /// Adds an action to `work` if it is carried out together with others. Any other action begins
+    /// at once.
     fn dispatch(&mut self, name: UnitName, action: Action, work: &mut Work) {
         let batch = &mut work.batch;
         let version = self.machine.version(&name).cloned();
@@ -119,6 +120,7 @@ impl Driver {
         }
     }
 
+    /// Spawns a task for each group of actions that is not empty.
     fn start_work(&mut self, work: Work, intents: &Intents) {
         let Work {
             fetches,

@@ -65,8 +65,9 @@ impl Driver {
         join_all(checks).await;
     }
 
-    /// Makes systemd remember how the present runs end, which it does only for the connection that has
-    /// asked. Returns the units that are up.
+    /// Asks systemd to remember how the running launched units end. systemd does that only for the
+    /// connection that has asked, so a new connection must ask again. Returns all units that are
+    /// up.
     async fn adopt_runs(&self, status: &Statuses) -> Vec<UnitName> {
         let running = status.iter().filter(|(_, status)| status.is_up());
         let running = Vec::from_iter(running.map(|(name, _)| name.clone()));
@@ -179,7 +180,8 @@ impl Driver {
         };
         let (mut endings, mut unread) = (Endings::new(), Vec::new());
         for (name, end) in ends {
-            // ask a busy journal no further: each question would hold the agent up
+            // Once a unit is in `unread`, the journal has been busy. Skip it for the other units,
+            // because each question would delay the agent.
             let ending = match end {
                 RunEnd::Seen(ending) => ending,
                 RunEnd::Unseen { .. } if !unread.is_empty() => {

@@ -48,7 +48,9 @@ impl Fence {
                 self.revoke(&resource);
             }
             new_token = Some(written?);
-            if !has_token && !self.guard.is_reserved(&resource, self.systemd.uptime()) {
+            let is_already_held =
+                has_token || self.guard.is_reserved(&resource, self.systemd.uptime());
+            if !is_already_held {
                 self.claims.check_rollback(claim)?;
             }
         }

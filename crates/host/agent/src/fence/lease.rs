@@ -31,7 +31,8 @@ impl Fence {
         if !self.needs_guard(&mut state) {
             return;
         }
-        // do not leave it to the end of the lease, which would pause the writers for good
+        // revoke explicitly: the end of the lease alone would only pause the writers of volumes,
+        // and they would stay paused forever
         state.resources.iter().for_each(|open| self.revoke(open));
         if let Err(error) = self.guard.renew_lease(now, now) {
             tracing::warn!(%error, "cannot tell the guard that the lease ends");
@@ -127,6 +128,8 @@ impl Fence {
         }
     }
 
+    /// Writes the guard's unit file and makes sure that the guard runs. A running guard is
+    /// restarted if the file has changed.
     async fn start_guard(&self) -> Result<(), Failure> {
         let service =
             UnitName::parse(SERVICE).map_err(|error| Failure::permanent(error.to_string()))?;

@@ -69,8 +69,8 @@ impl Fence {
         let until = self.systemd.uptime() + WAIVER_TIME;
         for resource in self.guard.resources() {
             let needed = self.guard.volumes_of(&resource);
-            let is_waived =
-                volumes.contains(&resource) || (!needed.is_empty() && needed.iter().all(is_open));
+            let uses_only_waived_volumes = || !needed.is_empty() && needed.iter().all(is_open);
+            let is_waived = volumes.contains(&resource) || uses_only_waived_volumes();
             if is_waived && let Err(error) = self.guard.confirm(&resource, until) {
                 tracing::warn!(%resource, %error, "cannot tell the guard that no lease is needed");
             }
@@ -82,7 +82,9 @@ impl Fence {
         !self.guard.is_paused(volume) && self.guard.is_granted(volume)
     }
 
-    /// Confirms or revokes a paused unit, once its volumes are decided.
+    /// Decides about a paused unit. It is revoked if this machine has lost one of its volumes, and
+    /// stays paused while one of them is paused. With all volumes open, it is confirmed if this
+    /// machine can claim it again, and revoked otherwise.
     async fn settle(&self, name: &UnitName) -> Result<(), Failure> {
         let unit = Resource::Unit(name.clone());
         let volumes = self.guard.volumes_of(&unit);

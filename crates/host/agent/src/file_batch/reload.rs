@@ -53,7 +53,8 @@ impl Reload {
     }
 }
 
-/// Whether units whose drop-ins have changed need a reload. One that is not in memory reads them at its start.
+/// Whether systemd needs a reload to see the changed drop-ins of `units`. A unit that is not in
+/// memory reads its drop-ins when it starts.
 pub(super) async fn may_miss_drop_ins(
     systemd: &dyn Systemd,
     files: &UnitFiles,
@@ -77,6 +78,7 @@ pub(super) async fn may_miss_drop_ins(
     false
 }
 
+/// Whether systemd has an outdated version of a `changed` unit in memory, or would miss a new link.
 async fn needs_reload(
     systemd: &dyn Systemd,
     changed: &[UnitName],

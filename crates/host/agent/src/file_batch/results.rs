@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use agent_plan::{Failure, FileChange, Outcome, UnitEvent};
 use unitfile::UnitName;
 
-/// The results of a batch so far. A unit without one has had no action yet.
+/// The results of a batch so far. A unit without an entry has had no action yet.
 #[derive(Debug, Default)]
 pub(super) struct Results(BTreeMap<UnitName, (FileChange, Outcome)>);
 

@@ -80,8 +80,9 @@ impl Pull<'_> {
         self.run(&self.image.reference).await.map(drop)
     }
 
-    /// Pulls what the image's tag stands for now, and returns its name with the digest. That is `known`
-    /// if the image is the same for all architectures.
+    /// Pulls the image that the tag stands for now, and returns it as `REPOSITORY@DIGEST`. An image
+    /// may have several digests: `references` ranks them, and prefers `known` among those that are
+    /// equally current.
     ///
     /// # Errors
     /// podman's message.
@@ -90,7 +91,8 @@ impl Pull<'_> {
         let Pulled { id, name } = self.run(&self.image.reference).await?;
         let mut error = io::Error::other("podman does not know the digest of the image");
         for reference in self.references(&id, &name, known).await? {
-            // the image keeps this name when the tag moves on
+            // pull again by digest, so that the image keeps a name when the tag moves to another
+            // image
             match self.run(&reference).await {
                 Ok(pulled) if pulled.id == id => {
                     if !had_tag && let Err(error) = podman(&["untag", &id, &name]).await {

@@ -1,5 +1,8 @@
-//! When the machine has had units of the cluster. Their names may belong to units of the machine
-//! itself before and afterwards, whose journals users of the cluster must not read.
+//! Records the periods in which this machine has had each unit of the cluster.
+//!
+//! Before or after such a period, the name may belong to a unit of the machine itself, whose
+//! journal users of the cluster must not read. If the cluster had web.service here only on Monday,
+//! they may read only Monday's entries.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;

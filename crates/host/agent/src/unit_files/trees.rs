@@ -111,7 +111,12 @@ impl Trees {
         })
     }
 
-    /// Gives a unit the tree of a manifest, in one step.
+    /// Switches a unit's link to the tree of `manifest`, atomically. The former tree stays linked
+    /// in `.previous`.
+    ///
+    /// With `keeps_running`, the unit is not restarted, so its first tree stays linked in
+    /// `.started`. After a start with v1 and reloads to v2 and v3, `.started` has v1 and
+    /// `.previous` has v2.
     pub(super) fn link(
         &self,
         version: &Version,

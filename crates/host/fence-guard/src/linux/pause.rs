@@ -180,8 +180,8 @@ impl Linux {
         Ok(())
     }
 
-    /// The processes that a pause has stopped, whether or not they still have a file open. `su` and `sudo`
-    /// stop themselves with their child.
+    /// The processes that a pause has stopped, whether or not they still have a file open. Includes
+    /// their stopped ancestors, because `su` and `sudo` stop themselves when their child stops.
     pub(super) fn stopped_processes(&self, volume: &Resource) -> Vec<Pid> {
         let stopped_parent = |pid: &Pid| parent(*pid).filter(|parent| is_stopped(*parent));
         let noted = self.files.stopped(volume).into_iter().map(Pid::from_raw);

@@ -138,6 +138,8 @@ impl DbusSystemd {
         // systemd remembers the run if it has tried a start or seen an end after `since`
         let latest = unit.condition_timestamp.max(unit.inactive_enter_timestamp);
         let is_seen = u128::from(latest) > os::time::since_epoch(since).as_micros();
+        // Take the first ending that applies: an unmet condition, the service's own end, the stop
+        // of a dependency, `StopWhenUnneeded=`, or else a plain stop.
         let by_itself = service.and_then(|service| service.ending(&unit));
         let end = match unit.unmet_condition().or(by_itself) {
             Some(ending) if is_seen => RunEnd::Seen(ending),
@@ -217,8 +219,8 @@ impl UnitProperties {
         if !self.condition_result && self.condition_timestamp_monotonic != 0 {
             return Some(Ending::Skipped(describe_unmet(&self.conditions)));
         }
-        let is_asserted = self.assert_result || self.assert_timestamp_monotonic == 0;
-        (!is_asserted).then(|| Ending::AssertionFailed(describe_unmet(&self.asserts)))
+        let has_failed_assertion = !self.assert_result && self.assert_timestamp_monotonic != 0;
+        has_failed_assertion.then(|| Ending::AssertionFailed(describe_unmet(&self.asserts)))
     }
 
     /// Returns the units whose stop stops this one. Units that are part of every system are left
@@ -276,7 +278,7 @@ pub(crate) fn describe_unmet(conditions: &[Condition]) -> String {
         });
     let texts: Vec<String> = texts.collect();
     if texts.is_empty() {
-        // systemd reports it like the others, but does not list it
+        // systemd reports `ExecCondition=` like other conditions, but does not list it
         return "ExecCondition=".to_owned();
     }
     texts.join(" or ")

@@ -56,7 +56,7 @@ fn is_failed_exit(entry: &Entry) -> bool {
 /// The messages of the failed process, and systemd's about problems.
 ///
 /// After the failure, systemd stops the unit: its other processes end, and `ExecStopPost=` runs. Their
-/// messages explain nothing. Some of the failed process may still arrive in between.
+/// messages explain nothing. Late messages of the failed process may arrive among them.
 fn relevant_entries<'a>(
     name: &UnitName,
     run: &[&'a Entry],
@@ -67,6 +67,8 @@ fn relevant_entries<'a>(
     let (before, after) = run.split_at(exit_index.unwrap_or(run.len()));
     let last_before = before.iter().rev().find(|entry| is_by_program(entry));
     let first_after = after.iter().find(|entry| is_by_program(entry));
+    // The failed process is taken to be the last that wrote before the exit. If none did, it is the
+    // first that wrote afterwards, provided that this cannot be a stop command.
     let failed_process = last_before
         .or(first_after.filter(|_| !has_stop_commands))
         .map(|entry| entry.pid.as_str());

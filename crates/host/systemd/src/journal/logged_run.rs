@@ -73,7 +73,8 @@ fn unless_busy<T: Default>(result: io::Result<T>) -> Result<T, JournalBusy> {
 fn start_result(entries: &[Entry]) -> Option<JobResult> {
     let (latest, earlier) = entries.split_first()?;
     let text = latest.text();
-    // the description of the unit may say anything, and the message of a success begins with the verb
+    // test the verb first, because the unit's description may contain " skipped", as in "Started
+    // Report of skipped jobs"
     let is_success = ["Started ", "Finished "]
         .iter()
         .any(|verb| text.starts_with(verb));

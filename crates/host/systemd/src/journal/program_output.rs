@@ -79,6 +79,7 @@ pub(super) fn explain<'a>(output: &[&'a str]) -> Explanation<'a> {
         .filter(|line| !line.is_after_trace)
         .map(|line| line.text)
         .collect();
+    // merge consecutive lines that differ only in numbers, such as their timestamps
     explaining.dedup_by_key(|text| text.replace(|char: char| char.is_ascii_digit(), ""));
     Explanation {
         lines: explaining,
@@ -86,6 +87,8 @@ pub(super) fn explain<'a>(output: &[&'a str]) -> Explanation<'a> {
     }
 }
 
+/// Removes empty lines and stack traces. A trace begins with a known line or an indented frame, and
+/// continues while the lines are indented.
 fn without_traces<'a>(output: &[&'a str]) -> Vec<Line<'a>> {
     let mut lines = Vec::new();
     let (mut is_in_trace, mut is_after_trace) = (false, false);

@@ -97,6 +97,9 @@ impl Catalog {
     ) -> Result<(&Snapshot, &Repository)> {
         let (unit, all) = (&self.unit, self.backups());
         let list = format!("\"fleetctl volume backups {unit}\"");
+        // The order of the arms matters. If nothing was found, an unreadable repository is the
+        // error. Otherwise an explicit ID always counts, and the latest backup is chosen only if
+        // the search had no problem.
         let id = match (
             backups::to_restore(&self.record, &all, &self.target, deployments),
             self.problems.first(),

@@ -213,13 +213,15 @@ impl Volumes {
             Some(Err(_)) => last.expires = now + ROUND_INTERVAL,
             None => {}
         }
-        if is_due || (is_forced && !self.is_unchanged(unit, &record, &last).await) {
+        let must_search = is_due || (is_forced && !self.is_unchanged(unit, &record, &last).await);
+        if must_search {
             match self
                 .search_latest(unit, &record, &last.inputs, keepers)
                 .await?
             {
                 Ok(repository) => {
-                    if result.missing.take().is_some() || is_due {
+                    let was_missing = result.missing.take().is_some();
+                    if was_missing || is_due {
                         last.to_inspect = Some(repository);
                     }
                 }
@@ -283,9 +285,11 @@ impl Volumes {
         if is_on_server {
             return last.searched.elapsed() < SERVER_PAUSE;
         }
-        let first = self.why_latest_is_missing_on(record.keeper().unwrap_or(&self.machine), unit);
-        let second = self.why_latest_is_missing_on_all(&last.inputs.peers, unit);
-        record.check.missing.is_none() && matches!(tokio::join!(first, second), (Ok(None), None))
+        let on_keeper =
+            self.why_latest_is_missing_on(record.keeper().unwrap_or(&self.machine), unit);
+        let on_peers = self.why_latest_is_missing_on_all(&last.inputs.peers, unit);
+        record.check.missing.is_none()
+            && matches!(tokio::join!(on_keeper, on_peers), (Ok(None), None))
     }
 
     /// Returns the repository of the latest backup, or why a restore would not find the backup.

@@ -41,6 +41,8 @@ impl Volumes {
         let is_leftover = |snapshot: &&Snapshot| {
             !snapshot.is_complete && snapshot.backup.position.series == made.backup.position.series
         };
+        // delete the incomplete snapshots of this series, and the expired backups that no
+        // deployment refers to
         let leftovers = made
             .listing
             .snapshots

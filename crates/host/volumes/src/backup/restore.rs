@@ -23,7 +23,8 @@ impl Volumes {
     /// Checks that a backup is within reach, and returns its description.
     pub(crate) async fn find_backup(&self, unit: &UnitName, id: &str) -> Result<String> {
         let catalog = self.catalog(unit, &ProgressSender::default()).await?;
-        Ok(describe(catalog.select(id)?.0))
+        let (snapshot, _) = catalog.select(id)?;
+        Ok(describe(snapshot))
     }
 
     /// Gives `unit` a backup of the unit `from`. The unit's data changes only in the last step:
@@ -137,7 +138,8 @@ impl Volumes {
     ) -> Result<String> {
         let result = self.read_back(unit, id, progress).await;
         let record = self.registry.backup_record(unit).await?;
-        if record.backup.time == 0 || !record.history.latest.starts_with(id) {
+        let is_latest = record.backup.time != 0 && record.history.latest.starts_with(id);
+        if !is_latest {
             return result;
         }
         let due = schedule::next_time(&record.verification.schedule)

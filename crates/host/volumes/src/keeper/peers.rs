@@ -108,6 +108,9 @@ impl Peers {
             return None;
         };
         let mode = volumes.demand(name).mode;
+        // The question follows from this machine's role. The holder of a replicated volume asks
+        // about the replicas. A machine that wants the volume, or whose replica gets no snapshots,
+        // asks about the holder. A machine without a role asks whether its copy is spare.
         let question = if record.ended {
             Some(Question::ValidDirectory)
         } else if record.machine == volumes.machine {

@@ -205,7 +205,8 @@ impl Pulling {
             }
             Ok(Some(Report::Replica(replica))) => {
                 self.is_incomplete = false;
-                self.note_replica(replica, pull.replica.is_none());
+                let is_from_holder = pull.replica.is_none();
+                self.note_replica(replica, is_from_holder);
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
             Ok(Some(Report::Receiving)) => {
@@ -253,12 +254,12 @@ impl Pulling {
     /// Records the state of the replica. For an unchanged snapshot it keeps the later
     /// `complete_until`, because a new task knows only when the snapshot was taken.
     fn note_replica(&mut self, mut replica: Replica, is_from_holder: bool) {
-        if is_from_holder
-            || self
-                .replica
+        let has_no_known_state = || {
+            self.replica
                 .as_ref()
                 .is_none_or(|known| known.state().is_none())
-        {
+        };
+        if is_from_holder || has_no_known_state() {
             // use the absolute difference: a snapshot from the future shows that the clock was set
             // back, and may be of any age
             let age = crate::unix_time().abs_diff(replica.complete_until);
@@ -280,7 +281,7 @@ impl Pulling {
         self.heard_at.map(|time| time + CONFIRMATION_TIME)
     }
 
-    /// Writes the record of the replica if it is outdated. At rest that never happens.
+    /// Writes the record of the replica if it is outdated. An idle volume causes no writes.
     pub(super) async fn publish(&mut self, volumes: &Volumes, name: &VolumeName) {
         if self.next_check().is_some_and(|time| time <= Instant::now()) {
             self.heard_at = None;

@@ -133,6 +133,7 @@ pub(super) fn set_aside(place: &Place, kind: OldKind, history: &History) -> Resu
         (Some(pool), _, state) => old::keep_live(place, &pool, state)?,
         (None, ..) => {}
     }
+    // a plain directory of unknown state may have data of its own, so it counts as replaced
     let kind = history.plain().map_or(OldKind::Replaced, |_| kind);
     old::keep_plain(place, kind, history.plain(), &history.lineage)
 }

@@ -135,7 +135,9 @@ impl Pool {
             reserve(&self.image, size - self.size()?, size)?;
         }
         let device = self.device().context("its image is not mounted")?;
-        if space(&self.root)?.total + (1 << 20) < self.size()? {
+        let tolerance = 1 << 20;
+        let must_resize = space(&self.root)?.total + tolerance < self.size()?;
+        if must_resize {
             run!("losetup", "--set-capacity", device)?;
             run!("btrfs", "filesystem", "resize", "max", &self.root)?;
         }

@@ -187,6 +187,7 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
     let mut receive = command!("btrfs", "--quiet", "receive", pool.path(SNAPSHOTS));
     let mut process = receive.stdin(Stdio::piped()).start_blocking()?;
     let mut stream = process.child.stdin.take().context("no pipe")?;
+    // each chunk follows its length in four bytes, and an empty chunk ends the stream
     let mut chunk = Vec::new();
     loop {
         let mut length = [0; 4];

@@ -286,7 +286,8 @@ impl Repository {
         Ok(Stored { id, added, unread })
     }
 
-    /// Lets the present key open a repository that has a former one. Returns whether it has.
+    /// Adds the present key to a repository that a former key opens. Returns false if no former key
+    /// opens it.
     fn add_key(&self) -> Result<bool> {
         for former in &self.former_keys {
             let (input, mut writer) = io::pipe()?;
@@ -308,7 +309,8 @@ fn read_text(mut output: ChildStdout) -> io::Result<String> {
     Ok(String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// Whether a process of this machine holds a lock. It may be suspended, and not have renewed the lock.
+/// Whether the holder of a lock is a restic that still exists on this machine. Its lock must stay
+/// even if it looks stale, because a suspended process does not renew it.
 fn is_running_restic(pid: u32, host: &str) -> bool {
     let read = |path: &str| fs::read_to_string(path).unwrap_or_default();
     read("/proc/sys/kernel/hostname").trim() == host

@@ -190,6 +190,8 @@ struct Latest {
 }
 
 impl Sender<'_> {
+    /// Sends the latest snapshot and waits for the replica's answer, or tells the replica that it
+    /// is current. The volume is locked only while snapshots are chosen, pinned and pruned.
     fn round(&mut self, output: &mut impl Write) -> Result<()> {
         let lock = lock(&self.volume.name)?;
         // stop if `live` was replaced: this round would label the new data with the old generation,
@@ -281,9 +283,8 @@ impl Sender<'_> {
                 newest: last,
                 written,
             });
-            if (state.is_some() && state == self.unchanged_at)
-                || !self.pool.has_changed_since(last)?
-            {
+            let is_disk_unchanged = state.is_some() && state == self.unchanged_at;
+            if is_disk_unchanged || !self.pool.has_changed_since(last)? {
                 self.unchanged_at = state;
                 return Ok(Latest {
                     snapshot: last,

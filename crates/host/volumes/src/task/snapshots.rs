@@ -283,7 +283,9 @@ impl Pool {
         Ok(space(&self.path(""))?.pressure())
     }
 
-    /// Deletes the snapshots that no machine needs beside `newest`, and those that are incomplete.
+    /// Deletes all snapshots except `newest` and the earlier ones that are recent or have an
+    /// unexpired pin. If space is short, being recent is not enough, and the local backups are
+    /// deleted too.
     pub(super) fn prune(&self, newest: Snapshot) -> Result<()> {
         let pressure = self.pressure()?;
         let is_short = pressure >= Pressure::Short;

@@ -40,7 +40,7 @@ const SYSTEMD_DIRECTORIES: [&str; 4] = [
     "/usr/local/lib/credstore",
     "/usr/lib/credstore",
 ];
-/// Where systemd keeps those that it has received at boot.
+/// Where systemd keeps the credentials that it has received at boot.
 const RECEIVED_CREDENTIALS: &str = "/run/credentials/@system";
 /// Beside the copies of the credentials: a list of those that systemd has received at boot, such as
 /// from a hypervisor. fleet.service writes it, because fleetd cannot read their directory.
@@ -160,6 +160,8 @@ impl UnitFiles {
                 EnvironmentFile::Other(value) => value.clone(),
                 EnvironmentFile::Credential(credential) => match credentials.get(credential) {
                     Some(Credential::Machine(path)) => {
+                        // `join` keeps an absolute path, and completes the bare name of a
+                        // credential that systemd has received
                         escape_specifiers(&Path::new(RECEIVED_CREDENTIALS).join(path))
                     }
                     _ => escape_specifiers(&self.credential_directory(name).join(credential)),

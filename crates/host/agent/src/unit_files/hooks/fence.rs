@@ -183,6 +183,7 @@ fn uses_container_engine(file: &UnitFile) -> bool {
         .into_iter()
         .flat_map(|option| file.values("Service", option));
     let mut words = commands.flat_map(|command| command.split([' ', '\t', '\'', '"', ';', '&']));
+    // strip the directory and systemd's prefixes: `-/usr/bin/docker-compose` counts as `docker`
     let is_engine = |word: &str| {
         let program = word
             .rsplit(['/', '+', '!', '@', ':'])

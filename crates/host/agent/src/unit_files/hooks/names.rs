@@ -123,7 +123,9 @@ impl UnitFiles {
         if lists_interfaces(&version.file) {
             drop_in += &format!("RestrictNetworkInterfaces={RELAY_INTERFACE}\n");
         }
-        // `Files=` alone is no reason to replace the name servers that Docker is configured with
+        // Repeat the commands that start containers, with the DNS options added. This replaces
+        // Docker's name servers, so the unit must request or mention the names: `Files=` is not
+        // enough.
         if let Some(commands) = starts_with_names(&version.file)
             && (are_requested(&version.file)
                 || mentions::in_unit(version, credentials, are_mentioned_in))
@@ -204,14 +206,17 @@ fn container_options(view: &UnitView) -> String {
 /// Whether a unit may use only the network interfaces that it lists.
 fn lists_interfaces(file: &UnitFile) -> bool {
     let values = Vec::from_iter(file.values("Service", "RestrictNetworkInterfaces"));
+    // an empty value resets the list, and a leading `~` makes it a list of forbidden interfaces
     let effective = values.rsplit(|value| value.is_empty()).next();
     let first = effective.and_then(<[_]>::first);
     first.is_some_and(|value| !value.starts_with('~'))
 }
 
-/// Whether a service mentions the names. `ResolveNames=` overrides that.
+/// Whether a unit gets the cluster's names, because it requests or mentions them. `ResolveNames=`
+/// overrides that.
 ///
-/// Any of the files that travel with a service may have them, and it has a mount namespace anyway.
+/// A service with `Files=` counts as mentioning them, unless it shares its mounts with the machine:
+/// any shipped file may contain a name, and the service has a mount namespace anyway.
 fn uses_names(version: &Version, credentials: &Credentials) -> bool {
     let Version { file, spec, .. } = version;
     if spec.requirements.is_quadlet {

@@ -123,8 +123,9 @@ impl Tree {
             .any(|path| self.has_data_at(path))
     }
 
-    /// Moves a directory that is not among the files to the same path below `data`, and leaves a link to
-    /// it. If that path has other data, the directory goes beside it.
+    /// Moves a directory that the manifest does not list to `data/PATH`, and leaves a link to it in
+    /// the tree. `is_free` says whether that destination may be used. Otherwise the directory goes
+    /// to `data/.recovered-DIGEST/PATH`.
     async fn move_out(&self, path: &str, data: &Path, is_free: bool) -> Result<(), FileError> {
         if !self.has_own_directory_at(path) {
             return Ok(());

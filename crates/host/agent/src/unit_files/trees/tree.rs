@@ -70,7 +70,9 @@ impl Tree {
             && (self.is_verified() || self.write_mark().is_ok())
     }
 
-    /// Creates the files that are missing or damaged. Those that `previous` has too become hard links.
+    /// Creates the files that are missing or damaged. A file that is the same in the `previous`
+    /// tree becomes a hard link to it. The others are copied from `source`, if the disk has space
+    /// for all of them.
     pub(crate) fn unpack(
         &self,
         manifest: &Manifest,
@@ -150,6 +152,7 @@ impl Tree {
 
     /// Whether the tree has a directory that its manifest does not list. Links are not followed.
     pub(super) fn has_own_directory_at(&self, path: &str) -> bool {
+        // the path contains no link if resolving it leads to the same place below the resolved root
         let real = |path: &Path| path.canonicalize().ok();
         let inside = real(&self.path).map(|root| root.join(path));
         let is_listed = |manifest: Manifest| manifest.entries().contains_key(path);

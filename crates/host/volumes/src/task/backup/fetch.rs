@@ -237,7 +237,8 @@ fn literal(path: &str) -> String {
 /// Makes files sparse again, if a directory takes more than the `bytes` that it once took.
 fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
     let found = survey(directory, Duration::ZERO)?;
-    if found.bytes < bytes + MIN_HOLE.max(bytes / 50) {
+    let tolerated_growth = MIN_HOLE.max(bytes / 50);
+    if found.bytes < bytes + tolerated_growth {
         return Ok(());
     }
     for path in found

@@ -165,10 +165,13 @@ impl Upload<'_> {
         let walk = (started.elapsed() - duration) * RESTIC_WALK_FACTOR;
         let files = changed.iter().flat_map(fs::symlink_metadata);
         let bytes: f64 = files.map(|file| file.len() as f64).sum();
+        // scale by the changed bytes: if 1 GiB took 20 s, and 256 MiB have changed, that is 5 s
         let upload = duration.mul_f64((bytes / added.max(1) as f64).min(1.0));
         Ok(RESTIC_START + walk + upload)
     }
 
+    /// Copies the volumes while the units run, copies the last changes while they are frozen, and
+    /// uploads the copies after the freeze.
     fn store_copies(&mut self) -> Result<String> {
         let scratches = self
             .places
@@ -193,6 +196,8 @@ impl Upload<'_> {
         self.store_unchanging(&copies)
     }
 
+    /// Uploads the volumes themselves while the units are frozen. restic reads all files again that
+    /// have changed since `flushed`.
     fn store_in_place(&mut self, flushed: Duration) -> Result<String> {
         let frozen = Frozen::new(self.writers)?;
         let unsure = self.changed_files(flushed)?;

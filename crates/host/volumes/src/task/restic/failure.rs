@@ -84,6 +84,8 @@ impl Kind {
 impl Failure {
     /// Finds the cause in the lines of restic's standard error.
     pub(super) fn new(code: Option<i32>, lines: &[String]) -> Failure {
+        // The message consists of restic's first line and its fatal line. If no sftp session has
+        // started, ssh's error replaces them. The exit code or that message then decides the kind.
         let (of_ssh, own): (Vec<_>, Vec<_>) =
             lines.iter().partition(|line| line.starts_with(FROM_SSH));
         let own = Vec::from_iter(own.into_iter().map(|line| text_of(line)));

@@ -130,6 +130,7 @@ impl Repository {
                 .iter()
                 .find(|message| message.starts_with(start))
         };
+        // the plural means that the whole list has failed, the singular that one snapshot has
         if let Some(problem) = said("could not load snapshots") {
             bail!("restic: {problem}");
         }

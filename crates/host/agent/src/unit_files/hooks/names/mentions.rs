@@ -19,6 +19,7 @@ const MAX_SEARCHED_BYTES: u64 = 256 << 10;
 /// How many entries of a tree are searched. Configuration files are near its top.
 const MAX_SEARCHED_ENTRIES: usize = 200;
 
+/// Tests whether a text contains what the caller looks for.
 type Search = fn(&[u8]) -> bool;
 
 /// Searches the options of a service, its credentials, and the files that it names.

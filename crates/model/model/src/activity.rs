@@ -169,20 +169,21 @@ pub struct Observation<'a> {
 impl Observation<'_> {
     /// Returns what the unit is doing.
     pub fn activity(&self) -> Activity {
-        let starting = if self.has_failed_before {
+        let start_or_restart = if self.has_failed_before {
             Activity::Restarting
         } else {
             Activity::Starting
         };
         match self.state {
-            // also if a timer or another unit has started it
-            ActiveState::Activating => starting,
+            // this arm is first, because a timer or another unit may start a unit that fleetd has
+            // not launched
+            ActiveState::Activating => start_or_restart,
             _ if self.starting && !self.launched => Activity::Waiting,
             ActiveState::Restarting => Activity::Restarting,
-            _ if self.starting => starting,
+            _ if self.starting => start_or_restart,
             ActiveState::Active => match self.health {
                 None | Some(HealthStatus::Ready) => Activity::Running,
-                Some(HealthStatus::Starting) => starting,
+                Some(HealthStatus::Starting) => start_or_restart,
                 Some(HealthStatus::Unhealthy) => Activity::Unhealthy,
             },
             ActiveState::Deactivating => Activity::Stopping,

@@ -185,6 +185,8 @@ impl FromStr for UnitAddress {
     }
 }
 
+/// Whether an address is an ordinary unicast address: 10.0.0.50/24 is, but the two ends of its
+/// network, 10.0.0.0/24 and 10.0.0.255/24, are not.
 fn can_belong_to_a_machine(network: &IpNetwork) -> bool {
     let ip = network.ip;
     // networks of one or two addresses have no broadcast address

@@ -345,6 +345,8 @@ impl Cluster {
         self.update_missing_record(name);
     }
 
+    /// Stores or deletes a unit, and updates the indexes: removes the entries of its old
+    /// requirements, and adds those of the new ones.
     fn set_unit(&mut self, name: &UnitName, unit: Option<Unit>) {
         if let Some(old) = self.units.get(name).and_then(|it| it.requirements.as_ref()) {
             for need in old.needs.iter().filter(|_| !name.is_template()) {

@@ -63,7 +63,7 @@ pub fn used_credentials(file: &UnitFile) -> Vec<UsedCredential> {
     let mut versions = BTreeMap::new();
     for value in file.values("Service", "LoadCredential") {
         match value.trim() {
-            // systemd forgets the earlier ones
+            // an empty value resets the list, as in systemd
             "" => versions.clear(),
             id if is_credential_name(id) => drop(versions.insert(credential_name(file, id), None)),
             // a path on the machine replaces the credential of the same name

@@ -31,7 +31,9 @@ impl Domain {
             .unwrap_or(&text)
             .trim_end_matches('/');
         let (host, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let is_segment = |it: &str| it.contains(|c| c != '.') && consists_of(it, "-._~");
+        // a segment must not be empty or only dots, such as `..`
+        let is_segment =
+            |segment: &str| segment.contains(|c| c != '.') && consists_of(segment, "-._~");
         (is_host(host) && path.split('/').skip(1).all(is_segment)).then(|| Domain {
             host: host.to_owned(),
             path: path.to_owned(),

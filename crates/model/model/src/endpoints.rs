@@ -98,6 +98,7 @@ impl Cluster {
                 })
             }));
         }
+        // in a blue-green update, only one of the two versions takes requests
         let switch = Switch::new(self);
         for copy in &mut copies {
             if copy.availability == Availability::Ready
@@ -106,6 +107,7 @@ impl Cluster {
                 copy.availability = Availability::PassedOver;
             }
         }
+        // a service without a ready copy falls back on its withdrawn and passed-over copies
         let ready = copies
             .iter()
             .filter(|copy| copy.availability == Availability::Ready);

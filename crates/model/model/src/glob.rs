@@ -147,6 +147,8 @@ fn match_tokens(tokens: &[Token], name: &str) -> bool {
     }
 }
 
+/// Lets a star take one more character of the name. `after` are the tokens after the star, and
+/// `from` is the text that it has not taken yet. Returns `None` at a `/` or the end of the name.
 fn extend_star<'a>((after, from): (&'a [Token], &'a str)) -> Option<(&'a [Token], &'a str)> {
     let mut chars = from.chars();
     chars.next().filter(|&c| c != '/')?;

@@ -21,7 +21,8 @@ impl MachineId {
         Ok(MachineId(id.into()))
     }
 
-    /// The ID of a decoded machine until the registry has set the one in the record's key.
+    /// An empty placeholder for a decoded machine, until the registry fills in the ID from the
+    /// record's key.
     pub(crate) fn unset() -> Self {
         MachineId(Arc::default())
     }

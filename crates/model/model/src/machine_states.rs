@@ -25,7 +25,7 @@ impl MachineStates {
         Some(state)
     }
 
-    /// The same for a change.
+    /// Like [`get`](Self::get), but mutable.
     pub fn get_mut<Id: Ord + ?Sized>(&mut self, machine: &Id) -> Option<&mut UnitState>
     where
         MachineId: Borrow<Id>,

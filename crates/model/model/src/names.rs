@@ -84,7 +84,8 @@ pub fn are_mentioned_in(text: &[u8]) -> bool {
     })
 }
 
-/// Whether a text names [`ADDRESS`] as a name server on port 53: in a line without the other port.
+/// Whether a text names [`ADDRESS`] as a name server on port 53. A line that also contains [`PORT`]
+/// does not count: `resolver 127.0.0.153;` matches, and `127.0.0.153:7453` does not.
 pub fn resolver_is_mentioned_in(text: &[u8]) -> bool {
     let (text, address) = (String::from_utf8_lossy(text), ADDRESS.to_string());
     let port = PORT.to_string();

@@ -25,10 +25,11 @@ const SEPARATOR: &str = "--";
 /// Stands for all that is in no namespace.
 pub const DEFAULT: &str = "default";
 
-/// The options of `[Service]` that a namespace adds follow this one. systemd ignores it.
+/// A marker in `[Service]`, followed by the options that a namespace has added. systemd ignores it.
 pub const MARK: &str = "X-Namespace";
 
-/// Leaves room in the name of a user, which has 31 characters.
+/// The longest name of a namespace. As a prefix, it must leave room in a user name, which has at
+/// most 31 characters.
 const MAX_LENGTH: usize = 20;
 
 /// What a namespace may be called, for error messages.

@@ -156,7 +156,8 @@ impl Operation {
         }
     }
 
-    /// Completes a record with what its key says.
+    /// Completes a record from its key: `17` is the operation's number. Any other key, such as
+    /// `rebalance` or `web@.service`, is the subject and implies the kind.
     #[must_use]
     pub fn with_key(mut self, key: &str) -> Self {
         match key.parse() {

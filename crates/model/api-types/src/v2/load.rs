@@ -246,7 +246,8 @@ impl Disk {
         }
     }
 
-    /// Whether an operator should make room. A volume reports that itself, while a unit uses it.
+    /// Whether an operator should make room. Always false for the image of a volume, because a
+    /// volume in use reports that itself.
     pub fn is_nearly_full(&self) -> bool {
         let space = self.current;
         let lacks_space =

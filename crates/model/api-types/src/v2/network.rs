@@ -110,6 +110,7 @@ impl NetworkStatus {
     }
 }
 
+/// Says what two machines need in order to reach each other.
 fn needs(a: &NetworkMachine, b: &NetworkMachine) -> String {
     if a.behind_nat && b.behind_nat {
         format!("Both are behind NAT, so the other machines must allow forwarding on {INTERFACE}")

@@ -149,7 +149,7 @@ impl Volume {
     ) -> String {
         let state = self.state.as_str();
         match self.expires {
-            // its units may return to it
+            // do not call it left behind: its units may return when the machine does
             _ if self.offline && self.state == VolumeState::LeftBehind => "offline".to_owned(),
             _ if self.offline => format!("{state}, offline"),
             _ if !self.moving_to.is_empty() => format!("moving to {}", machine(&self.moving_to)),

@@ -79,14 +79,15 @@ pub fn conflict_with_unit<'a>(
         let ip = addresses.find(|ip| other != name && own.iter().any(|own| own.ip() == *ip))?;
         let tied = tied.get_or_insert_with(|| tied_units(name, units));
         let are_confined_to_one_machine = || {
-            let own = selected_machines(tied, units, machines);
-            own.is_some_and(|own| {
-                own.len() <= 1
-                    && Some(own) == selected_machines(&tied_units(other, units), units, machines)
+            let selected = selected_machines(tied, units, machines);
+            selected.is_some_and(|selected| {
+                selected.len() <= 1
+                    && Some(selected)
+                        == selected_machines(&tied_units(other, units), units, machines)
             })
         };
-        (!tied.contains(other) && !are_confined_to_one_machine())
-            .then(|| AddressConflict::Unit(ip, other.clone()))
+        let share_a_machine = tied.contains(other) || are_confined_to_one_machine();
+        (!share_a_machine).then(|| AddressConflict::Unit(ip, other.clone()))
     })
 }
 

@@ -111,7 +111,7 @@ pub fn needs(unit: &UnitName, file: &UnitFile, requirements: &Requirements) -> V
         .managed_volumes()
         .is_some_and(|volumes| volumes.mode == VolumeMode::Follow)
     {
-        reader.add(Subject::Program("rsync".to_owned()), true);
+        reader.require(Subject::Program("rsync".to_owned()));
     }
     reader.read_dependencies();
     if reader.may_be_prepared_by_other_unit() {
@@ -177,7 +177,7 @@ impl Reader<'_> {
         for option in ["Requires", "Requisite", "BindsTo"] {
             let names = file.values("Unit", option).flat_map(str::split_whitespace);
             for name in names.filter(is_checkable).flat_map(str::parse) {
-                self.add(Subject::Unit(name), true);
+                self.require(Subject::Unit(name));
             }
         }
     }
@@ -187,12 +187,12 @@ impl Reader<'_> {
     fn read_assertions(&mut self) {
         for path in self.values("Unit", "AssertFileIsExecutable") {
             if path.starts_with('/') {
-                self.add(Subject::Program(path), true);
+                self.require(Subject::Program(path));
             }
         }
         for option in ["AssertPathExists", "AssertPathIsDirectory"] {
             for path in self.values("Unit", option) {
-                self.add(Subject::File(path), true);
+                self.require(Subject::File(path));
             }
         }
     }
@@ -205,11 +205,11 @@ impl Reader<'_> {
                 .into_iter()
                 .chain(self.last("Group").map(Subject::Group))
             {
-                self.add(subject, true);
+                self.require(subject);
             }
         }
         for group in self.words("SupplementaryGroups") {
-            self.add(Subject::Group(group), true);
+            self.require(Subject::Group(group));
         }
     }
 
@@ -241,11 +241,11 @@ impl Reader<'_> {
         // fleetd cannot check /etc, which is read-only in its sandbox
         for (option, parent) in CREATED_DIRECTORIES {
             if parent != "/etc" && self.last(option).is_some() {
-                self.add(Subject::Writable(parent.to_owned()), true);
+                self.require(Subject::Writable(parent.to_owned()));
             }
         }
         for path in paths {
-            self.add(Subject::File(path), true);
+            self.require(Subject::File(path));
         }
     }
 
@@ -274,7 +274,8 @@ impl Reader<'_> {
                 }
             }
             for path in command.mentioned_paths().take(MAX_NEEDS) {
-                self.add(Subject::File(path.to_owned()), false);
+                let is_required = false;
+                self.add(Subject::File(path.to_owned()), is_required);
             }
             if command.may_install() {
                 let reach = if is_root {
@@ -285,6 +286,11 @@ impl Reader<'_> {
                 self.installed = self.installed.max(reach);
             }
         }
+    }
+
+    /// Adds a subject without which the start fails.
+    fn require(&mut self, subject: Subject) {
+        self.add(subject, true);
     }
 
     /// Adds a need, unless no machine could check it in advance. `is_required` says that the start
@@ -325,6 +331,8 @@ impl Reader<'_> {
         }
     }
 
+    /// Whether a path may appear only when the unit comes to the machine, as a volume, the
+    /// destination of a bind mount, or a directory that systemd creates does.
     fn arrives_with_unit(&self, path: &str) -> bool {
         let is_created = |(option, parent): &(&str, &str)| {
             let lines = self.values("Service", option);

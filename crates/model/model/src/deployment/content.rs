@@ -234,7 +234,8 @@ impl Content {
         files.chain(before.map(|before| before.hash))
     }
 
-    /// Divides the content into records: at least one.
+    /// Divides the content into at least one record. The three lists are cut independently: 900
+    /// units and 10 credentials give three records, of which the first has all credentials.
     pub fn split(&self) -> Vec<Content> {
         let units = self.units.chunks(PART_LENGTH).map(|units| Content {
             units: units.to_vec(),

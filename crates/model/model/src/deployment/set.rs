@@ -208,6 +208,7 @@ impl SetRecord {
         {
             (previous.phase, previous.ended) = (Phase::Replaced, deployment.time);
         }
+        // limit the record's size: only the new deployment and its predecessor keep all details
         let mut steps = 0;
         for earlier in self.deployments.iter_mut().skip(1) {
             steps += earlier.steps.len();

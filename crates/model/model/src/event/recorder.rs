@@ -130,7 +130,9 @@ impl RecordedUnit {
         self.problem = state.map_or_else(String::new, |state| state.problem.clone());
     }
 
-    /// The kind and the reason of the event that a new state leads to.
+    /// The kind and the reason of the event that a new state leads to. If several things have
+    /// changed, the first of these counts: a pause, a new problem, a restart by systemd, the
+    /// health, the first crash, the phase.
     fn derive_event(
         &self,
         state: Option<&UnitState>,
@@ -154,7 +156,7 @@ impl RecordedUnit {
         if let Some(event) = state.and_then(|state| self.health_event(state)) {
             return Some(event);
         }
-        // the restart follows only after `RestartSec=`
+        // report the first crash at once, because the restart follows only after `RestartSec=`
         let is_first_crash = |state: &&UnitState| {
             state.activity() == Activity::Restarting && !state.crash.is_empty() && !self.has_crashed
         };

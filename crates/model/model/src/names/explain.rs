@@ -90,7 +90,9 @@ fn reason(records: &Records<'_>, selector: &Selector, node: &str, units: &[Named
     }
 }
 
-/// Returns the copies of the units that have a name, and the units that have no copy.
+/// Describes the units behind the DNS name `name`: one entry for each copy (a unit on one machine),
+/// and one for each unit that is on no machine. `lists_unready` is set for a name such as
+/// `any.web`.
 fn named_units(
     cluster: &Cluster,
     naming: &UnitNaming<'_>,

@@ -59,6 +59,7 @@ impl Volume {
             .partition(|id| is_lost(id));
         let (name, units, machine) = (&self.name, self.units.join(", "), &self.machine_id);
         if !is_lost(machine) {
+            // the data itself remains, so only the loss of its last replica matters
             let last = lost.first().filter(|_| kept.is_empty())?;
             return Some(format!(
                 "machine {last:.8} has the last replica of {name} ({units})"

@@ -62,8 +62,11 @@ impl Command {
     fn wrapped(&self, directory: &str) -> Option<Subject> {
         let (name, first) = (self.name(), self.arguments.first()?);
         let is_shell = SHELLS.contains(&name);
-        if is_shell && first.starts_with('-') && first.ends_with('c') {
-            first_command(self.arguments.get(1)?, first.contains('e'))
+        // as in `sh -c SCRIPT` or `bash -ec SCRIPT`
+        let has_inline_script = is_shell && first.starts_with('-') && first.ends_with('c');
+        if has_inline_script {
+            let stops_at_errors = first.contains('e');
+            first_command(self.arguments.get(1)?, stops_at_errors)
         } else if is_shell
             || INTERPRETERS
                 .contains(&name.trim_end_matches(|c: char| c.is_ascii_digit() || c == '.'))

@@ -78,9 +78,11 @@ impl Pass<'_> {
         // hold the unit back while a unit that it replaces waits to stop: it may need that unit's
         // port or memory
         let mut waiting = self.waits.range((machine, 0)..=(machine, UnitKey::MAX));
-        if waiting.any(|(&(_, other), _)| self.snapshot.replaces(unit, other))
-            && present.is_none_or(|assignment| assignment.desired != DesiredState::Launched)
-        {
+        let replaces_waiting_unit =
+            waiting.any(|(&(_, other), _)| self.snapshot.replaces(unit, other));
+        let is_yet_to_launch =
+            present.is_none_or(|assignment| assignment.desired != DesiredState::Launched);
+        if replaces_waiting_unit && is_yet_to_launch {
             next.desired = DesiredState::Loaded;
         }
         Some(next)
@@ -102,6 +104,7 @@ impl Pass<'_> {
         restarts.then_some(Cause::Update)
     }
 
+    /// Returns whether a unit may stop now. If not, records in `waits` what it waits for.
     fn admit(&mut self, unit: UnitKey, machine: MachineKey, cause: Cause<'static>) -> bool {
         let wait = self.wait_for_budget(unit, machine, cause);
         let is_admitted = wait.is_none();
@@ -132,6 +135,7 @@ impl Pass<'_> {
             .cluster
             .rollouts
             .get(&Rollout::service(&units[unit].name));
+        // whether the stop is a step of the rollout, which passes on either an order or a new file
         let has_had_turn = rollout.is_some_and(|rollout| {
             let target = rollout.target_on(&units[unit].name, &host.id);
             let on_trial = target.filter(|target| target.state.is_on_trial());
@@ -149,6 +153,7 @@ impl Pass<'_> {
         {
             return None;
         }
+        // an eviction also stops the units that follow this one or share its volumes
         let group = match cause {
             Cause::Eviction => reachable([unit], |unit| {
                 let others = host.recorded_units.iter().copied();

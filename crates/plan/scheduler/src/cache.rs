@@ -125,6 +125,7 @@ impl Cache {
             self.snapshot.unit_key(name);
         }
         let units: Vec<UnitKey> = self.snapshot.units.keys_by_name().collect();
+        // both lists are sorted by name, so one walk pairs each unit with its record, if it has one
         let mut records = cluster.units.values().peekable();
         for &unit in &units {
             let name = &self.snapshot.units[unit].name;
@@ -180,8 +181,9 @@ impl Cache {
         units
     }
 
-    /// Looks again at the units that are not with their managed volumes: the records of these may have
-    /// changed.
+    /// Takes in the records of volumes, and has the plan check every unit that is pending or on a
+    /// machine without its managed volumes. A unit that is active on such a machine is noted in
+    /// `running_apart`.
     fn update_volumes(&mut self, cluster: &Cluster) {
         self.snapshot.volumes.records = cluster.volumes.clone();
         let snapshot = &self.snapshot;
@@ -303,6 +305,7 @@ impl Cache {
         }
     }
 
+    /// Queues a unit for the stage `place`. A global unit is then offered to all members.
     fn look_for_machines(&mut self, unit: UnitKey) {
         self.work.queue.push(&self.snapshot, unit);
         if self.snapshot.units[unit].is_global() {

@@ -94,10 +94,10 @@ impl Pass<'_> {
                 && !self.snapshot.units[unit].is_global()
             {
                 let group = self.view().affinity_group_of(unit, from);
-                match self
-                    .view()
-                    .may_stop(self.cluster, self.turns, &group, from, Cause::Move)
-                {
+                let permission =
+                    self.view()
+                        .may_stop(self.cluster, self.turns, &group, from, Cause::Move);
+                match permission {
                     Ok(())
                         if self.snapshot.machines[to].is_member()
                             && self.is_checking(&group, to) =>
@@ -112,6 +112,7 @@ impl Pass<'_> {
                             &Refusal::MoveRequested,
                         );
                     }
+                    // a request that is not postponed is dropped
                     Err(wait) if wait.is_stalled() => {}
                     Err(_) => _ = self.postponed_moves.insert(unit),
                 }
@@ -243,6 +244,7 @@ impl Pass<'_> {
                 && self.relocate(&group, machine, Destination::Machine(to), reason)
             {
                 let snapshot = self.snapshot;
+                // a working unit that might fail on its new machine may have to come back
                 for &unit in &group {
                     let may_fail = snapshot.unmet_needs(unit, to).next().is_some()
                         || self.view().is_port_taken(unit, to);
@@ -364,8 +366,8 @@ impl View<'_> {
         }
     }
 
-    /// Whether a unit fails on a machine, and is to try another one. Only `RescheduleAfter=` moves the
-    /// units that are tied to it as well: they may be running.
+    /// Whether a unit fails on a machine, and should try another one. If other units are tied to
+    /// it, this requires `RescheduleAfter=`, because they would move too and may be running.
     fn leaves_after_failure(self, unit: UnitKey, machine: MachineKey) -> bool {
         let requirements = self.snapshot.units[unit].requirements();
         self.snapshot.failing_units.contains(&unit)
@@ -403,6 +405,7 @@ impl View<'_> {
         machine: MachineKey,
     ) -> Option<String> {
         let machines = &self.snapshot.machines;
+        // `None` as soon as one machine accepts the group
         let from_all: Option<Vec<(MachineId, Refusal)>> = machines
             .members()
             .filter(|&other| other != machine)

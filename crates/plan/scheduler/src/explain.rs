@@ -19,7 +19,7 @@ use crate::{Failover, PlanContext};
 #[derive(Default)]
 pub struct Explainer {
     cache: Cache,
-    /// That of the latest update.
+    /// The context of the latest update.
     context: PlanContext,
 }
 
@@ -64,7 +64,8 @@ impl Explainer {
         machine.map_or_else(BTreeMap::new, |machine| self.view().drain_blocked(machine))
     }
 
-    /// What the eviction or the restart of a unit waits for, or that of a unit which it replaces.
+    /// Why the disruption budget delays the eviction or restart of `unit`, or of a unit that `unit`
+    /// replaces.
     pub fn stop_wait(&self, unit: &UnitName) -> Option<&(Cause<'static>, Wait)> {
         let snapshot = &self.cache.snapshot;
         let unit = find_unit(snapshot, unit)?;

@@ -118,7 +118,11 @@ impl<'a> View<'a> {
             .chain(missing)
     }
 
-    /// Whether the machine accepts new units. Global units ignore cordons.
+    /// Whether the machine accepts the unit as a new placement (rule 2).
+    ///
+    /// The first checks apply to every unit. Global units skip the last four: unwritable unit
+    /// files, a network problem, a cordon and recent failures. A unit whose data is on the machine
+    /// skips the last three.
     pub(crate) fn check_availability(
         self,
         unit: UnitKey,
@@ -168,6 +172,7 @@ impl<'a> View<'a> {
             return Err(Refusal::Cordoned(cordon.reason.clone()));
         }
         match self.recent_attempt(unit, &machine.id) {
+            // an attempt with a condition was skipped, not failed: see `check_conditions`
             Some(attempt) if attempt.condition.is_empty() && !has_its_data => {
                 let limit = requirements.reschedule_after;
                 Err(Refusal::FailedRepeatedly(limit.unwrap_or(attempt.count)))
@@ -176,7 +181,7 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether systemd has not skipped the unit on the machine lately.
+    /// Refuses a machine on which systemd has lately skipped the unit for an unmet condition.
     pub(crate) fn check_conditions(
         self,
         unit: UnitKey,

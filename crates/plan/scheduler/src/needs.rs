@@ -31,6 +31,7 @@ impl Snapshot {
         machine: MachineKey,
     ) -> impl Iterator<Item = &Need> {
         self.needs_of(unit).iter().filter(move |need| {
+            // until when a machine had the subject; `None` unless the subject is missing there
             let had_until = |machine: MachineKey| self.machines[machine].missing.get(&need.subject);
             let started_without = |copy: WorkingCopy| {
                 had_until(copy.machine).is_some_and(|until| *until < copy.since)
@@ -112,21 +113,22 @@ impl Snapshot {
     /// Whether a failed service may move. It stays with data that would not follow it, and beside a
     /// working service that it follows.
     pub(crate) fn may_leave_after_failure(&self, unit: UnitKey, group: &[UnitKey]) -> bool {
-        !group
+        let must_stay = group
             .iter()
             .map(|&member| &self.units[member])
             .any(|member| {
-                let has_data = member.requirements().is_some_and(|member| {
-                    member.sticky
-                        || member
+                let has_immovable_data = member.requirements().is_some_and(|requirements| {
+                    requirements.sticky
+                        || requirements
                             .local_volumes()
                             .iter()
                             .any(|name| !self.mode_of(name).is_managed())
                 });
-                let serves =
+                let is_working_service =
                     member.works_on.is_some() && member.name.unit_type() == UnitType::Service;
-                has_data || (serves && self.units[unit].has_peers())
-            })
+                has_immovable_data || (is_working_service && self.units[unit].has_peers())
+            });
+        !must_stay
     }
 }
 
@@ -148,9 +150,11 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Whether no program outside of the cluster has a port of the unit. A port counts only if the moving
-    /// group listens on it: otherwise the unit announces the port of a program that it expects there.
-    /// A firewall is no reason to refuse a move, because it may admit the unit's clients.
+    /// Refuses a machine on which a program outside of the cluster has taken a port of the unit.
+    ///
+    /// A port counts only if the moving group listens on it. Otherwise the unit announces the port
+    /// of a program that it expects there. A port behind a firewall is accepted, because the
+    /// firewall may admit the unit's clients.
     pub(crate) fn check_foreign_ports(
         self,
         unit: UnitKey,
@@ -241,8 +245,8 @@ impl View<'_> {
 }
 
 impl Pass<'_> {
-    /// Whether a machine is about to tell whether it could run these units, as one that has just joined
-    /// is. A planned move waits for that.
+    /// Whether a machine is still checking a certain need of these units, for example because it
+    /// has just joined. A planned move waits for the result.
     pub(crate) fn is_checking(&self, group: &[UnitKey], machine: MachineKey) -> bool {
         let mut needs = group.iter().flat_map(|&unit| self.snapshot.needs_of(unit));
         needs.any(|need| {

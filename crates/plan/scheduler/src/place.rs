@@ -95,6 +95,7 @@ impl Pass<'_> {
                 .into_iter()
                 .for_each(|member| self.place(member, machine));
         }
+        // skip the search if it has just failed for an equivalent unit
         let is_unschedulable = !self.unschedulable_classes.is_empty()
             && EquivalenceClass::new(self.snapshot, unit)
                 .is_some_and(|class| self.unschedulable_classes.contains(&class));

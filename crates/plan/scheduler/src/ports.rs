@@ -26,6 +26,7 @@ impl View<'_> {
         let must_leave =
             cordon.is_some_and(|cordon| cordon.drain.is_some() && cordon.grace.is_zero());
         let mut tried = units[unit].failed_attempts.keys();
+        // whether the unit may try to share the port with other instances of its template
         let may_try = must_leave
             && self.is_port_taken(unit, to)
             && tried.all(|id| units[unit].attempt_since_start(id).is_none())
@@ -37,7 +38,8 @@ impl View<'_> {
             exempt_template.is_none() || units[other].name.template() != exempt_template
         });
         let holder = holders.min_by_key(|&other| &units[other].name)?;
-        (!self.is_port_taken(unit, from)).then_some(holder)
+        let already_shares_port = self.is_port_taken(unit, from);
+        (!already_shares_port).then_some(holder)
     }
 
     /// For a service that keeps failing beside another unit with its port: the machine from which a drain

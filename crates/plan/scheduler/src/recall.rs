@@ -26,10 +26,10 @@ const SHORT_OUTAGE: Duration = Duration::from_secs(10);
 pub fn recall(cluster: &Cluster, context: &PlanContext) -> Vec<Change> {
     let mut moves = Vec::new();
     for (id, loss) in &cluster.lost_machines {
-        let is_new = |machine: &&Machine| {
+        let has_just_returned = |machine: &&Machine| {
             cluster.scheduled_generations.get(id) != Some(&machine.generation) && !machine.leaving
         };
-        let Some(machine) = cluster.machines.get(id).filter(is_new) else {
+        let Some(machine) = cluster.machines.get(id).filter(has_just_returned) else {
             continue;
         };
         let absence = context.now.abs_diff(loss.since);
@@ -53,7 +53,9 @@ fn still_has(cluster: &Cluster, machine: &Machine, unit: &UnitName, absence: Dur
         requirements.replicated_volumes().contains(name)
             || record.is_some_and(|record| record.size.is_some())
     };
-    match &Vec::from_iter(requirements.volume_names().iter().filter(is_replicated))[..] {
+    let replicated_volumes =
+        Vec::from_iter(requirements.volume_names().iter().filter(is_replicated));
+    match &replicated_volumes[..] {
         [] => {
             let has_claim = requirements.fence || !requirements.addresses.is_empty();
             !has_claim && machine.rejoined && machine.early_expiry && absence <= SHORT_OUTAGE

@@ -96,12 +96,9 @@ fn find_holder<'a>(
         })
         .min_by_key(|(id, state)| {
             let has_other_file = state.hash != unit.hash;
-            (
-                Some(*id) != target,
-                !state.occupies_machine(),
-                has_other_file,
-                *id,
-            )
+            let is_off_target = Some(*id) != target;
+            let is_idle = !state.occupies_machine();
+            (is_off_target, is_idle, has_other_file, *id)
         })
 }
 
@@ -155,8 +152,9 @@ fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> C
     }
 }
 
-/// Deletes all orders, except those of lost machines, whose units may be retained there. Schedules
-/// lose their confirmation first: without it a machine follows no order.
+/// Deletes all removal orders and the assignments of members. Lost machines keep their
+/// assignments, because their units may be retained there. Schedules lose their confirmation
+/// first: without it a machine follows no order.
 fn delete_orders(cluster: &Cluster) -> Vec<Change> {
     let is_member = |id: &MachineId| cluster.machines.contains_key(id);
     let mut changes = Vec::new();

@@ -95,6 +95,7 @@ impl Pass<'_> {
                     self.work.units.insert(unit);
                     self.evictions.insert((unit, machine), refusal);
                 }
+                // the unit may stay, or its eviction waits for the disruption budget
                 _ => self.place(unit, machine),
             }
         }
@@ -196,8 +197,11 @@ impl View<'_> {
     }
 }
 
-/// When the next retention of a unit ends, the next machine ceases to count as recently lost, or the
-/// next one may be tried again for a unit that runs nowhere.
+/// The earliest time at which one of these happens:
+///
+/// - the retention of a unit on a departed machine ends;
+/// - a machine no longer counts as recently lost;
+/// - a pending, failing or skipped unit may try a machine again.
 pub(crate) fn next_deadline(snapshot: &Snapshot, placements: &Placements) -> Option<Duration> {
     let departures = snapshot.departures.all.iter();
     let machines = departures.filter_map(|departure| snapshot.machines.find(&departure.id));

@@ -133,8 +133,9 @@ impl Snapshot {
         let Some((first, mut ids)) = sources.next() else {
             return Vec::new();
         };
-        // a machine with all the volumes is better, then one that could run the unit, and then one that
-        // need not catch up
+        // Start with the sources of the first volume, and narrow them down: to the sources of each
+        // further volume, then to the machines that could run the unit, then to the newest
+        // replicas. Skip a step that would leave no machine.
         let could_run = |id: &&MachineId| {
             self.machines
                 .find(id)
@@ -170,6 +171,7 @@ impl View<'_> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
         for (volume, _) in snapshot.managed_volumes(unit) {
+            // a volume without a record has no holder yet, so the unit must go where the data is
             let records = &snapshot.volumes.records;
             let with_data = records.last_used_on(volume);
             if let Some(&other) = with_data.first()
@@ -245,12 +247,16 @@ impl View<'_> {
         Ok(())
     }
 
-    /// Whether the volumes that have another holder can reach a machine. A placed unit that waits for them
-    /// must keep fulfilling this.
+    /// Whether the unit's managed volumes that are elsewhere, or lost, can reach a machine. A
+    /// placed unit must keep passing this check while it waits for them.
+    ///
+    /// If the holder can send a volume, any machine will do to which no copy has failed. If it
+    /// cannot, the machine must be a *successor*: one whose replica may take over.
     pub(crate) fn check_transfers(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
         let member = snapshot.machines[machine].member.as_ref();
+        // whether the machine would delay the unit's start until the data has arrived
         let would_wait = snapshot.volumes.managed_units.contains(&unit)
             || member.is_some_and(|member| member.protocols.include(protocol::SHARED_VOLUMES));
         for (volume, _) in snapshot.managed_volumes(unit) {

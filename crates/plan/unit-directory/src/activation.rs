@@ -118,8 +118,8 @@ pub(crate) fn manual_jobs(units: &BTreeMap<UnitName, DesiredUnit>) -> Vec<UnitNa
         .collect()
 }
 
-/// Whether the unit does something and ends. A service that keeps running is started as well: it may
-/// be the replacement of another one.
+/// Whether the unit does something and ends. A long-running service in `OnFailure=` is no job, so
+/// the deployment starts it: it may be the replacement of another service.
 fn is_job(unit: &DesiredUnit) -> bool {
     !unit.name.is_template() && unit.kind().is_job()
 }
@@ -133,6 +133,7 @@ pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
     let (first, second) = (activating.requirements(), activated.requirements());
     let is_beside =
         |unit: &Requirements, peer: &Peer| unit.peers.iter().any(|other| other.name == peer.name);
+    // an anchor is a third unit that `MachineOf=` names; two units that share one are together
     let mut anchors = first.peers.iter().filter(|peer| !peer.is_pattern());
     let has_common_anchor = anchors.any(|peer| is_beside(&second, peer));
     let is_elsewhere_decided =

@@ -92,7 +92,7 @@ impl<'a> Boundary<'a> {
         let claimed = BTreeSet::from_iter(own.iter().flat_map(|tenant| tenant.footprint.claims()));
         let mut findings = BTreeSet::new();
         for used in own.iter().flat_map(Tenant::uses) {
-            // the unit that claims it gets the finding
+            // if another new unit claims the resource, that unit gets the finding
             if used.usage < Usage::Claims && claimed.contains(used.resource) {
                 continue;
             }
@@ -126,10 +126,13 @@ impl<'a> Boundary<'a> {
             .enumerate()
             .filter_map(|(index, (overlap, other))| {
                 let is_worst = index == 0;
-                let kind = match used.unit.namespace == other.namespace {
-                    _ if !is_worst => None,
-                    true => is_new.then_some(WarningKind::SharedResource),
-                    false => Some(WarningKind::OutsideNamespace),
+                let is_same_namespace = used.unit.namespace == other.namespace;
+                let kind = if !is_worst {
+                    None
+                } else if is_same_namespace {
+                    is_new.then_some(WarningKind::SharedResource)
+                } else {
+                    Some(WarningKind::OutsideNamespace)
                 };
                 match overlap {
                     Overlap::Clash(text) if is_new && self.is_directory && is_worst => {
@@ -194,9 +197,11 @@ impl<'a> Boundary<'a> {
             }
             _ if own.unit.namespace == other.unit.namespace || self.allow_shared => None,
             (Usage::Claims, Usage::Claims) => self.judge_claims(own, other, is_copy),
+            // at most one unit claims it, which matters only if the new unit is in a namespace
             _ if own.unit.namespace.is_none() => None,
             (_, Usage::Claims) => self.judge_reference(own, other),
             (Usage::Names, _) => None,
+            // `other` does not claim it, but two copies may write to the very same resource
             _ => (is_copy && own.resource == other.resource)
                 .then(|| Overlap::Doubt(self.describe_unseparated(own, other))),
         }
@@ -228,7 +233,7 @@ impl<'a> Boundary<'a> {
     /// Judges two claims from different namespaces. `is_copy` says that the units have the same
     /// name apart from their prefixes.
     fn judge_claims(&self, own: Use<'_>, other: Use<'_>, is_copy: bool) -> Option<Overlap> {
-        let is_certain = match own.resource {
+        let would_collide = match own.resource {
             // the API refuses an address twice, even with `--allow-shared`
             Resource::Address(_) => return None,
             Resource::Port { .. } | Resource::Subnet(_)
@@ -250,7 +255,7 @@ impl<'a> Boundary<'a> {
             }
             Resource::Port { .. } | Resource::Subnet(_) => false,
             Resource::Path(_) => (is_copy && own.resource == other.resource) || other.is_data(),
-            // containers join that network without asking, and few use their names in it
+            // containers join `NAMES_NETWORK` without asking, and few use their names in it
             Resource::Host { network, .. } => {
                 network != NAMES_NETWORK
                     && (is_copy
@@ -266,17 +271,15 @@ impl<'a> Boundary<'a> {
             _ => true,
         };
         let text = self.describe_unseparated(own, other);
-        Some(
-            if is_certain
-                && own.is_certain()
-                && other.is_certain()
-                && self.may_meet(own.unit, other.unit)
-            {
-                self.harm(own, other, text)
-            } else {
-                Overlap::Doubt(text)
-            },
-        )
+        let is_harmful = would_collide
+            && own.is_certain()
+            && other.is_certain()
+            && self.may_meet(own.unit, other.unit);
+        Some(if is_harmful {
+            self.harm(own, other, text)
+        } else {
+            Overlap::Doubt(text)
+        })
     }
 
     /// Classifies a harmful overlap: a clash if both units declare the resource and are certain to

@@ -74,9 +74,10 @@ impl KnownCredentials {
             };
             let is_own = latest.set == *request.set;
             let is_from_command = latest.set.is_empty() || (is_own && latest.overridden);
-            let is_replaced = if is_from_command { !is_same } else { !is_own };
+            let replaces_foreign_value = if is_from_command { !is_same } else { !is_own };
             let is_kept = keep && is_from_command;
-            if !is_replaced || (request.take_over && !is_kept) {
+            let may_take_over = request.take_over && !is_kept;
+            if !replaces_foreign_value || may_take_over {
                 continue;
             }
             let file = path.display();
@@ -133,7 +134,7 @@ impl KnownCredentials {
     }
 
     /// Adds the credentials of a directory to a request, and pins their versions in its unit files.
-    /// Returns the names of those whose values may differ unnoticed.
+    /// Returns the names of the credentials that count as unchanged only because their size is.
     pub(crate) fn add_to(
         &self,
         request: &mut Request,

@@ -99,7 +99,8 @@ pub(crate) fn shortfalls(plan: &Plan, cluster: &Cluster) -> Vec<Warning> {
     ))
 }
 
-/// Warns of data that a move, this deployment or the next one would take from a unit.
+/// Warns of the ways in which a unit may lose its data: a move leaves it behind, set-aside data
+/// expires earlier, the next version deletes it, or no unit uses its volume any more.
 pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) -> Vec<Warning> {
     let mut wanted = BTreeSet::new();
     let mut warnings = BTreeSet::new();

@@ -50,6 +50,7 @@ impl Description<'_> {
         deployment: &Deployment,
         progress: impl Fn(&DeployedUnit) -> Progress,
     ) -> v2::Deployment {
+        // by group, the units that go away; the group's other units are said to replace them
         let mut predecessors: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
         for unit in self.content.units.iter().filter(|unit| !unit.is_present()) {
             if let Some(group) = unit.group {
@@ -57,7 +58,8 @@ impl Description<'_> {
                 names.push(unit.name.as_str());
             }
         }
-        // neither `undo` nor `destroy --set` has a directory
+        // the usual reason for a removal, "not in the directory", fits neither `undo` nor
+        // `destroy --set`
         let removal = match deployment.undoes {
             Some(number) => Some(format!("not in deployment {number}")),
             None => (deployment.directory.is_empty()

@@ -26,8 +26,9 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
     let units = names.into_iter().filter_map(|name| {
         let hashes = sides.each_ref().map(|side| side.units.get(name).copied());
         let has_no_own_file = sides.iter().all(|side| side.follows_template(name));
-        // an instance that changes only with its template is left out
-        if hashes[0] == hashes[1] || (has_no_own_file && hashes.iter().all(Option::is_some)) {
+        let [old_hash, new_hash] = hashes;
+        let changes_only_with_template = has_no_own_file && hashes.iter().all(Option::is_some);
+        if old_hash == new_hash || changes_only_with_template {
             return None;
         }
         let [from, to] = hashes.map(|side| side.map_or_else(String::new, |hash| hash.to_string()));

@@ -63,6 +63,7 @@ impl Plan {
             },
             ..Request::default()
         };
+        // settle the credentials first, because the unit files name their versions
         let replaced =
             credentials.protect_stored_values(&mut request, directory, options.keep_credentials);
         check_compose(directory)?;
@@ -76,6 +77,7 @@ impl Plan {
         }
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
+        // the deployment is planned; the rest collects the findings about it
         let other_directory_warning = other_directory(&plan.deployment, cluster);
         let boundary = Boundary {
             units: desired

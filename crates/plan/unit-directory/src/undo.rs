@@ -114,6 +114,7 @@ impl ServiceHistory {
         let present = BTreeMap::from_iter(
             present.map(|credential| (credential.name.clone(), credential.version.clone())),
         );
+        // the credentials for which the earlier files name another version than the present one
         let mut returning = BTreeSet::new();
         for (_, file) in &mut undo.files {
             for used in used_credentials(file) {
@@ -196,6 +197,7 @@ impl ServiceHistory {
                     )
                 })
         });
-        by_rollout || by_deployment || (self.refused > 0 && self.refused >= since)
+        let by_refusal = self.refused > 0 && self.refused >= since;
+        by_rollout || by_deployment || by_refusal
     }
 }

@@ -24,7 +24,7 @@ pub struct UnitDirectory {
     drop_ins: BTreeMap<String, BTreeMap<String, ParsedFile>>,
     /// The values of credentials by name.
     pub credentials: BTreeMap<String, Vec<u8>>,
-    /// Their files, since several sub-directories may have one of the same name.
+    /// The file of each credential, to report two files with one name and different values.
     credential_paths: BTreeMap<String, PathBuf>,
     /// The versions of credentials that the unit files get.
     pub credential_versions: BTreeMap<String, String>,
@@ -54,7 +54,7 @@ impl UnitDirectory {
                 errors.push(error);
             }
         }
-        // a drop-in may belong to a file that cannot be read
+        // after an error, the drop-ins of an unreadable unit file would look stray
         if errors.is_empty() {
             errors = directory.stray_drop_ins();
         }
@@ -180,6 +180,7 @@ impl UnitDirectory {
         }
     }
 
+    /// Drops an instance's `Instances=`, applies the namespace, and adds credential versions.
     fn complete(
         &self,
         name: &UnitName,

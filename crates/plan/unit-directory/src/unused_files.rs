@@ -118,8 +118,8 @@ pub(crate) fn unused_files(
     warnings
 }
 
-/// The name of a unit with which the name of a file begins: `db.service` of `db.service.j2`. An
-/// editor's copy such as `db.service~` has none.
+/// The unit that a file seems meant for, such as `db.service` for `db.service.j2`. `None` for an
+/// editor's copy such as `db.service~`.
 fn intended_unit(path: &Path) -> Option<&str> {
     let name = path.file_name()?.to_str()?;
     let ends = name.match_indices(['.', '-', '_']).map(|(end, _)| end);

@@ -156,6 +156,7 @@ impl Variables {
             UNIT_FILE.check_of("the text of its variables", added)?;
         }
         let mut position = Position::new(&file.kind);
+        // `copied` is the offset in `text` up to which `result` is complete
         let (mut result, mut copied) = (String::new(), 0);
         for (range, placeholder) in placeholders {
             let Some(value) = self.0.get(&placeholder.name) else {
@@ -233,7 +234,7 @@ fn name_at(text: &str) -> Option<(&str, usize)> {
     let inside = text.strip_prefix("{{")?;
     let end = inside.find(|c| !is_name_character(c) && c != ' ')?;
     let name = inside[..end].trim();
-    (is_name(name) && inside[end..].starts_with("}}")).then_some((name, end + 4))
+    (is_name(name) && inside[end..].starts_with("}}")).then_some((name, end + "{{}}".len()))
 }
 
 fn is_name(text: &str) -> bool {
@@ -276,10 +277,9 @@ fn value_in_file(text: &str) -> (&str, Option<&'static str>) {
             .next()
             .is_none_or(char::is_whitespace)
     };
-    match (
-        comment_starts(text).find(is_lone_hash),
-        comment_starts(text).next(),
-    ) {
+    let lone_hash = comment_starts(text).find(is_lone_hash);
+    let any_hash = comment_starts(text).next();
+    match (lone_hash, any_hash) {
         (Some(start), _) => (
             text[..start].trim(),
             Some(

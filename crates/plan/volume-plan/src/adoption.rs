@@ -53,6 +53,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
     let origin = records.all.get(name).map(|record| record.origin);
     let rank = |state: Option<State>, time| {
+        // generations are comparable only within one origin; an origin of 0 matches any
         let state =
             state.filter(|state| origin.is_none_or(|origin| [0, origin].contains(&state.origin)));
         state.map_or(Rank::Unrelated(time), |state| Rank::Known {
@@ -86,15 +87,18 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
         let held = record.filter(|record| record.machine == *machine);
         let used = entry.filter(|entry| !entry.absent).map(|entry| entry.used);
         match (held, used) {
+            // the holder's valid directory
             (Some(held), _) if !held.lost => add(
                 Rank::Present(0),
                 Location::Directory,
                 Some(held.lineage().tip()),
                 None,
             ),
+            // a directory at the volume's path, while another machine is the holder
             (None, Some(used)) if record.is_some() => {
                 add(Rank::Unrelated(used), Location::Directory, None, None)
             }
+            // the volume is not managed, or its holder has a directory in spite of a recorded loss
             (_, Some(used)) => add(Rank::Present(used), Location::Directory, None, None),
             (_, None) => {}
         }
@@ -139,7 +143,7 @@ fn has_moved_after(found: &Found, other: &Found) -> bool {
     }
 }
 
-/// The machine with the newest states, of those that have the most volumes of a unit.
+/// Chooses the machine that has states of the most volumes in `names`. In a tie, newer states win.
 pub fn choose_machine(cluster: &Cluster, names: &[VolumeName]) -> Option<MachineId> {
     let states = Vec::from_iter(names.iter().map(|name| find_states(cluster, name)));
     let key = |machine: &&MachineId| {

@@ -12,6 +12,7 @@ use crate::{Custody, Directory, Plan, Situation, Stamp, Step};
 pub(crate) const WAYS_OUT: &str = "\"fleetctl volume restore\" continues with a backup, \"fleetctl volume \
                                    adopt\" with the newest data that is left, or with --empty without data";
 
+/// Plans the next step. `held` identifies the generation in this machine's custody.
 pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
     let custody = situation.custody;
     // a record that is missing or behind the disk was lost or restored
@@ -46,6 +47,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
             let access = Access::Waiting("ending its move".to_owned());
             Plan::new(access, situation.claim_in_place())
         }
+        // released in the record; note that in the custody too
         (true, false) => Plan {
             step: Some(Step::Note(Custody {
                 released: true,
@@ -53,6 +55,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
             })),
             ..Plan::waiting("moving to another machine")
         },
+        // fully released; wait for the next holder to claim the volume
         (true, true) => Plan {
             step: maintain(situation, record),
             ..Plan::waiting("moving to another machine")
@@ -64,6 +67,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
 /// directory is usable.
 fn find_directory(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Plan> {
     let is_packed = situation.custody.size.is_some();
+    // the step that sets `lost` in the record; `None` if the record says so already
     let record_loss = |lost| {
         (record.lost != lost).then(|| {
             Step::Write(VolumeRecord {
@@ -128,12 +132,11 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         custody, demand, ..
     } = *situation;
     let waiting = |reason: &str| Access::Waiting(reason.to_owned());
-    if !demand.has_units
-        && record
-            .transfer
-            .as_ref()
-            .is_some_and(|transfer| transfer.copied)
-    {
+    let next_holder_has_copy = record
+        .transfer
+        .as_ref()
+        .is_some_and(|transfer| transfer.copied);
+    if !demand.has_units && next_holder_has_copy {
         let released = VolumeRecord {
             released: true,
             // record the current size: the directory may have been packed a moment ago
@@ -146,6 +149,8 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         return Plan::waiting("other machines may be about to correct its restored record");
     }
     let converting = Access::Revoked("preparing it for its VolumeMode=".to_owned());
+    // Compare the wanted size with the present one. Only a volume that is packed into an image has
+    // a size.
     match demand.mode.map(|mode| (mode, mode.size(), custody.size)) {
         Some((_, Some(size), None)) => return situation.when_down(converting, Step::Pack(size)),
         Some((_, None, Some(_))) => return situation.when_down(converting, Step::Unpack),

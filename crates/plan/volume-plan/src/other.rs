@@ -23,6 +23,7 @@ pub(crate) fn plan(situation: &Situation<'_>) -> Plan {
                 .record
                 .and_then(|record| discard(situation, record)),
         },
+        // the record names this machine, which has no custody of the volume: record the loss
         Some(record) if record.machine == *situation.machine => Plan {
             step: (!record.lost && !situation.is_after_rollback).then(|| {
                 Step::Write(VolumeRecord {
@@ -81,6 +82,16 @@ fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) 
 }
 
 /// Plans how the machine gets a volume that its units need and another machine holds.
+///
+/// A move takes these steps, one per plan:
+///
+/// 1. Announce the transfer in the record.
+/// 2. Pull the live pass.
+/// 3. Announce that it is copied, and wait until the holder releases the volume.
+/// 4. Pull the final pass.
+/// 5. Claim the volume.
+///
+/// If the holder has failed, a successor claims the volume with its replica instead.
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let (to, holder) = (situation.machine.clone(), record.machine.short());
     // check the image again, because it may have disappeared since the latest pass

@@ -21,7 +21,8 @@ pub struct ReplicaNeeds<'a> {
 }
 
 impl ReplicaNeeds<'_> {
-    /// Whether these replicas stay, as long as their machines lack nothing.
+    /// Whether the present `replicas` can stay. This does not check what their machines lack:
+    /// `are_lacking_on` does.
     pub fn are_met_by(&self, replicas: &BTreeSet<MachineId>) -> bool {
         let is_settled = replicas.len() == REPLICAS
             && replicas.is_disjoint(&self.failed)
@@ -57,6 +58,7 @@ impl ReplicaNeeds<'_> {
                     .iter()
                     .all(|unit| cluster.is_suitable(machine, unit))
         };
+        // the candidates with their zones; a present replica is one even if its machine is offline
         let mut zones =
             BTreeMap::from_iter(record.replicas.difference(&self.removed).map(|id| (id, "")));
         let suitable = cluster.machines.values().filter(is_suitable);
@@ -151,15 +153,19 @@ fn choose_replicas(zone: &str, mut candidates: Vec<Candidate>) -> BTreeSet<Machi
         // the smallest tuple is best, and `Reverse` puts it last for `pop`
         candidates.sort_by_key(|candidate| {
             let zones = chosen.iter().map(|other| &*other.zone).chain([zone]);
+            let copies_in_zone = zones
+                .filter(|zone| !zone.is_empty() && *zone == candidate.zone)
+                .count();
+            let leaves_none_complete = needs_complete && !is_complete(candidate);
+            let is_new_on_cordoned =
+                candidate.is_cordoned && candidate.stage == ReplicaStage::Nothing;
             Reverse((
                 candidate.has_failed,
-                needs_complete && !is_complete(candidate),
+                leaves_none_complete,
                 !candidate.has_tied_volume,
                 candidate.is_unable,
-                candidate.is_cordoned && candidate.stage == ReplicaStage::Nothing,
-                zones
-                    .filter(|zone| !zone.is_empty() && *zone == candidate.zone)
-                    .count(),
+                is_new_on_cordoned,
+                copies_in_zone,
                 Reverse(candidate.stage),
                 candidate.load,
                 candidate.id.clone(),

@@ -10,6 +10,7 @@ use crate::snapshot::{Departure, MachineKey};
 impl Pass<'_> {
     /// What changes about lost and leaving machines. `planned` are the changes to units.
     pub(super) fn machine_changes(&self, cluster: &Cluster, planned: &[Change]) -> Vec<Change> {
+        // the orders in this file are removal orders, which tell a machine to remove a unit
         let ordered = planned.iter().filter_map(Change::removing_machine);
         let machines_with_orders: BTreeSet<&MachineId> =
             ordered.chain(cluster.removals.keys()).collect();

@@ -59,7 +59,8 @@ impl Pass<'_> {
             });
         }
         if !templates.is_empty() {
-            // `template_users` knows only the latest files, and machines have other ones of these units
+            // `template_users` covers only the latest file of each unit. A machine may have another
+            // version during a rollout, or while the file or record is missing, so check it anyway.
             let incomplete = cluster.units_missing_file.values().flatten();
             let incomplete = incomplete.chain(&cluster.units_missing_record);
             let others = incomplete.filter_map(|name| units.find(name.as_str()));
@@ -67,6 +68,8 @@ impl Pass<'_> {
                 changed.extend(self.placements.machines_of(unit));
             }
         }
+        // follow the references back from each changed template, through other templates, to the
+        // units that use it, and add their machines
         let mut seen = BTreeSet::new();
         while let Some(template) = templates.pop() {
             let Some(users) = cluster.template_users.get(&template) else {

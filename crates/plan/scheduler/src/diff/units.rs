@@ -1,4 +1,8 @@
-//! Assignments and targets.
+//! Turns the placements of a pass into changes to assignments and targets.
+//!
+//! An *assignment* is a unit's entry in a machine's schedule. The *target* names the one machine of
+//! a unit that is not global. An *unassigned copy* is a unit that a machine reports although its
+//! schedule does not list it.
 
 use model::boot_order::{self, Transition};
 use model::protocol::START_AGAIN;

@@ -156,6 +156,7 @@ impl View<'_> {
         self.check_reservation(reserved, machine)
     }
 
+    /// Checks one unit of a group, counting the rest of the group as if it were on the machine.
     fn check_member(
         self,
         unit: UnitKey,

@@ -18,7 +18,7 @@ pub struct PlanEvents<'a> {
     plan: &'a Plan,
     /// Changes whose events are recorded with an earlier change, by the index of that change.
     early_changes: BTreeMap<usize, Vec<usize>>,
-    /// The indices of these changes.
+    /// The indices of all changes whose events are recorded with an earlier change.
     recorded_early: BTreeSet<usize>,
     /// The event that a mass failure begins or ends, with the index of the change that causes it.
     mass_failure: Option<(usize, Event)>,
@@ -164,13 +164,17 @@ fn data_event(cluster: &Cluster, change: &Change) -> Option<Event> {
     let requirements = cluster.units.get(unit)?.requirements.as_ref()?;
     let is_common = requirements.volumes.as_ref()?.is_common_to_instances;
     let left = requirements.local_volumes().iter().filter_map(|name| {
-        let machines = match change {
+        let machines_with_data = match change {
+            // a managed volume follows its unit
             _ if cluster.volumes.managed(name).is_some() => return None,
             Change::Move { from, .. } => vec![from],
+            // the last user may have been another instance of the template
             _ if is_common => return None,
             _ => cluster.volumes.last_used_on(name),
         };
-        let machine = machines.first().filter(|_| !machines.contains(&to))?;
+        let machine = machines_with_data
+            .first()
+            .filter(|_| !machines_with_data.contains(&to))?;
         Some(format!("{name} stays on machine {}", machine.short()))
     });
     let left = Vec::from_iter(left).join(", ");
@@ -308,10 +312,12 @@ fn mass_failure_event(cluster: &Cluster, plan: &Plan) -> Option<(usize, Event)> 
             }
             _ => continue,
         };
-        match (had_mass_failure, machines.is_empty()) {
-            (true, true) => return Some((index, mass_failure_ended())),
-            (false, false) => return Some((index, mass_failure_began(plan))),
-            _ => {}
+        let has_mass_failure = !machines.is_empty();
+        if had_mass_failure && !has_mass_failure {
+            return Some((index, mass_failure_ended()));
+        }
+        if !had_mass_failure && has_mass_failure {
+            return Some((index, mass_failure_began(plan)));
         }
     }
     None

@@ -164,6 +164,9 @@ impl Departures {
         let is_mass_failure = departures.exceeds_limit(unresponsive, responsive, context);
         departures.apply_protection(is_mass_failure, several_failed);
         if !is_mass_failure && !departures.all.is_empty() {
+            // Would it be a mass failure if the machines that have just returned were still lost?
+            // For example, 4 of 5 leases expire and 3 machines are back before the next plan. The
+            // fourth then gets time to follow.
             let returned = count_returned(cluster, context);
             if departures.exceeds_limit(unresponsive + returned, responsive - returned, context) {
                 departures.grant_return_grace();

@@ -108,8 +108,8 @@ impl Snapshot {
         reports
     }
 
-    /// Whether a unit with conditions has run on its target, and no record says so. The run of an
-    /// earlier version counts: the conditions may have come with the present one.
+    /// Whether a unit with conditions has run on its target, and that has yet to be recorded. A run
+    /// of an earlier version counts too, even if that version had no conditions.
     fn is_first_run(&self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) -> bool {
         let Some((target, _)) = self.placement_of(unit) else {
             return false;
@@ -186,8 +186,10 @@ impl Snapshot {
             .collect();
     }
 
-    /// Whether a service has failed on its machine. A launched job does not count: another machine
-    /// would repeat the part that has run. The job of a timer waits there for its next time.
+    /// Whether a service with needs or ports has failed on its target, so that a move might help.
+    ///
+    /// A launched job does not count, because another machine would repeat the part that has run.
+    /// The job of a timer counts: it is only loaded, so a move does not run it again.
     fn is_failed_service(&self, unit: UnitKey, states: &States<'_>) -> bool {
         let (Some((target, desired)), Some(requirements)) =
             (self.placement_of(unit), self.units[unit].requirements())

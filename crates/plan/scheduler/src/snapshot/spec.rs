@@ -149,6 +149,7 @@ impl Snapshot {
                 self.detach_pattern(pattern, &removed);
             }
         }
+        // the selector counts as removed only if this unit was its last user
         let selector = spec.selector.filter(|&key| self.selectors.release(key));
         change.removed_selector = selector;
     }
@@ -200,7 +201,7 @@ impl Spec {
     }
 }
 
-/// The pattern of all instances of a unit's template.
+/// The pattern of all instances of a unit's template: `web@*.service` for `web@1.service`.
 fn sibling_pattern(name: &UnitName) -> Option<String> {
     name.instance()?;
     let prefix = name.prefix().replace('\\', "\\\\");

@@ -184,8 +184,8 @@ impl Unit {
         copies.map(|report| report.machine)
     }
 
-    /// The failed attempt on a machine, unless a client has asked for another start since. Global units
-    /// are tried everywhere.
+    /// The failed attempt on a machine since the unit's latest start request. Always `None` for a
+    /// global unit, which is tried everywhere.
     pub(crate) fn attempt_since_start(&self, machine: &MachineId) -> Option<&FailedAttempt> {
         let attempt = self.failed_attempts.get(machine)?;
         let requested_at = Duration::from_millis(self.record.as_ref()?.start_request);

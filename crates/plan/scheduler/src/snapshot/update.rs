@@ -70,7 +70,8 @@ impl Snapshot {
         (key, changed)
     }
 
-    /// Updates what a machine has found. That makes no machine feasible or infeasible.
+    /// Takes in the results of a machine's checks: unusable ports, listeners, and the needs of
+    /// units that are present or missing. They make no machine feasible or infeasible.
     pub(crate) fn update_conditions(&mut self, cluster: &Cluster, id: &MachineId) {
         self.unusable_ports.retain(|port| port.found_by != *id);
         let Some(key) = self.machines.find(id) else {
@@ -104,7 +105,7 @@ impl Snapshot {
         }
     }
 
-    /// Returns whether the machine refuses other units than before because of their names.
+    /// Updates the machine's own units, whose names it refuses. Returns whether they have changed.
     fn update_own_units(&mut self, key: MachineKey, machine: Option<&model::Machine>) -> bool {
         let own_units = machine.map(|machine| &machine.own_units);
         let own_units = own_units.filter(|units| !units.is_empty());

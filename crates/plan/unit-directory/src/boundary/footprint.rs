@@ -54,7 +54,8 @@ impl Footprint {
         );
         // a unit with an address is expected to listen only there
         let ports = ports.iter().filter(|_| addresses.is_empty());
-        found.claim(ports.filter_map(|port| Resource::port(&port.number.to_string(), false)));
+        let is_udp = false;
+        found.claim(ports.filter_map(|port| Resource::port(&port.number.to_string(), is_udp)));
         if let Some(quadlet) = Quadlet::of(file) {
             found.add_invocation(quadlet.kind(), &Invocation::of_quadlet(unit, &quadlet));
             if quadlet.kind() == QuadletKind::Kube {
@@ -162,6 +163,7 @@ impl Footprint {
         for (option, value) in podman.options() {
             let (first, rest) = value.split_once(':').unwrap_or((value, ""));
             match option {
+                // such as `--network container:db`
                 _ if first == "container" => {
                     self.add(Usage::Names, [Resource::Container(rest.to_owned())])
                 }
@@ -193,6 +195,7 @@ impl Footprint {
                     self.add(Usage::Names, Resource::path(first))
                 }
                 "--mount" => self.add_mount(Mount::of_mount(value)),
+                // with `:O`, writes go to an overlay and leave the directory as it is
                 "--rootfs" if rest != "O" => self.add(Usage::MayWrite, Resource::path(first)),
                 "--device" => self.add_device(first),
                 _ => {}
@@ -222,10 +225,12 @@ impl Footprint {
 
     fn add_mount(&mut self, mount: Option<Mount>) {
         let Some(mount) = mount else { return };
-        let usage = match (mount.writes_to_machine(), mount.is_writable) {
-            (true, _) => Usage::Claims,
-            (_, true) => Usage::MayWrite,
-            _ => Usage::Names,
+        let usage = if mount.writes_to_machine() {
+            Usage::Claims
+        } else if mount.is_writable {
+            Usage::MayWrite
+        } else {
+            Usage::Names
         };
         match mount.source {
             MountSource::Volume(name) if !name.contains(':') => {

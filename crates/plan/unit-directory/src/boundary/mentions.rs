@@ -48,7 +48,8 @@ impl Footprint {
                 } else {
                     ("", value.as_str())
                 };
-                self.add_places(program, false);
+                let may_write = false;
+                self.add_places(program, may_write);
                 // a container has paths of its own, and its mounts are known
                 if !words(value).any(is_engine) {
                     self.add_places(rest, is_for_program);
@@ -60,6 +61,7 @@ impl Footprint {
     /// Adds the addresses in a text, and each word as a name in the unit's networks.
     pub(super) fn add_peers(&mut self, text: &str) {
         for word in words(text) {
+            // `words` splits at colons, so `postgres://app@db/shop` arrives as `//app@db/shop`
             let host = word
                 .trim_start_matches("//")
                 .rsplit('@')
@@ -88,11 +90,12 @@ impl Footprint {
         let mut previous = "";
         for word in words(text) {
             if previous.ends_with("localhost") || previous.ends_with("127.0.0.1") {
+                let is_udp = false;
                 self.add(
                     Usage::Names,
                     word.split('/')
                         .next()
-                        .and_then(|port| Resource::port(port, false)),
+                        .and_then(|port| Resource::port(port, is_udp)),
                 );
             }
             previous = word;
@@ -116,6 +119,7 @@ impl Footprint {
             for word in
                 words(command).filter(|word| !word.starts_with('*') && !word.starts_with("--"))
             {
+                // `systemctl restart db` means `db.service`
                 let short = program
                     .ends_with("systemctl")
                     .then(|| format!("{word}.service"));

@@ -127,11 +127,14 @@ impl Resource {
                     is_udp,
                 },
                 Port {
-                    number: n,
-                    address: a,
-                    is_udp: u,
+                    number: other_number,
+                    address: other_address,
+                    is_udp: other_is_udp,
                 },
-            ) => (number, is_udp) == (n, u) && address.zip(*a).is_none_or(|(a, b)| a == b),
+            ) => {
+                let share_address = address.zip(*other_address).is_none_or(|(a, b)| a == b);
+                (number, is_udp) == (other_number, other_is_udp) && share_address
+            }
             _ => self == other,
         }
     }

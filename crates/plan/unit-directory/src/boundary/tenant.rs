@@ -90,7 +90,9 @@ impl<'a> Tenant<'a> {
             return false;
         }
         let pins = a.machine_id.as_ref().zip(b.machine_id.as_ref());
-        pins.is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a))
+        let are_pinned_apart = pins.is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a));
+        // different selectors count only if both units have one
+        are_pinned_apart
             || (a.selector != b.selector && ![a.selector, b.selector].contains(&Default::default()))
     }
 
@@ -144,7 +146,7 @@ pub(super) fn add_names_of_copies(units: &mut [Tenant<'_>], others: &[Tenant<'_>
         .iter()
         .filter(|tenant| written.contains(tenant.written_name()));
     for resource in copies.flat_map(|tenant| tenant.footprint.claims()) {
-        // podman derives these names, so no image has them
+        // skip generated names such as `systemd-db`: no image has them built in
         if let Resource::Host { network, name } = resource
             && !name.starts_with("systemd-")
             && network != NAMES_NETWORK

@@ -51,6 +51,7 @@ impl Directories {
                 .iter()
                 .filter(|line| line.name == option);
             for word in values.flat_map(|line| words(&line.value)) {
+                // the name and the link of `NAME[:LINK[:FLAGS]]`
                 let paths = word.split(':').take(2);
                 for name in paths.filter_map(|path| path.split('/').next()) {
                     for root in roots {
@@ -86,7 +87,9 @@ impl Directories {
                 };
                 let is_longer = rest.starts_with(|c| is_in_name(c) || "-@%".contains(c));
                 // the directories of all instances begin with the name of their template
-                if !text[..start].ends_with(is_in_name) && (!is_longer || name.ends_with('@')) {
+                let name_matches = !is_longer || name.ends_with('@');
+                let is_inside_other_path = text[..start].ends_with(is_in_name);
+                if !is_inside_other_path && name_matches {
                     found.push((start + root.len(), root.as_str(), name.as_str()));
                 }
             }

@@ -36,6 +36,7 @@ const TEXTS: [(&str, &str); 5] = [
     ),
 ];
 
+/// Runs all checks of this file, and attaches their advice, warnings and refusals to each Quadlet.
 pub(super) fn give(members: &mut [Member], around: &Surroundings<'_>) {
     let mut names = BTreeMap::new();
     let networks = members

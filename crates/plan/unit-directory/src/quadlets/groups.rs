@@ -219,10 +219,8 @@ fn groups(members: &[Member]) -> Vec<Vec<usize>> {
         };
         shared.retain(|item| !everywhere.contains(item) && !is_foreign(item));
         for thing in shared {
-            let (kept, merged) = (
-                group_of[*first_users.entry(thing).or_insert(index)],
-                group_of[index],
-            );
+            let first_user = *first_users.entry(thing).or_insert(index);
+            let (kept, merged) = (group_of[first_user], group_of[index]);
             if kept != merged {
                 group_of
                     .iter_mut()
@@ -269,10 +267,10 @@ fn tie(members: &mut [Member], group: &[usize], around: &Surroundings<'_>) -> bo
         let follower = &mut members[index];
         follower.implied.add_fleet("MachineOf", &anchor_service);
         let machine = machine_of(follower, around).filter(|_| is_sticky(follower));
-        if machine
+        let has_data_elsewhere = machine
             .zip(anchor_machine)
-            .is_some_and(|(own, other)| own != other)
-        {
+            .is_some_and(|(own, other)| own != other);
+        if has_data_elsewhere {
             let message = format!(
                 "the unit must run beside {anchor_service}, but has its data on another machine; \
                  copy the data, and use \"fleetctl move --sticky\" first"
@@ -321,8 +319,10 @@ fn machine_of<'a>(member: &Member, around: &Surroundings<'a>) -> Option<&'a Stri
     around.present.get(&member.service)?.machine.as_ref()
 }
 
-/// The lowest is the anchor. A group that runs keeps its anchor, so that it does not move. The anchor
-/// of a new group must be deployed first: the others have no machine without it.
+/// Ranks a member as a candidate for the anchor of its group. The lowest rank wins.
+///
+/// A running group keeps its anchor, so that it does not move. In a new group the anchor must be
+/// the member that is deployed first, because the others have no machine without it.
 ///
 /// For example, if `app` has `After=db.service` and both are new, `db` is the anchor. If `app` is
 /// placed already and `db` is added, `app` is the anchor.

@@ -33,6 +33,8 @@ struct Check {
     start: u64,
 }
 
+/// Adds `HealthCheck=` and its related options to a container with `HealthCmd=`. Options that the
+/// author has set in `[X-Fleet]` stay as they are.
 pub(super) fn imply(member: &mut Member) {
     let quadlet = &member.quadlet;
     let is_set = |option| quadlet.value(option).is_some_and(|value| value != "none");
@@ -113,7 +115,7 @@ fn run_by_podman(quadlet: &Quadlet) -> Check {
 fn podman(quadlet: &Quadlet, verb: &str) -> String {
     let quoted = |word: &String| format!("\"{}\" ", word.replace('"', "\\\""));
     let global = String::from_iter(quadlet.words("GlobalArgs").iter().map(quoted));
-    // without the option, each check would write an event to the journal
+    // without `--events-backend=none`, each check would write an event to the journal
     format!(
         "podman {global}--events-backend=none {verb} {}",
         quadlet.podman_name()

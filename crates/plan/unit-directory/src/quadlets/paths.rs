@@ -142,6 +142,7 @@ fn classify_mounts(
             MountSource::Path(path) if mount.writes_to_machine() => member.data.push(path.clone()),
             MountSource::Path(_) => {}
             MountSource::Relative(path) if !mount.is_writable => paths.push(path.clone()),
+            // a writable relative mount is data, files or both, depending on what is there now
             MountSource::Relative(path) => match content_of(member, path, around) {
                 Found::Missing => keep_data(member, path, writers),
                 Found::Directory(_) if (around.is_used)(&beside(member, path)) => {
@@ -257,7 +258,7 @@ fn expand(member: &Member, path: &str, around: &Surroundings<'_>) -> Vec<String>
             Found::File(content) => Some(content),
             Found::Directory(_) | Found::Missing => None,
         });
-        // the history of a repository changes with each commit
+        // only a build ships hidden files, and never `.git`, which changes with each commit
         let is_build = member.quadlet.kind() == QuadletKind::Build;
         names.retain(|name| !name.starts_with('.') || (is_build && name != ".git"));
         names.retain(|name| !context.excludes(name, matches!(look(name), Found::Directory(_))));

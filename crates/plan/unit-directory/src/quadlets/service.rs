@@ -86,6 +86,8 @@ fn networks_of_cluster(around: &Surroundings<'_>) -> BTreeMap<QuadletName, Clust
     networks.collect()
 }
 
+/// Adds systemd's dependencies on the services of the Quadlets that this one names. For example,
+/// `Volume=db.volume` adds `Requires=` and `After=` with the service of `db.volume`.
 fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     let quadlet = member.quadlet.clone();
     let mut find = |name: &QuadletName| {
@@ -149,6 +151,8 @@ fn network_owner(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
     }
 }
 
+/// Adds `LoadCredential=` for each credential that the Quadlet uses and does not load itself. That
+/// includes the registry login if the directory has one, and the Quadlet may pull its image.
 fn credentials(member: &mut Member, has_login: bool) {
     let quadlet = &member.quadlet;
     let pulls = quadlet.may_pull() && quadlet.image_quadlet().is_none();
@@ -180,6 +184,7 @@ fn ports(member: &mut Member) {
         return;
     }
     for value in member.quadlet.values("PublishPort") {
+        // `[[ADDRESS:]PORT:]CONTAINER_PORT`, read from the right
         let mut fields = value.rsplitn(3, ':').skip(1);
         let (port, address) = (fields.next().unwrap_or_default(), fields.next());
         let is_local =

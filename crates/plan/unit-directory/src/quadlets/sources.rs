@@ -132,6 +132,7 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             .filter_map(service),
     );
     let mut tied: Vec<Member> = Vec::new();
+    // visit each Quadlet and each service found so far, and move its neighbors out of `open`
     let mut next = 0;
     while let Some(known) = quadlets.iter().chain(&tied).nth(next) {
         let found =
@@ -267,7 +268,7 @@ impl<'a> Reader<'a> {
             self.taken
                 .extend(files.iter().map(|file| file.path.clone()));
         }
-        // errors in these are reported with those of other services
+        // add the service's drop-ins, whose errors are reported with those of other services
         let later = drop_ins_of(&self.service_drop_ins, drop_in_targets(&service));
         let later = Vec::from_iter(later.iter().flat_map(|file| file.parse()));
         let options = std::iter::once(&own)
@@ -306,6 +307,7 @@ impl<'a> Reader<'a> {
         merged.map_err(refuse).ok()
     }
 
+    /// Records an error in a file. `line` is 0 if the error concerns the whole file.
     fn refuse(&mut self, file: &SourceFile, line: usize, message: String) {
         self.taken.insert(file.path.clone());
         self.problems.push(FileProblem {

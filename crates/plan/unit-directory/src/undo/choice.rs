@@ -106,8 +106,10 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
     let (model, model_change) = template.unwrap_or(latest);
     let has_template = histories.iter().any(History::is_template);
     let files = changes.iter().map(|(unit, change)| {
-        let follows = unit.present().plain == model.present().plain
-            && (template.is_some() || (!has_template && change.is_none()));
+        let has_file_of_model = unit.present().plain == model.present().plain;
+        // follow a changed template; without a template, only a unit that never changed follows
+        let may_follow = template.is_some() || (!has_template && change.is_none());
+        let follows = has_file_of_model && may_follow;
         unit.returning_to(match change {
             Some(change) if is_part(change) => change.previous,
             _ if follows => model_change.previous,
@@ -141,6 +143,12 @@ pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, 
             versions().filter(|candidate| candidate.version.time == target.version.time);
         // what the drop-ins of the instance add
         let own_lines = unit.present().lines_unlike(model.present());
+        // Take the first that applies:
+        // 1. the target, for the unit that it belongs to;
+        // 2. the version that differs from the target by exactly `own_lines`;
+        // 3. the target, for a unit without lines of its own;
+        // 4. the most similar version that was submitted together with the target;
+        // 5. the latest version from before the target.
         let chosen = (unit.name == model.name)
             .then_some(target)
             .or_else(|| versions().find(|candidate| candidate.lines_unlike(target) == own_lines))

@@ -12,7 +12,8 @@ use crate::{FileKind, SourceFile};
 
 impl Variables {
     /// Blanks the sections whose optional variables have no value, so that all lines keep their numbers.
-    /// The other sections get plain placeholders. Returns the variables without a value.
+    /// In the other repeated sections, `{{name?}}` becomes `{{name}}`. Returns the placeholders
+    /// without a value.
     pub fn select_sections(&self, file: &mut SourceFile) -> Vec<Placeholder> {
         let is_unit = !matches!(file.kind, FileKind::Credential(_));
         let Some(text) = text_of(file).filter(|text| is_unit && text.contains("?}}")) else {

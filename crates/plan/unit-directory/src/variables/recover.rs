@@ -8,6 +8,7 @@ use unitfile::{UnitFile, UnitOption};
 
 use super::name_at;
 
+/// How many times the file is searched for values. A round can use the finds of earlier ones.
 const MAX_ROUNDS: usize = 8;
 
 /// Replaces the placeholders of `file` with the values that `stored` has in their places. A placeholder
@@ -58,6 +59,7 @@ fn fill_once(file: &UnitFile, stored: &UnitFile, is_known: &impl Fn(&str) -> boo
     UnitFile::from_options(filled.collect()).unwrap_or_else(|_| file.clone())
 }
 
+/// A placeholder: its range in the text, and the name of its variable.
 type Place<'a> = (Range<usize>, &'a str);
 
 fn places<'a>(text: &'a str, is_known: &impl Fn(&str) -> bool) -> Vec<Place<'a>> {
@@ -78,6 +80,7 @@ struct Context<'a> {
 
 impl<'a> Context<'a> {
     fn of(line: &'a str, places: &[Place<'_>], index: usize) -> Self {
+        // the context ends at the second space on each side, or at a neighboring placeholder
         let own = &places[index].0;
         let start = index
             .checked_sub(1)
@@ -126,9 +129,10 @@ impl<'a> Context<'a> {
                 .filter(|value| !value.contains(' '))
         };
         // a value such as `secret --verbose` includes an argument that the new line has dropped
+        let has_dropped_argument = |value: &str| self.before.contains(' ') && value.contains(" -");
         up_to_context
             .or_else(last_word)
-            .filter(|value| !(self.before.contains(' ') && value.contains(" -")))
+            .filter(|value| !has_dropped_argument(value))
     }
 }
 

@@ -49,9 +49,11 @@ impl Position {
             let is_literal = self.is_environment_file && self.quote == Some('\'');
             // in an environment file, only the first character of a value opens quotes
             let may_quote = !self.is_environment_file || self.part == Part::Beginning;
+            let value_spans_lines = self.is_environment_file && self.quote.is_some();
             match (c, self.part) {
+                // skip the character after a backslash
                 _ if std::mem::take(&mut self.is_escaped) => {}
-                ('\n', _) if !(self.is_environment_file && self.quote.is_some()) => {
+                ('\n', _) if !value_spans_lines => {
                     self.name.clear();
                     (self.part, self.quote) = (Part::Name, None);
                 }

@@ -60,6 +60,10 @@ fn rejects(undo: &Deployment, backup: &Backup, all: &[Backup]) -> bool {
 
 /// Returns the latest of `all` backups of a unit. `target` is the hash of the backup target.
 ///
+/// The newest one is not always right, because several clusters may have written to the target.
+/// Their backups differ in their *series*, within which they are numbered. Backups of 1.3.0 have no
+/// series.
+///
 /// # Errors
 /// The operator must choose.
 pub fn latest<'a>(

@@ -41,7 +41,8 @@ impl Changes {
     pub(crate) fn observe(&mut self, sent: &Problems, present: &Problems) -> Option<Message> {
         let (earlier, mut message) = (std::mem::take(&mut self.0), Message::default());
         let (mut is_overdue, mut is_growing) = (false, false);
-        for (transition, needed, own, other, due) in [
+        // a problem begins if it is only in `present`, and ends if it is only in `sent`
+        for (transition, needed, found_in, missing_from, due) in [
             (
                 Transition::Begin,
                 TO_BEGIN,
@@ -51,7 +52,10 @@ impl Changes {
             ),
             (Transition::End, TO_END, sent, present, &mut message.ended),
         ] {
-            for (key, text) in own.iter().filter(|(key, _)| !other.contains_key(*key)) {
+            for (key, text) in found_in
+                .iter()
+                .filter(|(key, _)| !missing_from.contains_key(*key))
+            {
                 let count = earlier.get(&(transition, key.clone())).unwrap_or(&0) + 1;
                 self.0.insert((transition, key.clone()), count);
                 due.extend((count >= needed).then(|| (key.clone(), text.clone())));

@@ -119,15 +119,16 @@ pub async fn read(vault: &Vault) -> io::Result<Option<(AlarmTarget, AlarmStatus)
 #[boxed::future]
 pub async fn set(vault: &Vault, target: Option<AlarmTarget>) -> io::Result<()> {
     let previous = vault
-        .update(TARGET, |it| std::mem::replace(it, target.clone()))
+        .update(TARGET, |stored| std::mem::replace(stored, target.clone()))
         .await?;
     if previous != target {
-        vault.update(SENT, |it| *it = None::<Sent>).await?;
+        vault.update(SENT, |stored| *stored = None::<Sent>).await?;
     }
     Ok(())
 }
 
-/// Does this machine's part. `client` asks its own API.
+/// Sends alarms in an endless loop. Every machine watches for an outage, and the leader reports all
+/// other problems. `client` is connected to this machine's API.
 ///
 /// # Errors
 /// The vault cannot be read.
@@ -269,7 +270,10 @@ impl Watcher {
                 )
                 .await
                 .map(|()| message.note_in(&mut sent.open));
-            sent.failure = result.err().map(|it| it.to_string()).unwrap_or_default();
+            sent.failure = result
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default();
         } else if !sent.failure.is_empty()
             && self.problems.is_quiet()
             && self
@@ -278,6 +282,7 @@ impl Watcher {
                 .await
                 .is_ok()
         {
+            // the webhook works again, and has been told that it has missed messages
             sent.failure.clear();
         }
         self.refusals = if sent.failure.is_empty() {
@@ -286,7 +291,9 @@ impl Watcher {
             self.refusals + 1
         };
         if *sent != recorded {
-            vault.update(SENT, |it| *it = Some(sent.clone())).await?;
+            vault
+                .update(SENT, |stored| *stored = Some(sent.clone()))
+                .await?;
         }
         if self.problems.is_quiet() && sent.failure.is_empty() {
             self.rest = Some(Rest::after_search(revision, reports, Instant::now()));

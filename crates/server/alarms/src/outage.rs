@@ -91,6 +91,7 @@ impl Outage {
             return Ok(Problems::new());
         };
         let now = Instant::now();
+        // `None` while `first_turn` is postponed into the future
         let waited = now.checked_duration_since(*self.first_turn.get_or_insert(now));
         let has_sent = !self.sent.is_empty();
         let has_turn = has_sent
@@ -162,6 +163,7 @@ fn turn(status: &ClusterStatus) -> Option<Duration> {
     Some(earlier.map(|_| TURN).sum())
 }
 
+/// Whether the store works for the member that has sent `report`.
 fn has_store(status: &ClusterStatus, report: &MemberReport) -> bool {
     match &report.store {
         Some(store) => store.is_true() && (report.writable || !status.etcd_servers.is_empty()),

@@ -85,6 +85,7 @@ impl Credentials {
             .iter()
             .filter_map(|(name, _)| Some((name.as_str(), latest.get(name)?)))
             .collect();
+        // one item per entry of `known`, so the loop takes one only for a name that has a record
         let mut latest_values = self.records.latest_values(&known).await?.into_iter();
         let mut changes = Vec::with_capacity(values.len());
         let mut stored_versions = None;
@@ -101,6 +102,7 @@ impl Credentials {
                 });
                 continue;
             }
+            // the value is not the latest one; look for it among all stored versions
             if stored_versions.is_none() {
                 stored_versions = Some(self.stored_versions().await?);
             }

@@ -123,7 +123,10 @@ impl Judge {
     /// judged only if the caller is limited to namespaces.
     pub(crate) async fn admit_part(self, change: Change) -> Result<(), ApiError> {
         if self.reach.is_limited() {
-            self.for_dry_run(true).verdict(change, Vec::new()).await?;
+            let is_dry_run = true;
+            self.for_dry_run(is_dry_run)
+                .verdict(change, Vec::new())
+                .await?;
         }
         Ok(())
     }
@@ -160,8 +163,8 @@ impl Judge {
     /// Whether a change certainly gets neither a warning nor a refusal, so that the full check can
     /// be skipped.
     ///
-    /// The answer comes from the mirror, which may lag a moment. For a caller whom a finding could
-    /// refuse, a mirror that lags answers false.
+    /// The answer comes from the mirror, which may lag a moment. A strict or limited caller could
+    /// be refused, so for such a caller this returns false unless the mirror is up to date.
     async fn is_contained(&self, change: Arc<Change>) -> Result<bool, ApiError> {
         let can_refuse = self.policy.strict || self.reach.is_limited();
         let revision = if can_refuse {

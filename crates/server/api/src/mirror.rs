@@ -110,7 +110,8 @@ impl MirrorHandle {
         let _ = self.revision.wait_for(|reached| *reached >= revision).await;
     }
 
-    /// Waits for a revision that the store has reached, perhaps with a change to the vault or another hidden key.
+    /// Waits until the mirror has a revision that the store has reached. It asks for that revision,
+    /// because the change may concern a key that the mirror does not see, such as one in the vault.
     pub(super) async fn catch_up(&mut self, revision: i64) {
         if *self.revision.borrow() < revision {
             _ = self

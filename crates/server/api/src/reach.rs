@@ -58,7 +58,8 @@ impl Reach {
         )
     }
 
-    /// As [`check`](Self::check). An empty name is one that the request has left out.
+    /// Applies [`check`](Self::check) to each name. Skips empty names, which stand for fields that
+    /// the request has left out.
     pub(crate) fn check_all(
         &self,
         names: impl IntoIterator<Item = impl AsRef<str>>,

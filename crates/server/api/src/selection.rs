@@ -68,6 +68,7 @@ impl Selection {
     }
 
     pub(crate) fn has_unit(&self, unit: &UnitName) -> bool {
+        // `parse` has added the namespace to names and patterns, so they need no check of it
         (self.has_all_units() && is_in(self.namespace.as_ref(), unit.as_str()))
             || self.names.contains(unit)
             || unit

@@ -96,6 +96,8 @@ impl Api {
         });
         let started = started.filter_map(|(i, _)| snapshot.cluster.units.get(&requests[*i].name));
         let withdrawn_jobs = self.withdrawn_jobs(&Vec::from_iter(started)).await?;
+        // Four rounds of checks follow: the unit's state, its addresses, its credentials and its
+        // files. A refused request gets its result, and only the others remain in `writes`.
         let mut writes: Vec<(usize, UnitChange)> = Vec::new();
         for (i, change) in decided {
             let is_new = !snapshot.revisions.contains_key(&requests[i].name);
@@ -142,6 +144,7 @@ impl Api {
             results[*i] = refusal.map(Err);
             results[*i].is_none()
         });
+        // write what has passed: updates through rollouts, and all other changes at once
         let (updates, writes) = if mode.rollout {
             split_updates(requests, &writes, &snapshot, &rollouts)
         } else {
@@ -331,6 +334,7 @@ impl Api {
                 records.push(write);
             }
         }
+        // sort both lists by the same ranks, so that each status stays paired with its record
         let ranks = boot_order::ranks(&Vec::from_iter(records.iter().map(|write| {
             let stored = snapshot.cluster.files.get(&write.record.hash);
             Transition {

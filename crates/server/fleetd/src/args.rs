@@ -34,8 +34,8 @@ pub enum Command {
         /// The address.
         ip: IpAddr,
     },
-    /// End fenced units after the lease. Only systemd runs this command, with the directories of their
-    /// tokens and of their drop-ins.
+    /// End fenced units when the machine's lease has ended. Only systemd runs this command. The
+    /// paths are the directories of the units' tokens and of their drop-ins.
     GuardLease(PathBuf, PathBuf),
     /// Keep the machine's lease while fleetd restarts. Only systemd runs this command.
     KeepLease,
@@ -169,7 +169,7 @@ pub fn parse(arguments: impl IntoIterator<Item = String>) -> Result<Command, Usa
                     .ok_or(UsageError::Argument(program)),
                 "guard-front" => arguments
                     .next()
-                    .map(|it| Command::GuardFront(it.into()))
+                    .map(|directory| Command::GuardFront(directory.into()))
                     .ok_or(UsageError::Argument(program)),
                 "hold-address" => hold_address(&mut arguments).ok_or(UsageError::Argument(program)),
                 "serve-names" => serve_names(arguments.next(), Role::Authority)

@@ -238,6 +238,7 @@ impl Daemon {
             components,
             liveness: Arc::new(liveness),
         };
+        // the shared state is complete; now start the tasks of each component
         daemon.start_etcd_monitor(&config);
         let fence_agent = daemon.start_fencer(&config, cluster.as_ref());
         let sites = Arc::new(sites::LocalSites {
@@ -331,6 +332,7 @@ impl Daemon {
             let resigned = timeout(RESIGN_TIMEOUT, self.components.engine.join());
             (_, successors) = tokio::join!(resigned, self.successors());
         }
+        // how long the units may take to stop; `None` if they keep running
         let limits = match (shutdown, successors) {
             (Shutdown::KeepUnits, _) => None,
             (Shutdown::HandOver, _) => Some(LeaveLimits::within(UNIT_STOP_TIMEOUT)),
@@ -378,7 +380,7 @@ impl Daemon {
     /// Like [`hand_over_units`](Self::hand_over_units), and then hands the replicated volumes over.
     async fn hand_over_with_volumes(&self, limits: LeaveLimits, volumes: &Volumes) -> bool {
         let hand_over = async {
-            // announce early, because the majority may be gone soon
+            // announce early, because the store may soon lose its majority
             let (may_leave, ()) =
                 tokio::join!(self.hand_over_units(limits), volumes.announce_departure());
             volumes.hand_over(may_leave).await;

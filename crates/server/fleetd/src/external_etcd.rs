@@ -40,7 +40,7 @@ pub(crate) struct EtcdMonitor {
 impl EtcdMonitor {
     /// Never returns.
     pub(crate) async fn run(self) -> Result<(), Infallible> {
-        // the revisions of the retention time, oldest first
+        // the revisions seen within the retention time, each with its time, oldest first
         let mut revisions = VecDeque::new();
         let (mut next_compaction, mut compaction_problem) = (Instant::now(), None);
         loop {
@@ -111,7 +111,8 @@ fn add_silent_servers(problems: &mut EtcdProblems, servers: impl Iterator<Item =
     for (server, _) in &silent {
         problems.all.push(format!("etcd at {server} does not answer. Start it, or remove it from etcd and from etcd_servers."));
     }
-    if answering.len() == (answering.len() + silent.len()) / 2 + 1 {
+    let majority = (answering.len() + silent.len()) / 2 + 1;
+    if answering.len() == majority {
         problems.needed_servers = answering.into_iter().map(|(server, _)| server).collect();
     }
 }

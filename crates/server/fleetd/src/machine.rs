@@ -156,9 +156,12 @@ fn default_interface(routes: &str) -> Option<&str> {
         .lines()
         .skip(1)
         .map(|row| row.split_whitespace().collect::<Vec<_>>());
+    let (destination_column, mask_column) = (1, 7);
     let any = "00000000";
-    rows.filter(|row| row.get(1) == Some(&any) && row.get(7) == Some(&any))
-        .find_map(|row| row.first().copied())
+    rows.filter(|row| {
+        row.get(destination_column) == Some(&any) && row.get(mask_column) == Some(&any)
+    })
+    .find_map(|row| row.first().copied())
 }
 
 /// Returns the total memory in bytes.

@@ -1,9 +1,8 @@
 //! Describes the cluster's network to the service that sets it up.
 //!
-//! The access list is the only source, because the store of a machine behind NAT needs the network.
-//!
-//! That description is the mesh: a file with this machine's WireGuard peers. The access list has
-//! the cluster's members, and each machine keeps a copy of it on its disk.
+//! That description is the mesh: a file with this machine's WireGuard peers. It is derived only
+//! from the access list, which has the cluster's members and is saved on each machine's disk. It
+//! cannot come from the store, because a machine behind NAT needs the network to reach the store.
 
 use std::convert::Infallible;
 use std::io;
@@ -140,7 +139,7 @@ impl MeshWriter {
             let is_revoked = list
                 .ca_replacement
                 .as_ref()
-                .is_some_and(|it| is_left_out(member, it));
+                .is_some_and(|replacement| is_left_out(member, replacement));
             if is_revoked || *id == self.machine {
                 continue;
             }
@@ -149,7 +148,7 @@ impl MeshWriter {
                 continue;
             };
             let found = timeout(LOOKUP_TIMEOUT, lookup_host(host_and_port(member))).await;
-            let endpoint = found.ok().and_then(|it| it.ok()?.next());
+            let endpoint = found.ok().and_then(|addresses| addresses.ok()?.next());
             let endpoint = endpoint.or_else(|| previous.as_ref()?.others.get(id)?.endpoint);
             let endpoint = endpoint.filter(|_| !peer.behind_nat);
             let pinned = member

@@ -189,15 +189,16 @@ fn write_agent(page: &Page, agent: &Agent) {
         "fleet_agent_unit_unhealthy",
         "1 if a unit on this machine fails its health check",
         &["unit"],
-        checked().map(|(name, it)| (name, f64::from(it.status == HealthStatus::Unhealthy))),
+        checked().map(|(name, health)| (name, f64::from(health.status == HealthStatus::Unhealthy))),
     );
     page.gauges(
         "fleet_agent_unit_health_restarts",
         "Restarts of a unit in a row because it was unhealthy",
         &["unit"],
-        checked().map(|(name, it)| (name, f64::from(it.restarts))),
+        checked().map(|(name, health)| (name, f64::from(health.restarts))),
     );
-    let failed = checked().filter_map(|([name], it)| Some((name, it.failed_checks.as_ref()?)));
+    let failed =
+        checked().filter_map(|([name], health)| Some((name, health.failed_checks.as_ref()?)));
     page.gauges(
         "fleet_agent_unit_failed_checks_ratio",
         "Share of the health checks that a version of a unit has failed while it was ready",

@@ -63,7 +63,8 @@ impl NetworkChanges {
         else {
             return;
         };
-        // without a network, the machine has no address for a while; an IPv6 one is chosen again
+        // Keep the previous address while the machine has none, as during an outage. An IPv6
+        // address is not kept, because `choose_addresses` chooses it again.
         if found.address.is_empty() && machine.address.parse::<Ipv6Addr>().is_err() {
             found.address.clone_from(&machine.address);
         }
@@ -97,7 +98,8 @@ fn selected_address(member: &ThisMember, config: &Config, machine: &Machine) -> 
     }
     let preferred = || {
         let network = member.access_list.preferred_network()?;
-        // while the interface is missing, a public address would expose the traffic
+        // While the interface is missing, keep the published address in the preferred network.
+        // Falling back to a public address would expose the traffic.
         let published = member.access_list.host(&machine.id)?.parse().ok();
         machine
             .address_in(network)
@@ -130,6 +132,7 @@ pub(crate) fn choose_addresses(
             .unwrap_or_default(),
         reader: AddressReader(Arc::new(read)),
     };
+    // prefer the address used towards other members, then the machine's, then any own address
     let towards_members = member.connector.addresses().own().map(|it| it.to_string());
     let detected = towards_members.filter(|it| address.is_own(it));
     let detected = detected.or_else(|| match machine.address.as_str() {

@@ -139,7 +139,7 @@ impl Process {
             failed = missing_copy::explain(&config.store_dir, &listeners), if embedded_store => match failed? {},
             () = found_original(member.as_ref()), if embedded_store => return Ok(()),
         };
-        // they end with the process: services resolve names until the last one has stopped
+        // the DNS tasks outlive the daemon, because services resolve names until they have stopped
         let dns_tasks = TaskGroup::default();
         let (daemon, systemd) = self
             .start_daemon(
@@ -170,12 +170,13 @@ impl Process {
             }
             error = store_end(servers.store.as_ref()) => {
                 if error.discards_records() {
-                    // the next start repairs it: "systemctl start" and "cluster join" have not failed
+                    // report success to "systemctl start" and "cluster join", because the next
+                    // start repairs the store
                     notify::ready();
                 }
                 // systemd restarts fleetd
                 notify::stopping();
-                // the store reports its failure once more
+                // ignore the result, which would only repeat the store's failure
                 _ = stop(daemon, servers, Shutdown::KeepUnits).await;
                 if error.discards_records() {
                     EmbeddedStore::discard_records(&config.store_dir)?;

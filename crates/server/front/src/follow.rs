@@ -85,8 +85,10 @@ impl Follower {
                 }
                 () = write_tables(&self.registry, &self.machine, tables.subscribe()), if leads => {}
                 _ = self.follow_until_outage(leads, records.subscribe(), &tables) => {}
+                // this machine has gained or lost the leadership
                 () = async { while is_own(leader.changed().await) == leads {} } => {}
             }
+            // clear `leads` until the next round has published a view
             self.view
                 .send_if_modified(|view| std::mem::take(&mut view.leads));
         }
@@ -143,12 +145,9 @@ impl Follower {
             let needs_pings = leads || self.needs_confirmations();
             if needs_pings && next_ping <= started {
                 let (asked, next) = (boot_time(), Instant::now() + until_multiple_of(interval));
-                let answer = timeout(
-                    (confirmed_at + PATIENCE).checked_sub(asked)?,
-                    self.registry.ping(),
-                )
-                .await
-                .ok()?;
+                // give up when the last confirmation is older than `PATIENCE`
+                let time_left = (confirmed_at + PATIENCE).checked_sub(asked)?;
+                let answer = timeout(time_left, self.registry.ping()).await.ok()?;
                 if answer.is_ok() && source.is_connected() {
                     (confirmed_at, next_ping) = (asked, next);
                     self.confirmed.send_replace(Some(asked));
@@ -156,6 +155,7 @@ impl Follower {
                     tables.send_modify(|_| {});
                 }
             }
+            // collect changes during the pause; without any, wait for one or for the next ping
             let resume = Instant::now() + pause;
             while Instant::now() < resume && timeout_at(resume, source.changed()).await.is_ok() {
                 is_changed = true;

@@ -108,10 +108,12 @@ impl<'a> Router<'a> {
                 .as_ref()
                 .is_some_and(|store| store.status().removed_by.is_some())
         };
-        if is_disabled || front.others.contains(own) || (confirmed_at.is_none() && is_removed()) {
+        let is_outside_front = front.others.contains(own);
+        if is_disabled || is_outside_front || (confirmed_at.is_none() && is_removed()) {
             self.sites = None;
             return Task::Uninstall;
         }
+        // rely on the records only if they put this machine in the front, in the present epoch
         let confirmed_at = confirmed_at
             .filter(|_| front.machines.contains(own) && front.epoch >= self.registry.epoch());
         if confirmed_at.is_some() && !Arc::ptr_eq(front, &self.source) {

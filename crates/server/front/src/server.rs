@@ -73,10 +73,8 @@ pub(crate) async fn run(
             Task::Wait => continue,
             Task::Serve(sites) => {
                 server.save(&sites).await;
-                let (started, is_reload) = (
-                    Instant::now(),
-                    sites.version != server.report.version && caddy::is_running(),
-                );
+                let started = Instant::now();
+                let is_reload = sites.version != server.report.version && caddy::is_running();
                 server.reconcile(&sites, names).await;
                 if is_reload {
                     rest = MAX_REST.min(started.elapsed() * 2);
@@ -246,6 +244,7 @@ impl Server {
                         .map_err(io::Error::other)?;
                     self.refuse(host, &error);
                 }
+                // split the batch; `rev` makes `pop` return its first half first
                 (Err(_), _) => untried.extend(batch.chunks(batch.len().div_ceil(2)).rev()),
             }
         }

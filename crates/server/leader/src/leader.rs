@@ -92,7 +92,8 @@ impl Leader<'_> {
             let revision = self.mirror.cluster().revision;
             self.advance_operations().await?;
             self.list_checks().await?;
-            // `changes` does not list the records that only operations depend on
+            // Wait only if nothing has changed meanwhile. Compare the revision too, because
+            // `changes` does not list the records that only operations depend on.
             if self.changes.is_empty() && self.mirror.cluster().revision == revision {
                 self.wait(&plan, &mut reconcile_timer).await;
             }
@@ -255,7 +256,7 @@ impl Leader<'_> {
         if plan.changes.is_empty() {
             return Ok(false);
         }
-        // the planner has not seen these changes yet
+        // `commit` clears `self.changes`, which the planner has not seen yet, so set them aside
         let unplanned = std::mem::take(&mut self.changes);
         self.commit(&plan).await?;
         self.changes.merge(unplanned);
@@ -341,6 +342,7 @@ impl Leader<'_> {
             self.pace
                 .deployments_planned(self.clock.now(), started.elapsed());
         }
+        // the revision of the latest successful write; 0 without one
         let mut written = 0;
         for write in &plan.writes {
             match self.leadership.advance(write, cluster).await {

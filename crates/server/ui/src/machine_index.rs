@@ -103,7 +103,8 @@ impl MachineRow {
     /// The state of the machine itself, whatever its units do.
     pub(crate) fn state(&self) -> (Health, &'static str) {
         let is_announced = self.lost.as_ref().is_some_and(|lost| lost.announced);
-        match (self.summary.live, &self.summary.cordon) {
+        let is_online = self.summary.live;
+        match (is_online, &self.summary.cordon) {
             (true, _) if is_announced => (Health::Busy, "leaving"),
             (true, None) if self.summary.unstable.is_some() => (Health::Warning, "unstable"),
             (true, None) if self.summary.witness => (Health::Good, "witness"),

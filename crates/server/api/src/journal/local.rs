@@ -47,7 +47,7 @@ struct Process {
 }
 
 impl LocalJournal {
-    /// Opens the journal for a client, given as messages name it.
+    /// Opens the journal. `client` is the reader's name, as it appears in messages.
     pub(super) fn open(
         tools: Tools,
         history: UnitHistory,
@@ -92,7 +92,8 @@ impl LocalJournal {
         let item = loop {
             let line = match unconstrained(self.process.lines.next()).now_or_never() {
                 Some(line) => line?,
-                // without an answer, journalctl may still be searching for past entries
+                // No line is ready. That means idle only while following: before that, journalctl
+                // may still be searching for past entries.
                 None if self.is_following && !self.is_idle => {
                     self.is_idle = true;
                     return Ok(Some(Item::Idle));
@@ -133,7 +134,7 @@ impl LocalJournal {
 
     /// Continues with the entries that are new since the first process has ended.
     fn follow(&mut self) -> io::Result<()> {
-        // without a cursor there were no entries until now
+        // if the first process returned no entry, there is no cursor, so continue from its start
         self.query.since = self.query.since.max(Some(self.started));
         self.process = Process::start(&self.tools, &self.query)?;
         self.is_following = true;

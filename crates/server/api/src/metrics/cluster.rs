@@ -41,10 +41,14 @@ impl ClusterMetrics {
         let jobs = jobs::histories(api, Selection::default()).await?;
         let manifests = api.manifest_copies().await?;
         let all = Reach::default();
+        let failures_to_survive = 1;
         let mut faults = match status::describe(api, &all, Some(Diagnosis::Recent)).await {
             Ok(status) => diagnosis::status::faults(&status, str::to_owned),
             // machines without certificates have no status
-            Err(_) => api.problems(Scope::default(), &all, 1).await?,
+            Err(_) => {
+                api.problems(Scope::default(), &all, failures_to_survive)
+                    .await?
+            }
         };
         faults.retain(Problem::is_fault);
         let members = api.network_members();
@@ -195,8 +199,8 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
         .is_some_and(|requirements| requirements.is_job);
     let is_down = |state: &UnitState| {
         let activity = state.activity();
-        let has_run = is_job && state.active_state() == model::ActiveState::Failed;
-        (activity.readiness() == model::Readiness::Down && !has_run)
+        let is_failed_job = is_job && state.active_state() == model::ActiveState::Failed;
+        (activity.readiness() == model::Readiness::Down && !is_failed_job)
             || activity == Activity::Waiting
             || state.will_not_elapse
     };

@@ -104,6 +104,7 @@ pub(crate) fn check_addresses(
             .map(|change| Rollout::service(change.name))
             .collect(),
     );
+    // each accepted unit takes its domains and addresses before the next one is checked
     let mut results = Vec::new();
     for unit in changes {
         let mut result = check(unit, &launched);

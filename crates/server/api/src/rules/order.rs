@@ -62,7 +62,9 @@ impl OrderRequest<'_> {
         let targets: Vec<Vec<TargetId>> =
             self.units.iter().map(|unit| self.targets(unit)).collect();
         let mut all = targets.iter().flatten();
+        // exactly one target, which is not a machine of a global unit
         let is_single = all.next().is_some_and(|id| id.machine.is_none()) && all.next().is_none();
+        // the index of each service's rollout in `plan.rollouts`
         let mut turns: BTreeMap<UnitName, usize> = BTreeMap::new();
         for (unit, targets) in self.units.iter().zip(targets) {
             let service = Rollout::service(&unit.name);
@@ -160,10 +162,12 @@ impl OrderRequest<'_> {
             _ if unit.desired == DesiredState::Inactive => "it is inactive".to_owned(),
             _ if self.verb == Verb::Stop => return Ok(()),
             _ if self.verb == Verb::Reload && targets.is_empty() => "it is not running".to_owned(),
+            // a rollout with another verb is active
             Some(Some(order)) if order.verb != self.verb => {
                 let participle = order.verb.participle();
                 format!("{service} is being {participle}; try again when that has ended")
             }
+            // an update is active, and the order would need a rollout of its own
             Some(None)
                 if !at_once
                     && self
@@ -180,6 +184,7 @@ impl OrderRequest<'_> {
         Err(RequestError::conflict(refusal))
     }
 
+    /// Returns the unit's new record. `order` is `None` if a rollout passes the order on later.
     fn record(&self, unit: &Unit, order: Option<Order>) -> UnitRecord {
         let mut record = UnitRecord::from(unit);
         record.order = order.or(record.order);
@@ -199,7 +204,7 @@ impl OrderRequest<'_> {
                 unknown_fields: UnknownFields::default(),
             });
         }
-        // the scheduler tries the machines again that the unit has left
+        // for a unit without a machine, let the scheduler retry the machines that it has left
         if self.verb == Verb::Restart
             && !self.cluster.targets.contains_key(&unit.name)
             && order.is_some()

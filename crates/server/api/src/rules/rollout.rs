@@ -114,9 +114,9 @@ pub(crate) fn paused(service: &UnitName) -> RequestError {
 
 /// Separates the changes that belong in rollouts from those to write at once.
 ///
-/// Units that are down and templates join the rollout of their service: all have the same version when
-/// it ends. Those of services that are tied to an updated one get a rollout as well, so that all of
-/// them are released together.
+/// A template or a unit that is down needs no rollout, but joins that of its service, so that the
+/// whole service ends up with one version. It also gets a rollout if its service is tied to an
+/// updated service, so that both are released together.
 pub(crate) fn split_updates<'a>(
     requests: &'a [UnitRequest],
     changes: &'a [IndexedChange],

@@ -48,7 +48,8 @@ pub(crate) fn check_credentials(
     limits::check_credentials(name.as_str(), used).map_err(RequestError::too_large)
 }
 
-/// Refuses to start a launched unit again while the cluster has a machine of an earlier release.
+/// Refuses to start a unit that is launched but down. This applies to a cluster that cannot start
+/// units again, because a machine runs an earlier release; `cause` says so.
 pub(crate) fn check_start(
     name: &UnitName,
     cluster: &Cluster,

@@ -166,7 +166,7 @@ impl Api {
         let unit = cluster.units.get(name);
         let needs_machine = unit.is_some_and(|unit| unit.desired != DesiredState::Inactive);
         if needs_machine && !cluster.targets.contains_key(name) {
-            // a machine may have refused it
+            // the unit has no machine, and its state depends on whether a machine has refused it
             cluster.machines = self.read_records(&[RecordKind::Machines]).await?.machines;
         }
         Ok(cluster)

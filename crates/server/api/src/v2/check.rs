@@ -150,6 +150,7 @@ fn parse(output: &str, units: &Units) -> BTreeSet<FileProblem> {
         if priority > WARNING || is_ignored || message.ends_with(FATAL) {
             continue;
         }
+        // a message is fatal if the next line says so, with the name of the unit
         let fatal_for = lines.peek().and_then(|(_, next)| next.strip_suffix(FATAL));
         let is_fatal = fatal_for.is_some_and(|unit| units.real.contains(unit));
         problems.extend(parse_problem(message, units).map(|problem| FileProblem {

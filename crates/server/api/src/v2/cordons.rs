@@ -77,6 +77,7 @@ pub(crate) async fn put(
     Ok(super::operations::answer(&query, begun))
 }
 
+/// Returns the steps of a drain: an eviction for each unit that has yet to leave the machine.
 async fn evictions(api: &Api, machine: &MachineId) -> Result<Vec<Step>, ApiError> {
     let cluster = api
         .read_records(&[RecordKind::Targets, RecordKind::States])
@@ -124,7 +125,7 @@ fn validate(cordon: v2::Cordon) -> Result<Cordon, ApiError> {
     let from_now = |seconds| clock::unix_time().saturating_add(Duration::from_secs(seconds));
     let deadline = cordon.deadline_seconds.map(from_now);
     let deadline = deadline.or(cordon.deadline.map(Duration::from_secs));
-    // the events of all units that leave the machine repeat the reason
+    // shorten the reason, because the event of each unit that leaves the machine repeats it
     let mut reason = cordon.reason;
     while reason.len() > CORDON_REASON.max {
         reason.pop();

@@ -210,6 +210,7 @@ impl Api {
             .map(Finding::from)
             .collect();
         let judge = judge.clone().for_dry_run(dry_run);
+        // this only refuses weak logins for a strict caller; `with_warnings` reports them to others
         judge.verdict(Change::default(), weak).await?;
         judge.admit(Change::of(edits)).await?;
         let with_warnings = |changes: Vec<CredentialChange>| {
@@ -327,7 +328,7 @@ impl Api {
         self.credential_sizes().await
     }
 
-    /// Returns the units that name credentials, with these.
+    /// Returns each unit that uses credentials, together with those credentials.
     async fn credential_uses(&self) -> Result<Vec<(String, Vec<UsedCredential>)>, ApiError> {
         let uses = |cluster: &Cluster| {
             let units = cluster.units.values().filter_map(|unit| {

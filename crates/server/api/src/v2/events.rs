@@ -153,7 +153,7 @@ impl EventFilter {
         if self.units.is_empty() && self.machines.is_empty() {
             return true;
         }
-        // a name with a backslash does not match itself as a pattern
+        // compare literally too: a name with a backslash does not match itself as a pattern
         let is_unit = |unit: &String| *unit == event.unit || glob::matches(unit, &event.unit);
         let is_machine =
             |id: &String| event.machine_id.starts_with(id) || event.from_machine_id.starts_with(id);

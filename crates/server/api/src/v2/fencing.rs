@@ -61,6 +61,7 @@ pub(crate) async fn powered_off(
         return Err(ApiError::no_such_machine());
     }
     if let Some(cluster) = &api.cluster {
+        // check the operator's statement: no other machine may still reach this one
         let witnesses = cluster.witnesses(&id, &records);
         let reached = cluster.reached_by(&id, &witnesses, &records);
         if let Ok(Some(witness)) = timeout(CONNECT_TIMEOUT, reached).await {

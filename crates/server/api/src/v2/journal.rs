@@ -55,7 +55,7 @@ pub(crate) async fn post(
         return Err(ApiError::bad_request(message));
     }
     if request.lines == Some(0) {
-        // new entries are those after the last one
+        // following continues after the last entry that was read, so one must be read
         return Err(ApiError::bad_request("lines: expected at least 1"));
     }
     if !request.grep.is_empty() && request.lines.is_some() {
@@ -91,13 +91,20 @@ fn own_source(api: &Api, request: &JournalRequest, client: &str) -> Result<Sourc
         .collect::<Result<_, _>>()
         .map_err(ApiError::bad_request)?;
     if units.is_empty() || request.machines != [machine.as_str()] {
-        // a member that asked others in turn could be asked by them
+        // forwarding a member's request could make a loop
         let message = "a member answers other members only for itself";
         return Err(ApiError::bad_request(message));
     }
     let query = query(units, request, machine);
     let location = Location::Here(tools.clone(), api.unit_history.clone());
-    let journal = MachineJournal::new(machine.clone(), location, client.to_owned(), query, true);
+    let is_online = true;
+    let journal = MachineJournal::new(
+        machine.clone(),
+        location,
+        client.to_owned(),
+        query,
+        is_online,
+    );
     Ok(Source {
         machine: None,
         items: journal.into_stream(),
@@ -298,7 +305,7 @@ fn machines_with_template(cluster: &Cluster, unit: &UnitName) -> BTreeSet<Machin
         .collect()
 }
 
-/// The machines with these IDs, or all if there are none. Members may be off.
+/// Returns the machines with these IDs, each with whether it is online. No IDs select all machines.
 fn select_machines(
     cluster: &Cluster,
     members: Vec<MachineId>,

@@ -67,6 +67,7 @@ pub(crate) async fn get(
     if view != View::Summary || !selection.is_everything() {
         return Ok(respond(ask.await?, &reach));
     }
+    // the summary of the whole cluster is cached, and concurrent requests wait for one measurement
     let mut summary = api.load.summary.lock().await;
     summary.take_if(|(measured, load)| measured.elapsed() >= summary_lifetime(load));
     let (_, load) = match &mut *summary {

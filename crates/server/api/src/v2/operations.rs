@@ -109,11 +109,12 @@ pub(crate) async fn cancel(
     let found = cluster
         .operation(&name)
         .filter(|operation| reach.contains(&operation.subject));
-    let stored = match (found, name.parse::<u64>()) {
-        (Some(stored), _) if stored.is_running() => stored,
-        (_, Err(_)) => return Err(ApiError::conflict("none is in progress")),
-        (Some(_), _) => return Err(ApiError::conflict("it has ended")),
-        (None, _) => return Err(no_such_operation()),
+    let is_named_by_subject = name.parse::<u64>().is_err();
+    let stored = match found {
+        Some(stored) if stored.is_running() => stored,
+        _ if is_named_by_subject => return Err(ApiError::conflict("none is in progress")),
+        Some(_) => return Err(ApiError::conflict("it has ended")),
+        None => return Err(no_such_operation()),
     };
     let steps = ::operations::present_steps(&cluster, stored);
     reach.check_all(steps.iter().map(|step| step.unit.as_str()))?;
@@ -205,6 +206,7 @@ fn start_before_drain(
         .ok()
         .filter(|_| operation.kind == Kind::Drain)?;
     let steps = || operation.steps.iter();
+    // the drain waits only while one of its units is still placed on the machine
     steps().find(|step| cluster.targets.get(&step.unit) == Some(&machine))?;
     let mut moving = explainer.drain_paused_by(&machine).into_iter();
     let unit = moving.find(|&unit| steps().all(|step| step.unit != *unit))?;
@@ -267,7 +269,7 @@ impl Api {
     }
 }
 
-/// The answer to a request that has no body unless the client asks for its operation.
+/// Responds with the operation if the client has asked for it, and otherwise without a body.
 pub(super) fn answer(
     query: &Query<param::Operation>,
     operation: Option<v2::Operation>,

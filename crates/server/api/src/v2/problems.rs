@@ -84,7 +84,8 @@ pub(crate) async fn get(
             )));
         }
     };
-    let mut problems = api.problems(scope, &reach, 1).await?;
+    let failures_to_survive = 1;
+    let mut problems = api.problems(scope, &reach, failures_to_survive).await?;
     problems.extend(unfinished);
     Ok(Json::of(&Problems { problems }))
 }
@@ -100,7 +101,8 @@ pub(crate) async fn check(
 }
 
 impl Api {
-    /// The problems of some units, and those of the machines. The units should survive `failures`.
+    /// Returns the problems of the units in `scope`, and those of the machines. `failures` is the
+    /// number of machine failures that the units should survive.
     pub(crate) async fn problems(
         &self,
         scope: Scope,
@@ -129,6 +131,7 @@ impl Api {
             let lists = lists.await.unwrap_or_default().into_iter().take(MAX_ASKED);
             join_all(lists.map(|(machine, checks)| self.ask_to_check(machine, checks))).await
         };
+        // return without a note if all machines answer in time
         timeout(patience, ask_all).await.err()?;
         let message = "Not all machines have finished their checks yet; some results are older.";
         Some(ProblemKind::Cluster.with(Severity::Pending, message.to_owned()))
@@ -145,7 +148,7 @@ impl Api {
             self.check_here(checks).await;
         } else if let Some(cluster) = &self.cluster {
             let body = serde_json::to_vec(&checks).unwrap_or_default();
-            // the reports of the members name one that does not answer
+            // ignore errors: the members' reports already show a machine that does not answer
             _ = cluster
                 .request(
                     &machine,

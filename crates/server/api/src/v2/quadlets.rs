@@ -172,7 +172,8 @@ fn distance(
     ]
 }
 
-/// The machine that a request names, or else the one with podman that ranks lowest. `named` gets its ID.
+/// Returns the machine in `named`. If that is empty, chooses the machine with podman that has the
+/// lowest `rank`, and writes its ID to `named`, so that a forwarded request is not forwarded again.
 async fn choose<R: Ord>(
     api: &Api,
     named: &mut String,

@@ -102,13 +102,13 @@ pub(crate) async fn delete(
         )));
     }
     let failed = |error| ApiError::registry("deleting a set", &error);
-    if record.active().is_some()
-        || !api
+    let is_deleted = record.active().is_none()
+        && api
             .registry
             .delete_set(&set, record)
             .await
-            .map_err(failed)?
-    {
+            .map_err(failed)?;
+    if !is_deleted {
         return Err(ApiError::conflict(
             "the set is being deployed: try again when that has ended",
         ));

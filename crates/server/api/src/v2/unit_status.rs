@@ -70,7 +70,8 @@ fn existing_unit(snapshot: &mut Snapshot, name: &UnitName) -> Option<UnitStatus>
     if needs_machine {
         add_feasibility(snapshot, name, &mut status);
     } else if let Some(machine) = skipping_machine {
-        status.skipped = !snapshot.explain().1.is_rescheduling(name, &machine);
+        let (_, explainer) = snapshot.explain();
+        status.skipped = !explainer.is_rescheduling(name, &machine);
     }
     status.rescheduling = is_rescheduling(snapshot, name);
     Some(status)
@@ -137,6 +138,7 @@ fn unit_addresses(cluster: &Cluster, unit: &Unit) -> Vec<UnitAddress> {
                     && other.desired == DesiredState::Launched
                     && addresses.any(|declared| declared.ip() == address.ip())
             };
+            // look for another launched unit with this address on the machine that has claimed it
             let schedule = claim.and_then(|claim| cluster.schedule.get(&claim.machine));
             let other = schedule
                 .into_iter()

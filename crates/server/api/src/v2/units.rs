@@ -135,6 +135,7 @@ pub(crate) async fn put(
         (Some(disks), Ok(request)) => size_warnings(disks, request),
         _ => Vec::new(),
     }));
+    // `written` has results only for the valid requests; merge them with the errors of the others
     let mut written = api.write_units(valid_requests, &mode).await?.into_iter();
     let mut results = Vec::new();
     for ((name, request), warnings) in names.into_iter().zip(requests).zip(warnings) {

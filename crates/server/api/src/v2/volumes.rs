@@ -44,10 +44,11 @@ pub(crate) async fn list(
     volumes.retain(|volume| reach.contains_volume(volume));
     volumes.retain(|volume| {
         let mut units = volume.units.iter().filter_map(|unit| unit.parse().ok());
-        selection
+        let is_on_selected_machine = selection
             .machine
             .iter()
-            .all(|machine| machine.as_str() == volume.machine_id)
+            .all(|machine| machine.as_str() == volume.machine_id);
+        is_on_selected_machine
             && (query.first(param::Unit).is_none() || units.any(|unit| selection.has_unit(&unit)))
     });
     let mut errors = Errors::new();
@@ -150,7 +151,7 @@ pub(crate) async fn post(
     let selected = (!machine_id.is_empty()).then(|| MachineId::parse(&machine_id));
     let selected = selected.transpose().map_err(ApiError::bad_request)?;
     let (own, (this_machine, _)) = (api.volumes()?, api.this_machine()?);
-    // a member has checked the request, and has recorded it
+    // a forwarded request: the member that sent it has already checked and recorded it
     if matches!(caller, Caller::Machine(_)) && selected.as_ref() == Some(this_machine) {
         return Ok(streaming_response(
             own.carry_out(action, author),

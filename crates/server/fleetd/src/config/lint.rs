@@ -23,6 +23,7 @@ pub(super) fn setting(setting: &Setting) -> Option<String> {
     ))
 }
 
+/// Warns of items that are probably mistyped, such as `a=1 b=2`, which gives `a` the value `1 b=2`.
 pub(super) fn metadata(text: &str) -> Vec<String> {
     let mut keys = BTreeSet::new();
     let items = text.split(',').map(str::trim).filter(|it| !it.is_empty());
@@ -34,7 +35,11 @@ pub(super) fn metadata(text: &str) -> Vec<String> {
         let is_separator = |c: char| c.is_whitespace() || c == ';';
         let remedy = if !keys.insert(key.to_owned()) {
             "a key has one value, so this one replaces the earlier"
-        } else if value.split(is_separator).skip(1).any(|it| it.contains('=')) {
+        } else if value
+            .split(is_separator)
+            .skip(1)
+            .any(|word| word.contains('='))
+        {
             "separate items with commas"
         } else if key.is_empty() || key.contains(is_separator) {
             "expected a key of one word"
@@ -48,6 +53,7 @@ pub(super) fn metadata(text: &str) -> Vec<String> {
     items.filter_map(problem).collect()
 }
 
+/// Warns of a value that other machines cannot connect to, such as `0.0.0.0` or `10.0.0.1/24`.
 pub(super) fn public_ip(text: &str) -> Vec<String> {
     let without_zone = text.split_once('%').map_or(text, |(address, _)| address);
     let has_port = |(host, port): (&str, &str)| is_host_name(host) && port.parse::<u16>().is_ok();
@@ -63,7 +69,7 @@ pub(super) fn public_ip(text: &str) -> Vec<String> {
         Err(_)
             if text
                 .split_once('/')
-                .is_some_and(|(it, _)| it.parse::<IpAddr>().is_ok()) =>
+                .is_some_and(|(address, _)| address.parse::<IpAddr>().is_ok()) =>
         {
             "remove the prefix length"
         }

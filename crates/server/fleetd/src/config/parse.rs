@@ -174,8 +174,8 @@ pub(super) fn port(text: &str) -> Result<u16, String> {
     port.ok_or_else(|| "expected a number from 1 to 65535".to_owned())
 }
 
-/// A list of IP addresses with optional ports. A socket for all addresses might reply from another one
-/// than the client has asked.
+/// A list of IP addresses with optional ports. `0.0.0.0` and `::` are refused, because such a
+/// socket might reply from another address than the one that the client has asked.
 pub(super) fn dns_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
     let parse = |item: &str| {
         let with_default_port = |_| item.parse().map(|ip: IpAddr| (ip, 53).into());
@@ -208,7 +208,7 @@ pub(super) fn own_address(text: &str) -> Result<Option<IpAddr>, String> {
         .then(|| text.parse::<IpAddr>())
         .transpose()
     {
-        Ok(address) if !address.is_some_and(|it| it.is_unspecified() || it.is_multicast()) => {
+        Ok(address) if !address.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) => {
             Ok(address)
         }
         _ => {

@@ -83,6 +83,7 @@ pub(crate) struct MembershipKeeper {
 impl MembershipKeeper {
     pub(crate) async fn run(mut self) -> Result<(), Infallible> {
         let registry = self.registry.clone();
+        // the membership whose lease must be renewed while its registration is being updated
         let mut still_valid = None;
         loop {
             let mut membership = tokio::select! {

@@ -41,7 +41,7 @@ impl NetworkMember {
         let mut list = self.cluster.access_list.subscribe();
         loop {
             _ = list
-                .wait_for(|it| it.network.is_some() || self.state.borrow().is_some())
+                .wait_for(|list| list.network.is_some() || self.state.borrow().is_some())
                 .await;
             tokio::select! {
                 ended = self.publish_state() => ended?,
@@ -74,13 +74,18 @@ impl NetworkMember {
                         && self.lost_network(list).is_none()
                 })
                 .await;
-            match records.add_peer(&self.registry, machine, &key, false).await {
+            let behind_nat = false;
+            match records
+                .add_peer(&self.registry, machine, &key, behind_nat)
+                .await
+            {
                 Ok(_) => _ = list.changed().await,
                 Err(_) => sleep(POLL_INTERVAL).await,
             }
         }
     }
 
+    /// Returns this machine's mesh if the machine is a member and `list` has lost the network.
     fn lost_network(&self, list: &AccessList) -> Option<Mesh> {
         list.members.get(&self.cluster.machine)?;
         crate::mesh::lost_network(self.files, list, &self.cluster.identity.get().key)
@@ -157,8 +162,8 @@ impl NetworkMember {
                 Some(network) if !network.active => _ = self.end_trial(network).await,
                 _ => {}
             }
-            let is_settled = network.is_some_and(|it| it.active)
-                && state.is_some_and(|it| it.unreachable.is_empty());
+            let is_settled = network.is_some_and(|network| network.active)
+                && state.is_some_and(|state| state.unreachable.is_empty());
             let pause = if is_settled {
                 Duration::MAX
             } else {
@@ -172,9 +177,9 @@ impl NetworkMember {
         // a few machines are evidence enough, in a cluster of any size
         const SAMPLE: usize = 16;
         let mesh = self.files.mesh().read().ok().flatten();
-        if state.unreachable.len() < 2
-            || mesh.is_none_or(|it| it.others.keys().any(|id| !state.unreachable.contains(id)))
-        {
+        let reaches_a_peer =
+            |mesh: Mesh| mesh.others.keys().any(|id| !state.unreachable.contains(id));
+        if state.unreachable.len() < 2 || mesh.is_none_or(reaches_a_peer) {
             return false;
         }
         let mut cluster = model::Cluster::default();

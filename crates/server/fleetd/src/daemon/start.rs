@@ -128,8 +128,8 @@ impl Daemon {
         self.components.membership.spawn_supervised("identity", run);
     }
 
-    /// Returns what the machine registers about the network. The first registration has it already, so
-    /// that a restart of fleetd changes no name.
+    /// Starts this machine's part of the network, and returns the state that the machine registers.
+    /// The receiver begins with the saved state, so that a restart of fleetd changes no DNS name.
     pub(super) fn start_network(
         &self,
         files: Option<NetworkFiles>,

@@ -34,7 +34,8 @@ const FREE_TIME: Duration = Duration::from_millis(300);
 /// does not wait for the port.
 const FREE_TIME_AFTER_FAILURE: Duration = Duration::from_secs(2);
 
-/// When a machine without volumes opens the port. The routes of other fronts last longer.
+/// How long after the end of fleetd a machine without replicated volumes opens the port for its
+/// front. The routes of other fronts stay valid for longer than this.
 const FRONT_DELAY: Duration = Duration::from_secs(4);
 
 const RESTARTING: &str = "its fleetd is restarting";
@@ -65,7 +66,8 @@ pub(super) async fn serve(handoff: &Handoff, services: &Arc<Services>) {
         if has_started {
             (started_at, free_time) = (now, FREE_TIME_AFTER_FAILURE);
         }
-        if has_started || Path::new("/proc").join(&pid).exists() {
+        let fleetd_needs_port = has_started || Path::new("/proc").join(&pid).exists();
+        if fleetd_needs_port {
             if started_at.elapsed() > 2 * MAX_ABSENCE {
                 return;
             }

@@ -52,6 +52,7 @@ pub async fn serve() -> io::Result<()> {
     };
     let handoff: Handoff = serde_json::from_reader(io::BufReader::new(&file))?;
     let inode = file.metadata()?.ino();
+    // the service is relieved when the handoff file is deleted or replaced
     let relieved = async {
         while fs::metadata(PATH).is_ok_and(|present| present.ino() == inode) {
             sleep(INTERVAL).await;
@@ -115,6 +116,8 @@ async fn take_over(handoff: &Handoff, services: &Services) -> io::Result<()> {
     }
 }
 
+/// Renews the machine's lease until a fleetd has registered, `MAX_ABSENCE` has passed, or `stop` is
+/// cancelled. After `stop`, it first waits for the replicas to get the last writes.
 async fn keep_lease(
     handoff: &Handoff,
     services: &Services,
@@ -188,8 +191,8 @@ async fn extend_without_store(grants: &Grants) -> Infallible {
     }
 }
 
-/// Tells the cluster that fleetd is down, unless it returns at once. Returns when a fleetd has registered.
-/// One of an earlier release does not relieve the service in any other way.
+/// Tells the cluster that fleetd is down, unless fleetd is back within `QUICK_RESTART`. Returns
+/// when a fleetd has registered, which is the only sign that a fleetd of an earlier release gives.
 async fn report_absence(registry: &Registry, mut lease: InheritedLease) {
     if timeout(QUICK_RESTART, lease.superseded()).await.is_ok() {
         return;

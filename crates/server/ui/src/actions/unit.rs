@@ -165,7 +165,7 @@ fn destinations(unit: &UnitView) -> Page {
         .collect();
     fits.sort_by_key(|fit| (fit.refusals.len(), fit.units));
     let path = unit_path(unit.name());
-    // the API decides: a machine that only lacks the unit's peers gets them, too
+    // offer machines with refusals too, and let the API decide: missing peers move with the unit
     let rows = fits.iter().map(|fit| {
         let address = with_query(&format!("{path}/move"), &[("to", &fit.machine_id)]);
         let link = html! { a.button href=(address) { (unit.machines.name(&fit.machine_id)) } };

@@ -81,7 +81,10 @@ fn section<'a>(
     machines: &MachineIndex,
 ) -> Markup {
     let mut units = Vec::from_iter(units);
-    units.sort_by_key(|(_, it)| Reverse((it.current.cpu_millicores / 10, it.current.memory_bytes)));
+    // busiest first: by whole percents of a processor, and then by memory
+    units.sort_by_key(|(_, unit)| {
+        Reverse((unit.current.cpu_millicores / 10, unit.current.memory_bytes))
+    });
     let rows = units.iter().take(LISTED).map(|(machine, unit)| {
         let pressure = unit.current.pressure.filter(|it| it.highest() > 0);
         [
@@ -160,6 +163,7 @@ fn unit_graphs(load: &Load, machines: &MachineIndex) -> Vec<Graph> {
         Some((u64::from(it.cpu_millicores) + MILLICORES_PER_PERCENT / 2) / MILLICORES_PER_PERCENT)
     };
     let limit = largest.memory_limit.map(|limit| limit.bytes);
+    // without a limit, scale the graph to one and a half times the present use
     let top = limit.unwrap_or(largest.current.memory_bytes.saturating_mul(3) / 2);
     let mut graphs = vec![
         percentages("Processor", &sources, cpu),

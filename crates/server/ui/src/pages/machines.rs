@@ -92,6 +92,7 @@ pub(crate) fn tiles<'a>(machines: &'a MachineIndex, units: &'a [UnitRow<'a>]) ->
         units: by_machine.remove(machine.id()).unwrap_or_default(),
     };
     let mut tiles: Vec<Tile<'a>> = machines.iter().map(tile).collect();
+    // worse health sorts first; `Busy` and everything better count as equal
     tiles.sort_by_cached_key(|tile| {
         (
             tile.health().min(Health::Busy),

@@ -59,7 +59,7 @@ pub(crate) async fn get(
     let rows = unit_row::rows(statuses, *now);
     let mut timers = client.timers(&[]).await.unwrap_or_default().timers;
     timers.retain(|timer| own.contains(&*timer.unit));
-    // an earlier release has created the units of a set without deployments
+    // a set has no deployment if an earlier release has created its units
     let (history, shown) = match &set.deployment {
         Some(latest) => {
             let number = parameters.deployment.unwrap_or(latest.number);

@@ -39,6 +39,8 @@ pub(crate) async fn instances(State(api): State<Arc<Api>>) -> Result<Json<Opaque
     Ok(Json::of(&answer).opaque())
 }
 
+/// Checks and stores the front's settings. The first request also stores the account with which
+/// certificates are ordered.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
     body: JsonBody<FrontSettings>,
@@ -141,6 +143,7 @@ pub(crate) async fn put_site(
     {
         return Err(ApiError::bad_request(refusal));
     }
+    // an empty certificate removes the stored one
     let new = certificate.clone().filter(|pem| !pem.is_empty());
     let new = new
         .map(|pem| front::check_certificate(&host, &pem))
@@ -156,6 +159,7 @@ pub(crate) async fn put_site(
         } else {
             site.certificate
         };
+        // delete the record if only defaults are left
         *stored = Some(site.clone()).filter(|site| {
             !site.directives.is_empty()
                 || site.certificate.is_some()

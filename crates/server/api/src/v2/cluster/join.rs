@@ -123,7 +123,8 @@ async fn check(
         .map_err(|error| ApiError::registry("checking a join token", &error))
 }
 
-/// Checks that the members can reach the machine. Returns whether they need the network for that.
+/// Checks that the members can reach the machine. Returns true if it is behind NAT, so that they
+/// reach it only through the private network.
 async fn check_path(
     api: &Api,
     id: &MachineId,
@@ -135,6 +136,7 @@ async fn check_path(
         check_network_peer(&list, network, id, request).map_err(ApiError::conflict)?;
     }
     let own = &request.own_addresses;
+    // NAT shows in a request from an address that the machine does not have itself
     let is_translated =
         !own.is_empty() && !own.contains(&address.to_canonical()) && !address.is_loopback();
     if !is_translated {

@@ -76,7 +76,7 @@ pub(crate) async fn delete(
         ));
     }
     tracing::info!(%id, "machine removed from the cluster");
-    // first, so that the reboot does not cordon the machine again
+    // take the machine out of a reboot before uncordoning it, or the reboot would cordon it again
     crate::v2::reboot::leave_out(&api, &id).await?;
     // remove the cordon, so that it does not apply if the machine joins again
     api.registry
@@ -109,8 +109,9 @@ async fn forget_when_lost(api: &Api, list: &CurrentAccessList, id: &MachineId) {
     let deadline = Instant::now() + LOSS_TIMEOUT;
     while Instant::now() < deadline {
         sleep(LOSS_CHECK_INTERVAL).await;
-        // repeated if the records do not answer
-        if list.address(id).is_some() || matches!(forget(api, id).await, Ok(true)) {
+        let has_joined_again = list.address(id).is_some();
+        // after an error of `forget`, the next round tries again
+        if has_joined_again || matches!(forget(api, id).await, Ok(true)) {
             return;
         }
     }

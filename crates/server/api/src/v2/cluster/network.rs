@@ -26,6 +26,7 @@ pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Json<NetworkStatu
     Ok(Json::of(&status.await?))
 }
 
+/// Enables the network, and closes it on request. Starts over if another change comes first.
 pub(crate) async fn put(
     State(api): State<Arc<Api>>,
     body: JsonBody<NetworkRequest>,
@@ -65,7 +66,7 @@ fn new_network(
     let range = parse_range(&request.range.unwrap_or(DEFAULT_RANGE).to_string());
     let range = range.map_err(|error| ApiError::bad_request(format!("range: {error}")))?;
     releases::require(cluster, protocol::NETWORK, "the network")?;
-    // a machine that is off cannot compare the range with its routes
+    // check the members' addresses here, because a machine that is off cannot report a collision
     let mut members = list.members.values();
     if let Some(member) =
         members.find(|member| member.address.parse().is_ok_and(|ip| range.contains(ip)))

@@ -65,11 +65,12 @@ pub(crate) async fn plan(
     Extension(caller): Extension<Caller>,
     body: JsonBody<ApplyRequest>,
 ) -> Result<Json<v2::Plan>, ApiError> {
+    let is_dry_run = true;
     let submission = Submission::new(
         &set,
         read_directory(body).await?,
         caller,
-        judge.for_dry_run(true),
+        judge.for_dry_run(is_dry_run),
     )?;
     let cluster = api.deployment_records().await?;
     let unsupported = check_releases(&cluster).err();
@@ -205,6 +206,8 @@ impl Submission {
         ))
     }
 
+    /// Plans the deployment, and checks the caller's reach, the addresses and the admission rules.
+    /// Writes nothing.
     async fn plan(&self, api: &Api, cluster: Arc<Cluster>) -> Result<Planned, ApiError> {
         if matches!(&self.source, Source::Directory(request) if request.canary) {
             releases::require(&cluster, CANARIES, "--canary")?;
@@ -250,7 +253,7 @@ impl Submission {
                 worker::decode(move || Plan::undo(request, keeps, &records, &credentials)).await??
             }
         };
-        // another user may have put anything into the set
+        // check every name: another user may have added units or credentials of other namespaces
         let content = &plan.deployment.content;
         let units = content.units.iter().map(|unit| unit.name.as_str());
         Reach::of(&self.caller).check_all(

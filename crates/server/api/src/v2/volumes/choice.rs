@@ -225,11 +225,15 @@ fn removal(
             "it is used by {units}; destroy that first"
         )));
     }
-    match (cluster.machines.contains_key(&machine), only_old) {
-        (true, _) => Ok(Choice::Ask(machine)),
-        (false, true) if all.iter().any(|volume| volume.path.is_empty()) => Err(
-            ApiError::conflict(format!("machine {} is offline", machine.short())),
-        ),
-        (false, _) => Ok(Choice::Forget(name, machine)),
+    let is_online = cluster.machines.contains_key(&machine);
+    if is_online {
+        Ok(Choice::Ask(machine))
+    } else if only_old && all.iter().any(|volume| volume.path.is_empty()) {
+        Err(ApiError::conflict(format!(
+            "machine {} is offline",
+            machine.short()
+        )))
+    } else {
+        Ok(Choice::Forget(name, machine))
     }
 }

@@ -62,8 +62,9 @@ impl Command {
     fn wrapped(&self, directory: &str) -> Option<Subject> {
         let (name, first) = (self.name(), self.arguments.first()?);
         let is_shell = SHELLS.contains(&name);
-        // as in `sh -c SCRIPT` or `bash -ec SCRIPT`
-        let has_inline_script = is_shell && first.starts_with('-') && first.ends_with('c');
+        // as in `sh -c SCRIPT` or `bash -ec SCRIPT`, but not `bash --norc FILE`
+        let has_inline_script =
+            is_shell && first.starts_with('-') && !first.starts_with("--") && first.ends_with('c');
         if has_inline_script {
             let stops_at_errors = first.contains('e');
             first_command(self.arguments.get(1)?, stops_at_errors)

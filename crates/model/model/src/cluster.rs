@@ -16,7 +16,7 @@ use crate::condition::{Checker, Checks, Conditions, Subject};
 use crate::deployment::{Parts, SetRecord};
 use crate::fence::Claim;
 use crate::maintenance::{Displaced, Reboot};
-use crate::operation::Operation;
+use crate::operation::{self, Operation};
 use crate::rollout::RolloutProgress;
 use crate::volume::VolumeRecords;
 use crate::{

@@ -1,6 +1,7 @@
 //! The ID of a machine.
 
 use std::borrow::Borrow;
+use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 

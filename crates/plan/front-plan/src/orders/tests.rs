@@ -1,6 +1,9 @@
 //! Plays the leader against authorities that issue, fail, postpone and advise.
 
+use std::collections::BTreeSet;
+
 use super::*;
+use crate::Front;
 
 const START: u64 = 1_800_000_000;
 

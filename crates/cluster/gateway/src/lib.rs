@@ -62,6 +62,12 @@ pub fn serves(path: &str) -> bool {
     path == "/version" || path.starts_with("/v3/")
 }
 
+/// The answer while no gateway can be reached. Clients repeat a request after this error of etcd, whereas
+/// any other text makes Patroni stop its primary at once.
+pub fn unavailable() -> Response {
+    Error::Unavailable.into_response()
+}
+
 /// The gateway of one machine.
 pub struct Gateway {
     store: Option<store::Service>,

@@ -249,10 +249,10 @@ impl Connection {
         let Some(gateway) = self.services.gateway.get() else {
             return match (caller, self.services.gateway_relay.get()) {
                 // two members that restart must not pass a request back and forth
-                (Caller::Machine(_), _) | (_, None) => starting(),
+                (Caller::Machine(_), _) | (_, None) => gateway::unavailable(),
                 (_, Some(relay)) => Box::pin(relay.answer(request))
                     .await
-                    .unwrap_or_else(starting),
+                    .unwrap_or_else(gateway::unavailable),
             };
         };
         let response = gateway.answer(request.map(Body::new)).await;

@@ -51,14 +51,14 @@ impl GatewayRelay {
             .body(tonic::body::Body::new(request.into_body()))
             .ok()?;
         let response = channel.oneshot(relayed).await.ok();
-        if response
-            .as_ref()
-            .is_none_or(|response| response.status() == StatusCode::SERVICE_UNAVAILABLE)
-        {
+        let Some(response) =
+            response.filter(|response| response.status() != StatusCode::SERVICE_UNAVAILABLE)
+        else {
             self.current
                 .store((index + 1) % channels.len(), Ordering::Relaxed);
-        }
-        let (mut head, body) = response?.into_parts();
+            return None;
+        };
+        let (mut head, body) = response.into_parts();
         head.version = Version::default();
         Some(Response::from_parts(head, Body::new(body)))
     }

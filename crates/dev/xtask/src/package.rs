@@ -217,6 +217,8 @@ fn build_for_macos(output: &Path) -> Result<()> {
     );
     deps::ensure(&[deps::PACKAGING])?;
     let (mut build, profiles) = toolchain::cargo_for(MACOS)?;
+    // zig would require a recent macOS
+    build.env("MACOSX_DEPLOYMENT_TARGET", "11.0");
     run_in_workspace(build.args([
         "zigbuild",
         "--locked",

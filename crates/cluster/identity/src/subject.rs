@@ -40,7 +40,7 @@ pub fn machine_name(machine: &MachineId) -> String {
 ///
 /// # Errors
 /// If the name is empty, longer than 64 characters, or has characters other than letters, digits,
-/// `-`, `_`, `.` and `@`.
+/// `-`, `_`, `.` and `@`. The first character must be a letter or a digit.
 pub fn check_user_name(name: &str) -> Result<(), Error> {
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_.@".contains(c);
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())

@@ -1,4 +1,7 @@
 //! Operations: the API requests them, the leader advances them, and machines report their steps.
+//!
+//! The key of an operation is its number. While a machine runs a release without such numbers, only
+//! `scale` and `rebalance` can begin. They get the number 0, and their subject is the key.
 
 use etcd_access::{Error, Range, RangeWatch};
 use etcd_client::{KeyValue, TxnOp};
@@ -12,8 +15,8 @@ use crate::{EventBatch, Leadership, RecordKind, Registry, compare};
 const WRITING: &str = "writing an operation";
 
 impl Registry {
-    /// Records a new operation with the next number. Returns none if the cluster takes no such
-    /// operation yet.
+    /// Records a new operation with the next number. Returns none if its kind needs a number, and a
+    /// machine's release does not support numbers.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time, or the record is too large.
@@ -53,9 +56,10 @@ impl Registry {
         {
             return Ok(true);
         }
-        // check that the operation exists, without comparing it: the leader may already have
-        // advanced what an unanswered attempt has written
-        Ok(self.change_operation(new, |_| {}).await?.is_some())
+        // An attempt whose answer was lost may have written the record, and the leader may have
+        // advanced it. An empty change reads the record if it has the ID and subject of `new`.
+        let own_record = self.change_operation(new, |_| {}).await?;
+        Ok(own_record.is_some())
     }
 
     /// Changes an operation. Returns the result, or none if the record is gone.

@@ -54,6 +54,7 @@ impl Transition<'_> {
 pub fn ranks(transitions: &[Transition<'_>]) -> Vec<isize> {
     let graph = predecessors(transitions);
     let mut depths = vec![0; transitions.len()];
+    // each component comes after its predecessors, so their depths are already known
     for component in graph.components() {
         let earlier = component.iter().flat_map(|&node| &graph.edges[node]);
         let depth = earlier.map(|&node| depths[node] + 1).max().unwrap_or(0);

@@ -9,8 +9,11 @@
 //! - a service and the jobs that prepare it, such as a pod and its init containers,
 //! - services that are ordered both ways, as `db@1`, `setup` and `db@2` may be.
 //!
-//! Groups with new versions are withdrawn together if they are tied, or get the same new value of a
-//! credential.
+//! Groups with new versions are withdrawn together if their units are tied, or get the same new
+//! value of a credential.
+//!
+//! A unit is *tied* to the units in its `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` and
+//! `MachineOf=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -98,6 +101,8 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     let mut group_of: Vec<Option<usize>> = Vec::new();
     let mut groups: Vec<Group> = Vec::new();
     for (index, component) in components.iter().enumerate() {
+        // Components are sorted so that `group_of` already has all predecessors. It lacks this
+        // component, so `get` skips the edges inside it.
         let earlier = component.iter().flat_map(|service| &order.edges[*service]);
         let after: BTreeSet<usize> = earlier
             .filter_map(|service| *group_of.get(component_of[*service])?)
@@ -123,8 +128,8 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     }
     content.groups = groups;
     if !atomic {
-        let ties = tied_groups(content, files).islands();
-        for (group, tie) in content.groups.iter_mut().zip(ties) {
+        let tie_numbers = tied_groups(content, files).islands();
+        for (group, tie) in content.groups.iter_mut().zip(tie_numbers) {
             group.tie = tie;
         }
     }

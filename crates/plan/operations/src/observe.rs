@@ -1,4 +1,7 @@
 //! What the machines report about units, and for how long. All planners of this crate judge by it.
+//!
+//! A *target* is a unit, or a global unit on one machine. A rollout gives each target a version, or
+//! an *order*: a request to restart or reload it once.
 
 pub(crate) mod condition;
 mod health;

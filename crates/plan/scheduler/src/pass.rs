@@ -31,7 +31,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) may_return: BTreeSet<UnitKey>,
     pub(crate) turns: &'a mut Turns,
     pub(crate) waits: Waits,
-    /// Whether to plan the state after all evictions and restarts.
+    /// Whether evictions and restarts skip the wait for the disruption budget, so that one plan
+    /// shows the final state, as a simulation needs.
     pub(crate) ignores_budget: bool,
     /// Units whose requested move waits for the disruption budget.
     pub(crate) postponed_moves: BTreeSet<UnitKey>,

@@ -1,4 +1,7 @@
-//! The pipeline, for planning again and again.
+//! Runs the stages of the scheduler, and keeps a cache from one plan to the next.
+//!
+//! A *pass* makes one plan. It decides which units stay (`retain`), places pending units, moves
+//! running units (`disrupt`), and holds back the restarts that must wait for the disruption budget.
 
 use model::ChangeSet;
 use model::Cluster;
@@ -10,14 +13,16 @@ use crate::explain::refusals;
 use crate::retain::next_deadline;
 use crate::{Plan, PlanContext};
 
-/// Makes plans for a changing cluster. Each costs what has changed since the previous one.
+/// Makes plans for a changing cluster. The work for a plan depends on how much has changed since
+/// the previous plan.
 ///
 /// A planner assumes that its plans are carried out. Where they are not, the records show it, and the
 /// next plan corrects it.
 #[derive(Default)]
 pub struct Planner {
     cache: Cache,
-    /// Whether to plan the state after all evictions and restarts.
+    /// Whether evictions and restarts skip the wait for the disruption budget, so that one plan
+    /// shows the final state, as a simulation needs.
     pub(crate) ignores_budget: bool,
 }
 
@@ -31,7 +36,7 @@ impl Planner {
         pass.place_pending();
         pass.disrupt();
         pass.admit_restarts();
-        let changes = pass.diff(cluster);
+        let planned_changes = pass.diff(cluster);
         let replan_at = next_deadline(pass.snapshot, &pass.placements);
         let replan_at = replan_at.into_iter().chain(pass.turns.next_limit()).min();
         let waits = pass
@@ -42,7 +47,7 @@ impl Planner {
         let mass_failure = pass.snapshot.departures.mass_failure;
         let outcome = pass.finish();
         Plan {
-            changes,
+            changes: planned_changes,
             pending: self.cache.finish(outcome),
             replan_at,
             mass_failure,

@@ -17,6 +17,9 @@
 //! succeeds. The disks outrank restored records: a holder with a later generation writes the record again,
 //! and one that has released its generation does not use it again.
 //!
+//! The *holder* is the machine with the valid directory. A replicated volume is kept in a file
+//! system *image*, and only the record of such a volume has a `size`.
+//!
 //! | file | decides |
 //! |---|---|
 //! | `holder`, `other` | the next step of a machine with a generation, and without one |
@@ -87,6 +90,7 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
     );
     match record {
         _ if needs_image && situation.image.is_none() => Plan::new(waiting, give_up),
+        // the claim has succeeded: the record names it
         Some(record) if record.machine == *machine && Stamp::of(record) == claim.stamp => {
             if claim.source == Source::InPlace {
                 Plan::new(waiting, Step::Install(claim))
@@ -94,6 +98,7 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
                 situation.when_down(revoked, Step::Install(claim))
             }
         }
+        // the generation is taken, or the record belongs to data of another origin
         Some(record) if !claim.stamp.is_after(record) => Plan::new(waiting, give_up),
         // confirm a failover before writing it: the holder may have returned since the claim was
         // noted, and written for hours
@@ -101,6 +106,7 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
             access: Some(waiting),
             step: (*situation.succession != Succession::Unknown).then_some(give_up),
         },
+        // the claim can still succeed: write the record
         _ => {
             let mut next = situation.record_for(claim.stamp.end(claim.branch), claim.base);
             next.is_copy = claim.reason == Reason::Copy;
@@ -134,7 +140,9 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
 }
 
 impl Situation<'_> {
-    /// The record with which this machine holds a generation. The previous holder keeps a replica.
+    /// Returns the record that makes this machine the holder of the generation of `tip`. `base` is
+    /// the state from which that generation begins, if it is known. The previous holder of a
+    /// replicated volume keeps a replica.
     fn record_for(&self, tip: State, base: Option<State>) -> VolumeRecord {
         let mut next = VolumeRecord::new(self.machine.clone(), tip.origin, tip.generation);
         let lineage = self.record.map(VolumeRecord::lineage).unwrap_or_default();
@@ -146,8 +154,10 @@ impl Situation<'_> {
             next.keep_replaced = record.keep_replaced;
             next.rebuilding = record.rebuilding.clone();
             next.replicas = record.replicas.clone();
-            next.replicas
-                .extend(record.size.map(|_| record.machine.clone()));
+            let is_replicated = record.size.is_some();
+            if is_replicated {
+                next.replicas.insert(record.machine.clone());
+            }
             next.replicas.remove(self.machine);
             next.departed = &record.departed & &next.replicas;
             next.lost_writes = record.lost_writes.clone();

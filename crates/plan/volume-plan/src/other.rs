@@ -168,7 +168,8 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         (Some(transfer), Some(Pass::Live)) if !transfer.copied => Some(announce(true)),
         (Some(_), Some(Pass::Live)) => {
             reason = format!("waiting until its units have stopped on machine {holder}");
-            record.size.map(|_| pull(situation, record, Pass::Live))
+            let is_replicated = record.size.is_some();
+            is_replicated.then(|| pull(situation, record, Pass::Live))
         }
     };
     Plan {

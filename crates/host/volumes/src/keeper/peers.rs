@@ -114,7 +114,8 @@ impl Peers {
         let question = if record.ended {
             Some(Question::ValidDirectory)
         } else if record.machine == volumes.machine {
-            record.size.map(|_| Question::Replicas)
+            let is_replicated = record.size.is_some();
+            is_replicated.then_some(Question::Replicas)
         } else if mode.is_some() || volumes.ledger.get(name).custody.claim.is_some() {
             Some(Question::Succession)
         } else if record.replicas.contains(&volumes.machine) {

@@ -3,6 +3,9 @@
 //! A *set* is the units that `fleetctl apply` creates from one directory. A deployment changes them
 //! in *groups*, usually one service each. To *withdraw* a group is to roll it back. A *canary* is
 //! the one instance that gets a new version first, until an operator *promotes* the deployment.
+//!
+//! Before any group changes, a deployment carries out its data *steps*. These either make backups,
+//! or restore data: find the backups, stop the units, load their files, and restore the backups.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -260,7 +263,8 @@ impl Deployment {
             .find(|(_, step)| !step.has_passed())
     }
 
-    /// The step that is to be carried out now, with its index.
+    /// The step that is to be carried out now, with its index. A failed restore stays due, because
+    /// it is tried again. Other steps have one attempt.
     pub fn due_step(&self) -> Option<(usize, &DataStep)> {
         let open = self.open_step().filter(|_| self.phase == Phase::Preparing);
         open.filter(|(_, step)| step.outcome.is_none() || step.is_restore())
@@ -271,12 +275,14 @@ impl Deployment {
         self.steps.iter().any(DataStep::is_restore)
     }
 
-    /// Whether a cancellation can still roll the deployment back.
+    /// Whether a cancellation can still roll the deployment back. It is too late once the
+    /// deployment is pruning, or has begun to stop the units for a restore.
     pub fn may_be_cancelled(&self) -> bool {
         self.phase != Phase::Pruning && !(self.restores_data() && self.has_reached_units())
     }
 
-    /// Whether the deployment has come far enough to change or stop a unit.
+    /// Whether the deployment has come far enough to change or stop a unit. That is false only
+    /// while the open step makes or finds a backup.
     pub fn has_reached_units(&self) -> bool {
         self.open_step()
             .is_none_or(|(_, step)| step.is_restore() || step.task.backup().is_none())

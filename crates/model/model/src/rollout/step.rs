@@ -1,4 +1,6 @@
 //! What the leader writes to carry out a rollout.
+//!
+//! An *order* is a request to restart or reload a unit once, without changing its version.
 
 use std::collections::BTreeMap;
 

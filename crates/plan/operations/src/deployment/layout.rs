@@ -1,4 +1,7 @@
 //! The content of a deployment, indexed for planning.
+//!
+//! A unit is *tied* to the units in its `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` and
+//! `MachineOf=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 

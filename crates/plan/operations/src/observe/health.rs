@@ -3,6 +3,8 @@
 //! A *target* is a unit, or a global unit on one machine. Most of its conditions become a verdict
 //! only after they have lasted for a time: a running target is healthy after the settle time, and a
 //! starting one has failed after `UpdateTimeoutSec=`.
+//!
+//! An *order* is a request to restart or reload a unit once, without changing its version.
 
 use std::time::Duration;
 

@@ -3,6 +3,8 @@
 //!
 //! A rollout names its stand-in in each plan for as long as it needs it. All others are destroyed, so
 //! none outlives a rollout that was replaced, cancelled or lost.
+//!
+//! An *order* is a request to restart or reload a unit once, without changing its version.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,7 @@
-//! Whose turn it is in a rollout: the order of the targets, and what the disruption budget allows.
+//! Decides which target of a rollout is next, and what the disruption budget allows.
+//!
+//! A *target* is a unit, or a global unit on one machine. A rollout gives each target a version, or
+//! an *order*: a request to restart or reload it once.
 
 use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::rollout::TargetId;

@@ -1,4 +1,7 @@
 //! Which changes become a rollout: new unit files of running units, and of units that are updated with them.
+//!
+//! A unit is *tied* to the units in its `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` and
+//! `MachineOf=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

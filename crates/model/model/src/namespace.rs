@@ -22,7 +22,8 @@ pub use unit_file::{as_written, needs_machine_mounts};
 /// Separates a namespace from a name in it. No namespace contains it.
 const SEPARATOR: &str = "--";
 
-/// Stands for all that is in no namespace.
+/// The name for "no namespace". In DNS it also works as a prefix: a unit of `staging` asks for
+/// `default--db` to reach the `db` that is in no namespace.
 pub const DEFAULT: &str = "default";
 
 /// A marker in `[Service]`, followed by the options that a namespace has added. systemd ignores it.
@@ -67,7 +68,7 @@ impl Namespace {
         format!("{self}{SEPARATOR}{name}")
     }
 
-    /// Adds the prefix unless a name has it: people give both forms.
+    /// Adds the prefix unless a name has it, so that users may write `db` or `staging--db`.
     pub fn qualify(&self, name: &str) -> String {
         self.prefixed(self.plain(name))
     }

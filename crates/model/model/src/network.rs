@@ -1,7 +1,9 @@
 //! The cluster's network: WireGuard gives each machine one private address.
 //!
-//! A new network is on trial: the machines connect, and nothing uses their tunnels. It becomes active
-//! when all machines reach each other. Then names lead to its addresses, and the ports of units close.
+//! A new network is on trial: the machines connect, and nothing uses their tunnels. It becomes
+//! active when all machines reach each other. Then names lead to its addresses, and the private
+//! ports that units declare are closed to the outside. A *closed* network also closes the ports
+//! that they have not declared.
 
 mod ports;
 
@@ -41,7 +43,7 @@ pub struct Network {
     pub closed: bool,
 }
 
-/// The place of a member in the network. It is a part of the member's record, and is removed with it.
+/// A member as a WireGuard peer. It is a part of the member's record, and is removed with it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Peer {

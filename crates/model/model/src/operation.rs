@@ -1,8 +1,11 @@
 //! Operations: all work that takes time.
 //!
-//! A request becomes an [`Operation`]. The leader advances it, machines carry out its steps, and clients
-//! print it. Deployments, rollouts and reboots keep their progress in the records that earlier releases
-//! read; their operations have the same `id`, and get the steps at the end.
+//! A request becomes an [`Operation`]. The leader advances it, machines carry out its steps, and
+//! clients print it.
+//!
+//! Deployments, rollouts and reboots keep their progress in records of their own, because earlier
+//! releases read only those. Their operation has the same `id` as that record, and gets a copy of
+//! the steps when it ends.
 
 mod step;
 mod write;
@@ -47,10 +50,12 @@ pub struct Operation {
     /// When it was requested, began its latest step, or ended; since the Unix epoch.
     #[serde(with = "millis")]
     pub since: Duration,
-    /// How long a unit may wait for a machine, if that is longer than in a deployment.
+    /// How long a unit may be without a machine before its step ends as pending. It can only extend
+    /// the few seconds that the leader always waits.
     #[serde(with = "seconds", skip_serializing_if = "is_default")]
     pub pending_timeout: Duration,
     /// The latest deployment of the template's set at the time of the request; 0 if there was none.
+    /// After a later deployment, `scale` removes no instances.
     #[serde(skip_serializing_if = "is_default")]
     pub deployment: u64,
     /// The user who has asked the leader to cancel it.
@@ -121,7 +126,8 @@ names! { Kind:
 }
 
 impl Kind {
-    /// Whether the subject names the latest operation of this kind, in the API and in records of 1.3.0.
+    /// Whether the latest operation of this kind can be found by its subject, such as
+    /// `web@.service`, in place of a number. The API allows that, and 1.3.0 has only such keys.
     pub fn is_named_by_subject(self) -> bool {
         matches!(self, Kind::Scale | Kind::Rebalance)
     }

@@ -2,6 +2,9 @@
 //!
 //! Their installation, checks and removal follow this table, and so does `docs/reference/fleetd.md`.
 //! The crate of each feature has the text of its unit files.
+//!
+//! The *relay* is the DNS server of units: it answers for the cluster's names, and passes other
+//! queries to the machine's name servers.
 
 use crate::names;
 
@@ -20,9 +23,10 @@ pub struct OwnService {
     pub lifetime: Lifetime,
     /// What a machine that has it expects of it.
     pub check: Check,
-    /// Whether a new unit file restarts it. Not if units or visitors would notice.
+    /// Whether a new unit file restarts it. False if units or visitors would notice the restart.
     pub restarts_on_change: bool,
-    /// Whether the removal of the package stops it. Not if the remaining units rely on it.
+    /// Whether the removal of the package stops it. False if the units that keep running rely on
+    /// it.
     pub stops_with_package: bool,
 }
 
@@ -48,7 +52,8 @@ pub enum Check {
     Active,
     /// It must be active, and answer on the front's port.
     Answers,
-    /// It never fails, because units depend on it. If it has run, the relay must be within reach.
+    /// If it has run, the relay must be within reach. Its own state says nothing: it always
+    /// succeeds, because units depend on it.
     LinkIsUp,
 }
 

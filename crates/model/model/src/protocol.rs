@@ -28,7 +28,7 @@ pub struct Protocols {
 }
 
 impl Protocols {
-    /// The protocols of this release.
+    /// The protocols of this release. Any constant with the highest number can stand for `latest`.
     pub const SUPPORTED: Protocols = Protocols {
         earliest: 1,
         latest: DEPARTED_REPLICAS,
@@ -85,8 +85,8 @@ pub const ORDERS: u32 = 3;
 /// [`MAX_LISTED_TARGETS`](crate::rollout::MAX_LISTED_TARGETS) targets.
 pub const LARGE_ROLLOUTS: u32 = 3;
 
-/// The protocol that has added [`RolloutProgress`](crate::rollout::RolloutProgress). Earlier releases
-/// would see a rollout as it was before these steps.
+/// The protocol that has added [`RolloutProgress`](crate::rollout::RolloutProgress). Earlier
+/// releases would ignore those records, and see an outdated rollout.
 pub const ROLLOUT_PROGRESS: u32 = 3;
 
 /// The protocol that has added `Files=`. Earlier releases would run such a unit without its files.
@@ -158,7 +158,8 @@ pub const CLOSED_NETWORK: u32 = 6;
 /// The protocol that has added the table of the front. Earlier releases would log its records as malformed.
 pub const FRONT_TABLE: u32 = 6;
 
-/// The protocol whose servers judge every change. Earlier ones leave some guards to fleetctl.
+/// The protocol from which on the API runs all admission checks. With an earlier one, fleetctl runs
+/// some of them itself.
 pub const JUDGMENT: u32 = 6;
 
 /// The protocol that has added [departed replicas](crate::volume::VolumeRecord::departed). An earlier

@@ -34,7 +34,7 @@ pub enum RecordChange {
     Cordon(MachineId, Option<Cordon>),
     /// `lost/<machine>`
     Lost(MachineId, Option<LostMachine>),
-    /// `losses/<machine>`
+    /// `losses/<machine>`: how often the machine was lost in a row.
     Losses(MachineId, Option<Losses>),
     /// `forgotten/<machine>`, and whether the record exists.
     Forgotten(MachineId, bool),
@@ -48,7 +48,7 @@ pub enum RecordChange {
     Destroyed(UnitName, Option<i64>),
     /// `schedule/<machine>`
     ScheduleHeader(MachineId, Option<ScheduleHeader>),
-    /// `target/<unit>`
+    /// `target/<unit>`: the machine of a unit that is not global.
     Target(UnitName, Option<MachineId>),
     /// `state/<unit>/<machine>`
     UnitState(UnitName, MachineId, Option<UnitState>),
@@ -64,7 +64,7 @@ pub enum RecordChange {
     Set(Arc<str>, Option<SetRecord>),
     /// `deployment/<id>/<index>`
     DeploymentPart(PartId, Option<Arc<Content>>),
-    /// `operation/<subject>`
+    /// `operation/<number>`, or `operation/<subject>` as in 1.3.0.
     Operation(String, Option<Operation>),
     /// `reboot`
     Reboot(Option<Box<Reboot>>),
@@ -108,7 +108,7 @@ pub struct ScheduleHeader {
 }
 
 impl RecordChange {
-    /// The item that the change affects; none if no decision depends on the record.
+    /// The item that the scheduler must look at again after this change, if there is one.
     pub(crate) fn changed_item(&self) -> Option<ChangedItem> {
         Some(match self {
             RecordChange::File(hash, _) => ChangedItem::File(*hash),

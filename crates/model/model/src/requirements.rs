@@ -112,11 +112,11 @@ pub struct Requirements {
     /// `MoveOrder=start-first`: a moved unit keeps running on its old machine until it is ready on
     /// the new one; see [`handover`](crate::handover).
     pub start_first: bool,
-    /// `UpdateOrder=`.
+    /// `UpdateOrder=`: whether a stand-in serves while the unit is updated.
     pub update_order: UpdateOrder,
-    /// `VolumeShared=`.
+    /// `VolumeShared=`: instances and versions may use the volume at the same time, on one machine.
     pub shares_volume: bool,
-    /// `DomainFrom=`.
+    /// `DomainFrom=`: the set or service whose host names the unit takes over.
     pub domain_from: Option<String>,
     /// `Domain=`: where the front serves the unit.
     pub domains: Vec<crate::domain::Domain>,
@@ -192,8 +192,8 @@ impl Requirements {
             .filter(|volumes| volumes.mode.is_managed())
     }
 
-    /// Whether the unit lets a volume follow it, or has it replicated. That holds for all units of the
-    /// volume.
+    /// Whether the unit has this volume with `VolumeMode=follow` or `replicate`. One such unit
+    /// makes the volume managed for all units that use it.
     pub fn manages(&self, volume: &VolumeName) -> bool {
         self.managed_volumes()
             .is_some_and(|volumes| volumes.names.contains(volume))
@@ -206,7 +206,7 @@ impl Requirements {
         replicated.map_or(&[], |volumes| &volumes.names)
     }
 
-    /// The volumes whose data the unit loses sight of when it moves. A global unit never moves.
+    /// The volumes whose data stays behind when the unit moves. A global unit never moves.
     pub fn local_volumes(&self) -> &[VolumeName] {
         match &self.volumes {
             Some(volumes) if volumes.mode == VolumeMode::Local && !self.global => &volumes.names,

@@ -8,7 +8,8 @@
 //! rollout ends at the first failure.
 //!
 //! A *target* is what changes in one step: a unit, or a global unit on one machine. A version is
-//! *withdrawn* when it is rolled back.
+//! *withdrawn* when it is rolled back. A *canary* is the one target that gets the new version
+//! before a pause, which lasts until an operator *promotes* the deployment.
 
 mod list;
 mod progress;
@@ -71,9 +72,9 @@ pub struct Rollout {
     /// Whether the rollout stops at its canary, until its deployment is promoted.
     #[serde(default, skip_serializing_if = "is_default")]
     pub pause: Option<Pause>,
-    /// Whether the targets serve no clients: their doubles have taken over, or their server has a
-    /// later value of a credential. They change as fast as the disruption budget allows, and
-    /// without `StopDelaySec=`.
+    /// Whether the targets serve no clients: the stand-ins of a blue-green update have taken over,
+    /// or their server has a new password that they lack. They then change as fast as the
+    /// disruption budget allows, and without `StopDelaySec=`.
     #[serde(default, skip_serializing_if = "is_default")]
     pub urgent: bool,
     /// The revision of the last write of the record or of its [progress](RolloutProgress). A write that
@@ -165,7 +166,8 @@ impl Rollout {
         limits::ROLLOUT_RECORD.check(serde_json::to_vec(self).map_or(0, |record| record.len()))
     }
 
-    /// The unfinished updates of a unit: one for each machine if it is global.
+    /// The targets of a unit while the rollout changes versions: one for each machine if the unit
+    /// is global. Empty for a restart or reload, and after the rollout has ended.
     pub fn targets_of<'a>(
         &'a self,
         unit: &'a UnitName,

@@ -147,6 +147,7 @@ impl RunLog {
                 }
             }
             RunUpdate::Latest(latest) => {
+                // Only the latest run can still be running. `record` puts its true result back.
                 self.lose_open_runs();
                 if let Some(run) = latest {
                     self.record(run);
@@ -169,6 +170,7 @@ impl RunLog {
             && self.runs.first().map(|run| run.result) != Some(RunResult::Failed)
     }
 
+    /// Adds a run, or updates the run with the same start time.
     fn record(&mut self, run: &Run) {
         match self.run_mut(run.started) {
             // after `systemctl reset-failed`, systemd reports the same run as a success

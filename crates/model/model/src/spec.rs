@@ -11,8 +11,9 @@ use crate::{Kind, Requirements};
 /// The default of `WaitForJobSec=`.
 pub const DEFAULT_JOB_WAIT: Duration = Duration::from_secs(3600);
 
-/// The default of `StopDelaySec=`. It covers the way of the change to all machines, the
-/// [lifetime](crate::names::TTL_SECONDS) of an answer, and a load balancer that asks every second.
+/// The default of `StopDelaySec=`. It covers the time until all machines know that the unit has
+/// left DNS, the [lifetime](crate::names::TTL_SECONDS) of a cached answer, and a load balancer that
+/// asks every second.
 pub const DEFAULT_STOP_DELAY: Duration = Duration::from_secs(3);
 
 /// The options of `[Unit]` that name units which systemd starts together with a unit.
@@ -23,7 +24,7 @@ const STARTED_TOGETHER: [&str; 4] = ["Requires", "BindsTo", "Wants", "Upholds"];
 pub struct UnitSpec {
     /// What the unit is called in the records, on a machine's disk and in systemd.
     pub names: UnitNames,
-    /// Whether it is a service, a job or a trigger.
+    /// Whether it is a service, a job, or a trigger such as a timer or socket.
     pub kind: Kind,
     /// The units that systemd starts together with it. They need not exist.
     pub starts: Vec<UnitName>,
@@ -48,7 +49,7 @@ pub struct UnitSpec {
     pub needs_first_run: bool,
 }
 
-/// The names of a unit. They are the same for a unit file that systemd reads as it is.
+/// The name of a unit in its three roles. [`UnitNames::of`] gives all three the same value.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct UnitNames {
     /// The name in the cluster's records and in commands.

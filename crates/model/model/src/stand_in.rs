@@ -63,7 +63,7 @@ impl Unit {
         is_double(&self.name, self.update_order())
     }
 
-    /// The `UpdateOrder=` of its recorded version.
+    /// The `UpdateOrder=` of the version in the unit's record.
     pub fn update_order(&self) -> UpdateOrder {
         let order = self
             .requirements
@@ -242,6 +242,8 @@ fn has_common_volume(unit: &UnitName, file: &UnitFile, own: &Requirements) -> bo
         && stand_in.is_some_and(|other| other.volume_names() == own.volume_names())
 }
 
+/// Whether the unit has a way to say when it is ready, so that it does not count as ready as soon
+/// as its process exists.
 fn tells_readiness(file: &UnitFile) -> bool {
     file.read_options()
         .iter()

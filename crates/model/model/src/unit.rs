@@ -244,8 +244,8 @@ pub struct UnitState {
     /// unknown.
     #[serde(default, skip_serializing_if = "is_default")]
     pub since: u64,
-    /// How the latest run of the unit ended that fleetd has started. None while the unit is up, and
-    /// if the ending is not known.
+    /// How the unit has ended since fleetd last started it. None while the unit is up, and if the
+    /// ending is not known.
     #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
     pub ending: Option<Ending>,
     /// How often systemd has restarted the unit because of `Restart=` since fleetd last started it.
@@ -305,8 +305,8 @@ impl UnitState {
         }
     }
 
-    /// Whether the start of the unit is postponed until another machine has stopped it. `problem`
-    /// names the machine, and is no failure.
+    /// Whether the start of the unit is postponed, for example until another machine has stopped
+    /// it. `problem` then has the reason for the wait, and not a failure.
     pub fn is_waiting_to_start(&self) -> bool {
         self.starting && self.current_state != DesiredState::Launched
     }
@@ -341,8 +341,8 @@ pub struct RanOn {
     pub machines: BTreeSet<MachineId>,
 }
 
-/// The record `reschedule/<unit>`: machines that did not run the unit. It counts for one version of
-/// the unit file.
+/// The record `reschedule/<unit>`: the machines that the unit has left because it failed or was
+/// skipped there. The record applies only to the unit file `hash`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reschedule {
     /// The machine that the unit has left last.

@@ -72,7 +72,8 @@ pub struct Volumes {
     pub names: Vec<VolumeName>,
     /// `VolumeMode=`.
     pub mode: VolumeMode,
-    /// Whether all instances of the unit's template would have one of these names.
+    /// Whether the unit is an instance, and one of these names is the same for all instances, as
+    /// `/srv/db` is and `/srv/db-%i` is not.
     pub is_common_to_instances: bool,
     /// The volumes that are a `StateDirectory=`.
     pub state_directories: Vec<VolumeName>,
@@ -84,9 +85,9 @@ pub struct Volumes {
     pub backup_before_deployment: bool,
     /// The calendar times of `VolumeVerify=`.
     pub verify_times: Vec<String>,
-    /// `VolumeDump=`.
+    /// `VolumeDump=`: a command whose output is backed up in place of the files.
     pub dump: Option<String>,
-    /// `VolumeKeepReplacedSec=`.
+    /// `VolumeKeepReplacedSec=`: how long to keep data that a failover or a restore has set aside.
     pub keep_replaced: Option<Duration>,
 }
 
@@ -119,7 +120,8 @@ impl VolumeMode {
         matches!(self, VolumeMode::Replicate { .. })
     }
 
-    /// The mode that counts for a volume whose units name these.
+    /// Chooses the mode of a volume whose units disagree: `replicate` with the largest size, then
+    /// `follow`, then the others.
     pub fn strongest(modes: impl IntoIterator<Item = Self>) -> Option<Self> {
         modes
             .into_iter()

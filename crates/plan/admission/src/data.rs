@@ -35,7 +35,8 @@ pub(crate) fn local_data_left_behind(effects: &Effects<'_>) -> Vec<Finding> {
     findings
 }
 
-/// Whether any unit that should run names a mode with which the volume moves.
+/// Whether the volume has a holder, and a placed unit gives it `VolumeMode=follow` or `replicate`.
+/// It then moves even with a unit whose own mode is `local`.
 fn is_managed(cluster: &Cluster, name: &VolumeName) -> bool {
     let placed = cluster.targets.keys();
     let mut placed = placed.filter_map(|unit| options(cluster, unit));
@@ -171,13 +172,14 @@ fn machine_with_data<'a>(
     effects: &'a Effects<'_>,
     step: &'a Move,
     volume: &VolumeName,
-    all: &Volumes,
+    unit_volumes: &Volumes,
 ) -> Option<&'a MachineId> {
     let present = effects.present;
     let has_volume =
         options(present, &step.unit).is_some_and(|old| old.volume_names().contains(volume));
     if let Some(from) = step.from.as_ref().filter(|_| has_volume) {
-        // a machine lists a directory some seconds after the start
+        // assume that a launched unit has data, because its machine lists the directory only some
+        // seconds after the start
         let has_run = present.units.get(&step.unit)?.desired == DesiredState::Launched;
         return (has_run || directory(present, from, volume).is_some()).then_some(from);
     }
@@ -185,7 +187,7 @@ fn machine_with_data<'a>(
     // this unit under its former name. A directory that all instances have is an exception.
     let is_own = |user: &UnitName| {
         *user == step.unit
-            || !(effects.after.units.contains_key(user) || all.is_common_to_instances)
+            || !(effects.after.units.contains_key(user) || unit_volumes.is_common_to_instances)
     };
     let own = present.volumes.inventories.keys().filter_map(|machine| {
         let entry = directory(present, machine, volume)?;

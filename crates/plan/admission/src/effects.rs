@@ -12,7 +12,7 @@ use unitfile::{UnitFile, UnitName};
 use crate::disruption::Disruption;
 use crate::{Change, Edit};
 
-/// What the guards read.
+/// The effects of a request. The guards, which each look for one risk, read them.
 pub(crate) struct Effects<'a> {
     pub(crate) change: &'a Change,
     /// The records as they are.
@@ -117,8 +117,9 @@ fn machines_by_unit(cluster: &Cluster) -> BTreeMap<&UnitName, BTreeSet<&MachineI
     machines
 }
 
-/// The units with local data that may leave a machine for its reboot. Its turn comes after those of other
-/// machines, so no plan of the present cluster would tell.
+/// Estimates which units with local data leave a machine for its reboot: those for which another
+/// machine is suitable. The scheduler is not asked, because machines reboot one after the other,
+/// and the placements will have changed by this machine's turn.
 fn moves_of_reboot(cluster: &Cluster, machine: &MachineId) -> Vec<Move> {
     let assigned = cluster.schedule.get(machine).into_iter().flatten();
     let units =

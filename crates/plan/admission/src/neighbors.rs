@@ -1,8 +1,9 @@
 //! The guards of the units that a request does not name. A guard is a rule that looks for one risk,
 //! and its comment describes the situation that it reports.
 //!
-//! Each finding names the unit that is affected, so the policy can refuse a limited user. Other callers get
-//! a warning only if a request within namespaces has an effect outside of them.
+//! Each finding names the unit that is affected, so the API can refuse a user who is limited to
+//! other namespaces. Other callers get a warning only if a request within namespaces has an effect
+//! outside of them.
 
 use std::collections::BTreeSet;
 
@@ -17,8 +18,9 @@ use crate::effects::{Effects, options};
 use crate::file;
 use crate::{Edit, Source};
 
-/// A unit would have a name, a path or a port of a unit in another namespace. The files tell most of that,
-/// and the placement the rest.
+/// A unit would have a name, a path or a port of a unit in another namespace. The unit files are
+/// compared first. If that finds nothing, the ports on the machines to which units come are
+/// compared.
 pub(crate) fn shared_resources(effects: &Effects<'_>) -> Vec<Finding> {
     let findings = shared_by_files(effects);
     if findings.is_empty() {

@@ -1,4 +1,7 @@
 //! Notes the actions of a plan as in progress, and its reasons to wait.
+//!
+//! A *batch* is the file changes that share one reload of systemd. An [`Operation`] here is the
+//! action of one unit whose result is outstanding.
 
 use std::collections::BTreeSet;
 
@@ -70,6 +73,8 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
         | Action::RemoveStamp
         | Action::Resume(..) => {
             unit.origin.is_outdated = false;
+            // A unit's actions in a batch share one operation. Keep the operation that an earlier
+            // action has begun, because that of `WriteFile` has the new version.
             let write = None;
             let begun = unit.attempt.operation.take();
             begun.unwrap_or(Operation::Change { write, then_start })

@@ -1,6 +1,8 @@
 //! The exclusive right of a machine to run a fenced unit or to have an address.
 //!
 //! [`model::fence`] describes the protocol, which is the same for both.
+//!
+//! A *rollback* here is a restore of the records to an earlier state, which may lose claims.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +47,7 @@ pub struct Hold {
     /// The claim, if this agent has acquired it since the machine last joined and since the latest
     /// rollback of the records. Otherwise another machine may have it by now.
     pub confirmed: Option<Claim>,
-    /// Why the machine does not have the address all the same.
+    /// Why the machine lacks the address, although it has the claim.
     pub problem: Option<String>,
 }
 
@@ -74,7 +76,8 @@ impl Claim {
         })
     }
 
-    /// How long after the end of a lease of `ttl` the machine must have lost the subject.
+    /// How long it takes, after a lease of `ttl` has ended, until the unit has certainly stopped or
+    /// the address is gone.
     ///
     /// # Errors
     /// The unit cannot be fenced, because it may never stop.

@@ -72,7 +72,8 @@ impl Claims {
         self.releasing.contains(name) || attempt.is_some_and(|attempt| attempt.retry_at.is_none())
     }
 
-    /// Takes the result of an attempt. Returns whether a fenced unit has lost its claim.
+    /// Takes the result of an attempt. Returns whether a fenced unit has lost its claim, and must
+    /// stop. Any other failure is tried again after a pause.
     pub(crate) fn acquired(
         &mut self,
         name: &UnitName,
@@ -134,6 +135,9 @@ impl Claims {
     }
 
     /// Adds the reason why a unit lacks an address to a state that has no other problem.
+    ///
+    /// Usually the start waits for the address, which is published as `starting` with a `problem`.
+    /// With `MoveOrder=start-first` the unit runs meanwhile, so the reason goes into `wait`.
     pub(crate) fn add_problem(&self, unit: &UnitName, state: &mut UnitState) {
         let Some(problem) = self.problems.get(unit).filter(|_| state.problem.is_empty()) else {
             return;

@@ -3,6 +3,9 @@
 //! Changes to unit files are made in a *batch*, which needs at most one reload of systemd. A
 //! machine has one batch at a time. The *basis* says how far the machine may trust its schedule;
 //! see [`Basis`].
+//!
+//! `draft.has_come(time)` and `draft.ask(..)` have side effects: the first requests another plan at
+//! that time, and the second sends a question whose answer a later plan gets.
 
 mod draft;
 mod fetch;
@@ -41,9 +44,12 @@ struct Step<'a> {
     name: &'a UnitName,
     unit: &'a Unit,
     need: Need,
+    /// Whether a socket or path unit starts it again as soon as it is down.
     is_triggered: bool,
 }
 
+/// Plans fetches, stops, file changes and starts. The stops precede the file changes, because a
+/// unit is not prepared for its start while a conflicting unit or a dependency is stopping.
 pub(crate) fn decide(state: &State, now: Duration) -> Draft<'_> {
     let mut draft = Draft::new(state, now);
     for (name, note) in &state.notes {
@@ -91,6 +97,7 @@ fn is_due(
     if attempt.operation.is_some() {
         return attempt.operation == Some(Operation::ReadyToStart);
     }
+    // a machine that leaves, or has booted without the cluster, tries each step only once
     let is_last_attempt = attempt.failure.is_some() && !basis.is_schedule();
     if is_last_attempt || !attempt.next_at().is_some_and(|time| draft.has_come(time)) {
         if let Some(wait) = attempt.failure.as_ref().and_then(Failure::wait) {

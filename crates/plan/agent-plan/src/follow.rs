@@ -3,6 +3,10 @@
 //! An *intent* says what must become of a unit here: run, load, remove or keep. An *order* is a
 //! request to restart, reload or stop it once. A *note* is written to the disk, so that the agent
 //! still knows it after a restart of fleetd.
+//!
+//! The *basis* says where the intents come from; see [`Basis`]. A *departure* is the time in which
+//! the machine stops its units to leave the cluster. `unit.order` has the intent, while
+//! `unit.orders` has the orders.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,6 +29,7 @@ use crate::unit::restart_backoff::RestartBackoff;
 use crate::unit::{Unit, Units};
 use crate::wait::Wait;
 
+/// Brings all units up to date with `intents` and `now`. Each plan begins with this.
 pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
     state.basis = intents.basis;
     for (name, intent) in &intents.units {
@@ -52,6 +57,7 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
         let order = intent.hash().and(intents.orders.get(name).copied());
         has_changed |= follow_order(unit, order, intents.basis, now, &mut note);
         has_changed |= follow_reload(unit, &mut note);
+        // a socket or path unit that fails just after the update of its service gets one more start
         if unit.has_failed() && unit.retry_until.take().is_some_and(|until| now < until) {
             unit.start_again(now);
             note(Note::NotLaunched);
@@ -120,7 +126,8 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
         unit.order.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
         unit.order.due_since = now;
         let is_obsolete_wait = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
-        // only uncertain files are reported differently with and without an assignment
+        // the intent changes the published state only if it ends a wait, or if the unit's files are
+        // not in place
         has_changed =
             unit.wait.take_if(is_obsolete_wait).is_some() || unit.file.present_hash().is_none();
     }
@@ -252,7 +259,8 @@ fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bo
         unit.attempt.failure = None;
         note(Note::NotLaunched);
     } else if basis == Basis::Confirmed && unit.order.intent.is_run() && unit.has_intended_file() {
-        // drop the pending stop, or the unit would be stopped if the records lost it
+        // The unit is to run after all, so forget the stop. If it stayed pending and the records
+        // lost the unit, `need` would complete it.
         unit.advance(Transition::StopObsolete);
         if !unit.phase.is_stopping() {
             note(Note::Launched);
@@ -311,8 +319,8 @@ fn count_unhealthy(state: &mut State, now: Duration) {
     }
 }
 
-/// Returns the deadlines of a machine that begins to leave now. Running jobs may extend the last
-/// one.
+/// Returns the deadlines of a machine that begins to leave now. Running jobs may extend the final
+/// deadline, but not that of the handovers.
 fn departure(units: &Units, limits: LeaveLimits, now: Duration) -> Departure {
     let waits = running_jobs(units).into_values().map(|job| job.limit);
     let longest_wait = waits.max().unwrap_or_default().min(limits.jobs);

@@ -6,6 +6,9 @@
 //! | address | here, while systemd holds the start back: a socket or timer may start the unit, too | the unit waits |
 //!
 //! This stage runs last, so it knows which units the plan changes.
+//!
+//! A *handover* is a move with `MoveOrder=start-first`: the previous machine keeps the address
+//! until the unit is ready here.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -33,7 +36,8 @@ struct Need {
 }
 
 pub(crate) fn hold_claims(state: &mut State, plan: &mut Plan, now: Duration) {
-    // a machine that is alone has no claims, and one that leaves records its runs before a release
+    // A machine that has booted without the cluster has no claims. A machine that leaves releases
+    // none here, because it must first record the runs of its jobs.
     if !state.basis.is_schedule() {
         return;
     }

@@ -20,7 +20,8 @@ pub enum Intent {
     Load(Hash),
     /// The unit is stopped, and its files are removed.
     Remove,
-    /// The unit stays as it is: the records may have lost it.
+    /// The schedule neither assigns nor removes the unit. It stays as it is, because the records
+    /// may have lost it.
     #[default]
     Keep,
 }
@@ -109,8 +110,8 @@ pub enum Basis {
     /// The machine has just joined, and the leader may have moved its units before. Units start, but
     /// none is stopped, removed or replaced.
     Unconfirmed,
-    /// The lease is overdue, or the records were rolled back. The schedule may belong to another
-    /// machine with the same ID by now, so nothing changes.
+    /// The renewal of the lease is overdue, or the records were restored to an earlier state. The
+    /// schedule may belong to another machine with the same ID by now, so nothing changes.
     #[default]
     Outdated,
     /// The machine has booted and cannot reach the cluster. Units start as with `Unconfirmed`, without
@@ -121,7 +122,7 @@ pub enum Basis {
 }
 
 impl Basis {
-    /// Whether the intents come from the schedule, which the machine follows for as long as it takes.
+    /// Whether the intents come from the schedule, so that failed steps are tried again.
     pub(crate) fn is_schedule(self) -> bool {
         !matches!(self, Basis::Alone | Basis::Leaving(_))
     }

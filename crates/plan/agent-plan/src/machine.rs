@@ -1,4 +1,10 @@
 //! The planner of one machine, and what it tells about the units.
+//!
+//! The agent passes what it sees to `observe`, calls `plan`, and carries the actions out. It
+//! publishes `report` for each unit of `take_changed`. The `needs_*` methods tell it which further
+//! details to read from systemd.
+//!
+//! A machine boots *alone* if it cannot reach the cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -42,6 +48,8 @@ impl Machine {
     /// Returns what to do next. The caller must carry out all actions and report their results. No
     /// later plan repeats an action whose result is outstanding.
     pub fn plan(&mut self, intents: &Intents, now: Time) -> Plan {
+        // Update the state, decide without changing it, and record the decisions in it. Claims come
+        // last, because they depend on the actions that have just begun.
         follow(&mut self.state, intents, now.monotonic);
         self.state
             .site_ports

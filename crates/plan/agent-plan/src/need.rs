@@ -15,7 +15,9 @@ use crate::version::{FileState, Version};
 /// The next step of a unit.
 #[derive(Debug)]
 pub(crate) enum Need {
+    /// Read the unit file of this version.
     Prepare(Hash),
+    /// Get the shipped files or the image of this version.
     Fetch(Arc<Version>),
     Stop(StopReason),
     RemoveFile,
@@ -38,11 +40,13 @@ pub(crate) enum StopReason {
     LostClaim,
 }
 
-/// What a batch does for a unit.
+/// What happens to a unit in the next *batch*: the file changes that share one reload of systemd.
 #[derive(Debug, Default)]
 pub(crate) struct Change {
     pub(crate) write: Option<Arc<Version>>,
+    /// Whether to restart the unit if it is up, and to reset it if it has failed.
     pub(crate) restart: bool,
+    /// Whether the batch prepares a start. `Need::Start` follows when it has succeeded.
     pub(crate) start: bool,
     /// Set if the unit keeps running with its new version.
     pub(crate) in_place: Option<InPlace>,
@@ -146,8 +150,8 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         return Need::Stop(StopReason::Replaced);
     }
     let start = unit.order.intent.is_run();
-    // Without a start, systemd would keep the failure of the replaced version, such as a withdrawn
-    // migration. A restart resets a unit that is down.
+    // Without a start, systemd would keep the failure of the replaced version, such as a migration
+    // that was rolled back. A restart resets a unit that is down.
     let has_obsolete_failure = has_other_version && !start && unit.has_failed();
     Need::Change(Change {
         write: Some(Arc::clone(version)),
@@ -177,7 +181,8 @@ fn removal(unit: &Unit) -> Option<Need> {
 /// Returns the units that a socket or path unit starts again as soon as they are down. A stop before
 /// the file of one is replaced would only start the old version again, so systemd restarts it afterwards.
 ///
-/// Jobs end by themselves instead, and a unit with a claim must be down before it changes.
+/// Jobs are left out, because they end by themselves. So are units with a claim, which must be down
+/// before they change.
 pub(crate) fn triggered_units(units: &Units) -> BTreeSet<&UnitName> {
     let activated = units.values().filter_map(|trigger| {
         // count a failed trigger too: it starts again when its service has the new version

@@ -1,4 +1,9 @@
 //! What a machine learns about its units.
+//!
+//! An *earlier agent* is the agent of this machine before a restart of fleetd. The *guard* is the
+//! service that stops or pauses units when the lease ends. A *batch* is the file changes that share
+//! one reload of systemd. A `run` numbers a unit's periods of activity, so that a late result of a
+//! health check is not taken for that of the next period.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

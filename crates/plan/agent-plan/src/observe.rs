@@ -1,4 +1,8 @@
 //! Takes an observation into the state.
+//!
+//! A *trigger* is a socket or path unit that starts a service. A *note* is written to the disk, so
+//! that it outlasts a restart of fleetd. `unit.order` has what the schedule wants of a unit, while
+//! `unit.orders` has the requests to restart, reload or stop it.
 
 use std::time::Duration;
 
@@ -131,6 +135,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
             }
         }
         UnitEvent::StartQueued(queued) => {
+            // the lease may have expired while systemd was being asked; see `lease_expired`
             let is_revoked = unit.attempt.operation == Some(Operation::Start { is_revoked: true });
             result = queued.map(|()| start_queued(unit));
             if is_revoked {
@@ -347,6 +352,7 @@ fn changed(
             unit.order.start_request = None;
         }
         (FileChange::Written { install_problem }, Some(version)) => {
+            // until its reload, the unit keeps reporting the version that its processes have read
             let previous = unit
                 .reload
                 .read_version
@@ -374,6 +380,7 @@ fn changed(
     }
     match outcome {
         Outcome::Failed(failure) => return Err(failure),
+        // the job has succeeded before a move or a reboot, so count it as started and finished
         Outcome::FinishedEarlier => {
             unit.advance(Transition::StartQueued);
             unit.advance(Transition::StartEnded);

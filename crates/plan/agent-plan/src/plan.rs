@@ -15,8 +15,9 @@ use crate::wait::Wait;
 /// The actions to take now, and the reasons why others are postponed.
 #[derive(Debug, Default)]
 pub struct Plan {
-    /// The actions of one unit are carried out in this order, and a failure cancels the rest. Those of
-    /// different units may run at the same time.
+    /// The actions of one unit are carried out in this order, and a failure cancels the rest. Those
+    /// of different units may run at the same time. For `Acquire` and `Release`, the name is that
+    /// of the claim.
     pub actions: Vec<(UnitName, Action)>,
     /// The units that wait.
     pub waits: BTreeMap<UnitName, Wait>,
@@ -36,8 +37,8 @@ impl Plan {
     }
 }
 
-/// Something to do with a unit. Each variant names the [`UnitEvent`](crate::UnitEvent) that reports
-/// its result.
+/// Something to do with a unit. A name such as `Prepared` in a variant's comment is the
+/// [`UnitEvent`](crate::UnitEvent) or the observation that reports its result.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Action {
     /// Read the unit file of a version, while the present one still runs. `Prepared`.
@@ -63,7 +64,8 @@ pub enum Action {
     WriteFile(Arc<Version>),
     /// Let the unit count as started although its files are replaced.
     KeepRunning {
-        /// Whether it must read them. If the agent ends before, the next one restarts the unit.
+        /// Whether it must read them with `ExecReload=`. If fleetd restarts before that, it
+        /// restarts the unit instead.
         must_reload: bool,
     },
     /// Make sure that the unit's file is still there.
@@ -74,7 +76,8 @@ pub enum Action {
     Reload,
     /// Restart the unit if it is up; reset it if it has failed.
     Restart,
-    /// Remove the stamp that would keep the timer from its first run.
+    /// Remove systemd's record of when the timer last elapsed, with which it would skip its first
+    /// run.
     RemoveStamp,
     /// Read how far the job or timer has come on other machines.
     Resume(Arc<Version>, Assignment),
@@ -89,10 +92,10 @@ pub enum Action {
     /// Acquire the claim with this name for a unit that runs or starts, and has this assignment.
     /// [`Acquired`](crate::Observation::Acquired).
     Acquire(Claim, Option<Assignment>),
-    /// Give up the subject of the claim with this name, and then the claim.
+    /// Give up what the claim protects, such as the address, and then the claim.
     /// [`Released`](crate::Observation::Released).
     Release,
-    /// Write a note for the next agent.
+    /// Write a note to the disk, for the time after a restart of fleetd.
     Note(Note),
 }
 

@@ -52,9 +52,13 @@ pub(crate) struct Unit {
     pub(crate) fetch_progress: Option<FetchProgress>,
     /// Why the `[Install]` links could not be created.
     pub(crate) install_problem: Option<String>,
+    /// How far fleetd has taken the unit.
     pub(crate) phase: Phase,
+    /// What systemd has last reported.
     pub(crate) seen: Seen,
+    /// The action in progress, or the failure of the previous one.
     pub(crate) attempt: Attempt,
+    /// What has become of the latest start.
     pub(crate) launch: Launch,
     pub(crate) restart_backoff: RestartBackoff,
     pub(crate) health: HealthState,
@@ -78,7 +82,8 @@ pub(crate) struct FetchProgress {
     pub(crate) text: String,
 }
 
-/// The intent for a unit, and how it came about.
+/// The intent for a unit, and how it came about. Despite the name, this is not a request to
+/// restart, reload or stop the unit: those are in [`Orders`].
 #[derive(Debug, Default)]
 pub(crate) struct Order {
     pub(crate) intent: Intent,
@@ -100,7 +105,8 @@ pub(crate) struct Origin {
     pub(crate) is_outdated: bool,
     /// The unit's timer has left the machine since.
     pub(crate) had_timer: bool,
-    /// The unit is fenced, and this machine cannot claim it.
+    /// They must stop at once: the unit is fenced and this machine cannot claim it, or the access
+    /// to one of its volumes was revoked.
     pub(crate) has_lost_claim: bool,
 }
 
@@ -233,8 +239,8 @@ impl Unit {
         }
     }
 
-    /// Whether the unit is down because the service of its address was not up in time. Only another start
-    /// of the unit brings that service back.
+    /// Whether the unit is down because the helper service that adds its `Address=` was not up in
+    /// time. Only another start of the unit brings that service back.
     pub(crate) fn is_down_for_address(&self) -> bool {
         let has_address = self
             .spec()

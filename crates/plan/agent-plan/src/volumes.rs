@@ -50,8 +50,9 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
     users
 }
 
-/// Takes the present access to the volumes. A unit whose volume is revoked must stop if it is up.
-/// If it is down, it is marked as getting other data.
+/// Takes the present access to the volumes. If a volume is revoked, a unit that is up is stopped
+/// like a fenced unit that has lost its claim. A unit that is down is marked, so that a failed
+/// service gets another start on the new data.
 pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) {
     let is_revoked = |name: &VolumeName| matches!(volumes.get(name), Some(Access::Revoked(_)));
     for unit in state.units.values_mut() {
@@ -94,6 +95,8 @@ pub fn volume_wait(access: &BTreeMap<VolumeName, Access>, spec: &UnitSpec) -> Op
     wait_for_access(access, spec, |_| false)
 }
 
+/// Returns the wait for the first volume that is not granted. A volume without an entry in `access`
+/// is either not managed and needs no wait, or has not been examined yet.
 fn wait_for_access(
     access: &BTreeMap<VolumeName, Access>,
     spec: &UnitSpec,

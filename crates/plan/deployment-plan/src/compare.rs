@@ -42,8 +42,9 @@ pub(crate) fn compare(
     (units.collect(), comparison.errors)
 }
 
-/// The requested units that stay as they are, and that systemd has skipped. A global job is left out,
-/// because another start would repeat it on the other machines.
+/// The requested units that stay as they are, and that systemd has skipped for an unmet condition.
+/// They are candidates for another start. A global job is left out, because another start would
+/// repeat it on the other machines.
 pub(crate) fn skipped_units(
     cluster: &Cluster,
     request: &Request,
@@ -278,6 +279,8 @@ impl Comparison<'_> {
     fn update(&self, unit: &Unit, hash: Hash) -> Action {
         let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
         let has_version = |state: &UnitState| state.hash == hash && state.is_ready();
+        // a paused rollout has changed only its canary, so the other instances need no restart to
+        // return to the version that they still run
         let is_beside_canary = rollout.is_some_and(Rollout::is_paused) && hash == unit.hash;
         if is_beside_canary && states(self.cluster, unit).all(has_version) {
             return Action::Change;
@@ -293,7 +296,7 @@ impl Comparison<'_> {
         }
     }
 
-    /// Whether a job has run in this version for the last deployment that succeeded. A withdrawal
+    /// Whether a job has run in this version for the last deployment that succeeded. A rollback
     /// leaves it loaded, and the next deployment must not run an old migration again.
     fn has_run(&self, job: &DeployedUnit, kind: &Kind) -> bool {
         let earlier = self.succeeded.as_ref();
@@ -339,8 +342,8 @@ fn activated_units(cluster: &Cluster, request: &Request) -> BTreeSet<UnitName> {
         .collect()
 }
 
-/// Refuses a set that belongs to another directory: two directories may have the same name. The
-/// operator can confirm the name.
+/// Refuses a request that has no unit in common with its existing set, unless the operator has
+/// named the set. It probably comes from another directory with the same name.
 pub(crate) fn check_set(cluster: &Cluster, request: &Request) -> Option<PlanError> {
     let units = cluster.units.values();
     let mut members = units.filter(|unit| unit.set.as_ref() == Some(&request.set));

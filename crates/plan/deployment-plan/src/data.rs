@@ -1,4 +1,8 @@
 //! Which backups a deployment makes first, and which ones an undo with data returns to.
+//!
+//! An undo with data first finds all backups, so that it fails before any unit stops. It then stops
+//! the units, loads their earlier files, and restores the data. The replaced data is *set aside* on
+//! its machine. The *target* here is the deployment to which an undo returns.
 
 use model::deployment::{
     Action, BackupPolicy, Before, Content, DataStep, DataTask, DeployedUnit, Deployment, UnitBackup,
@@ -60,8 +64,10 @@ pub(crate) fn steps(cluster: &Cluster, request: &Request, due: &[UnitBackup]) ->
     tasks.into_iter().map(DataStep::from).collect()
 }
 
-/// Refuses to replace a deployment that has stopped its set for a restore. If the restore keeps
-/// failing, only a plain undo is refused: it would start the old programs on the new data.
+/// Refuses to replace a deployment while it restores data.
+///
+/// While it stops or loads the units, or if the restore keeps failing, other requests are allowed.
+/// The exception is the same undo without data, which would start the old programs on the new data.
 pub(crate) fn check_replacement(latest: &Deployment, request: &Request) -> Option<PlanError> {
     let (_, step) = latest.due_step().filter(|_| latest.has_reached_units())?;
     let drops_data = request.undoes == latest.undoes && request.restores.is_empty();

@@ -2,6 +2,10 @@
 //!
 //! The unit files show this for an address, a port, `Conflicts=` and an unchanged command. The leader
 //! finds the other cases when the start fails, such as a lock that two different commands take.
+//!
+//! A *pruned* unit is one that the deployment removes. A *group* is the services that change at the
+//! same time, given by its index. If `old.service` is renamed to `new.service` with the same port,
+//! it gets the group of `new.service`, and stops just before that group starts.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -39,7 +39,7 @@ pub struct Request {
     pub take_over: bool,
     /// Whether the operator has given the name of the set.
     pub is_set_given: bool,
-    /// Whether one failure withdraws all changes.
+    /// Whether one failure rolls all changes back.
     pub atomic: bool,
     /// Whether to pause when one instance of each changed template runs the new version.
     pub canary: bool,
@@ -99,7 +99,8 @@ pub enum UndoError {
     /// No deployment has succeeded before the present one.
     #[error("no deployment has succeeded before deployment {0}")]
     NoEarlier(u64),
-    /// The latest request has changed nothing, so a step back would undo the one before.
+    /// The latest `apply` was refused. An undo would take back the successful deployment before it,
+    /// which the operator probably does not mean.
     #[error(
         "the last apply was refused and has changed nothing: the set is still at deployment {0}; \
          name an earlier one with --to"
@@ -173,8 +174,9 @@ impl Request {
         for unit in content.units.iter().filter(|unit| unit.is_present()) {
             let stored = cluster.files.get(&unit.hash).ok_or_else(incomplete)?;
             let file = with_kept_credentials(&stored.file, &kept);
-            // load an earlier job without running it: an old migration must not run on the new
-            // schema
+            // Load an earlier job without running it: an old migration must not run on the new
+            // schema. A job is still due, and does run, if `target` was to run it and no deployment
+            // has succeeded in that since.
             let is_old_job = Kind::of(&unit.name, &file) == Kind::Job { remains: false }
                 && cluster.units.get(&unit.name).is_some_and(|present| {
                     present.hash != file.hash()

@@ -200,8 +200,9 @@ fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Sev
     }
 }
 
-/// Returns a need of the units, such as a program, that the machine `next` is not known to have. An
-/// uncertain need is ignored if the present machine lacks it too.
+/// Returns a need of the units, such as a program, that the machine `next` is not known to have. A
+/// need is uncertain if the unit may work without it, for example because it installs the program
+/// itself. Such a need is ignored if the present machine lacks it too.
 fn unconfirmed_need<'a>(
     cluster: &'a Cluster,
     failover: &Failover,
@@ -222,7 +223,8 @@ fn unconfirmed_need<'a>(
         .map(|need| &need.subject)
 }
 
-/// Says why a port would not answer on a machine.
+/// Says why a port would not answer on a machine to which a unit may fail over. `None` if no check
+/// of that port has failed.
 fn describe_path(cluster: &Cluster, probe: &PathProbe<'_>) -> Option<String> {
     let failures = probe.clients.iter().filter_map(|id| {
         let found = cluster.condition(id, &Subject::Path(probe.address))?;

@@ -57,7 +57,8 @@ pub(crate) struct Probes<'a> {
     ring: Vec<&'a MachineId>,
     /// Those of them that run the front.
     fronts: Vec<&'a MachineId>,
-    /// Whether the instances of sites get more than the check of any other port.
+    /// Whether the port of a unit with a domain gets a `Subject::Site` check, in place of the plain
+    /// connection test. All machines must support that.
     checks_sites: bool,
 }
 
@@ -233,6 +234,7 @@ impl<'a> Probes<'a> {
         let answers = conditions
             .get(&self.subject_of(copy, (ip, port).into()))
             .is_some_and(Condition::is_true);
+        // only a machine that cannot tell who listens publishes `Subject::Listeners`
         let knows_listeners = !conditions.contains_key(&Subject::Listeners);
         let mut listeners = conditions
             .keys()

@@ -1,4 +1,7 @@
 //! Whether each unit has what it needs on its machine, and whether it answers.
+//!
+//! A *need* is a program, file, user or group that a unit expects. The *clients* of a port are the
+//! other machines that try to connect to it.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -174,8 +177,9 @@ pub(crate) fn judge_endpoint(
             Severity::Pending,
             format!("does not listen at {address} yet"),
         ),
-        // Apart from `Unanswered`, the own failure counts only if no client has succeeded: behind
-        // NAT, a machine may not reach its own address.
+        // `Unanswered` means that the port takes connections which no program serves. Any other
+        // failure on the unit's own machine counts only if no client has succeeded: behind NAT, a
+        // machine may not reach its own address.
         Some(own) if own.cause() == Cause::Unanswered || (own.is_false() && served.is_empty()) => (
             Severity::Fault,
             format!("does not answer at {address}: {}", own.reason),

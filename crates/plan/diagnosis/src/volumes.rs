@@ -121,7 +121,8 @@ fn forecast(
     let Some(outcome) =
         outcomes.min_by_key(|outcome| !matches!(outcome, FailoverOutcome::Moves(_)))
     else {
-        // the failure has happened, and the scheduler has found no machine
+        // There is no forecast for these units. If they should run and none has a live machine, the
+        // failure has already happened, and they have nowhere to continue.
         let cluster = directory.cluster;
         let has_machine = |unit: &&Unit| {
             cluster
@@ -223,6 +224,8 @@ fn describe_directory(
         volume.moving_to = record.transfer.iter().map(|it| it.to.to_string()).collect();
         volume.replicas = record.replicas.iter().map(replica).collect();
     }
+    // Protection is not judged for data that may be lost, nor for a directory of a managed volume
+    // on another machine than its holder.
     let is_scratch = Directory {
         units: users,
         ..directory

@@ -42,6 +42,7 @@ pub(crate) struct Instance<'a> {
 pub(crate) struct Instances<'a> {
     pub(crate) cluster: &'a Cluster,
     pub(crate) planned: Planned<'a>,
+    /// The stops that the same plan has already allowed.
     pub(crate) admitted: Option<&'a Stops>,
     pub(crate) cause: Cause<'a>,
 }
@@ -144,6 +145,8 @@ impl<'a> Instances<'a> {
         })
     }
 
+    /// Judges a unit on the machine `id`. Only `Ready` counts as serving. A stop of the last ready
+    /// instance waits for a `Starting` one, briefly for a `Down` one, and not for an `Idle` one.
     fn readiness(self, unit: &Unit, id: &MachineId) -> Readiness {
         let cluster = self.cluster;
         if cluster.reboot.iter().any(|it| it.takes_down(id)) {
@@ -199,8 +202,8 @@ impl<'a> Instances<'a> {
             && state.problem.is_empty()
     }
 
-    /// Whether a stop is on its way to a unit, or its version is on trial. The unit's record says
-    /// nothing about that: its change may be waiting for the budget.
+    /// Whether a stop is on its way to a unit, or its version is on trial. This reads the
+    /// assignment, because a change to the unit's record may itself be waiting for the budget.
     fn is_changing(self, unit: &UnitName, machine: &MachineId, state: &UnitState) -> bool {
         let Some(assignment) = self
             .cluster
@@ -210,6 +213,7 @@ impl<'a> Instances<'a> {
         else {
             return self.cluster.is_removal_ordered(machine, unit);
         };
+        // the old version of an urgent rollout serves no clients, so a ready target counts at once
         let is_urgent = matches!(self.cause, Cause::Rollout(rollout) if rollout.urgent && rollout.failure.is_none());
         let is_on_trial = self
             .target(unit, machine)

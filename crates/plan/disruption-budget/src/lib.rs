@@ -83,6 +83,8 @@ impl<'a> DisruptionBudget<'a> {
                 cause,
             };
             let stopping = dependencies::with_dependents(self.cluster, machine, units);
+            // Check each service that loses a ready instance, once. A unit that moves with
+            // `MoveOrder=start-first` is no loss, unless it only stops as a dependent.
             let mut services = BTreeSet::new();
             for &unit in &stopping {
                 if instances.is_lost_by_stop(unit, machine)

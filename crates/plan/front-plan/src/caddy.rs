@@ -3,6 +3,9 @@
 //!
 //! Caddy reads the [routes](crate::routes) as DNS names. So updates and failures of units need no reload,
 //! with which Caddy 2.6 closes all WebSockets.
+//!
+//! *Directives* are lines of a Caddyfile that an administrator has added to a host name. They
+//! arrive here already converted to JSON.
 
 mod proxies;
 mod reporting;
@@ -92,6 +95,7 @@ pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) ->
             );
         }
     }
+    // the last policy has no condition, and takes the connections for all other names
     policies.push(json!({}));
     let server = |port, tls| {
         Server {
@@ -178,9 +182,9 @@ impl Server<'_> {
                 {
                     let kind = format!("{}-{}", path.is_secure, path.routing.is_grpc);
                     shared.entry(kind.clone()).or_insert_with(|| {
-                        let mut any = site.clone();
-                        any.paths[0].dns_name = "{http.vars.fleet_domain}".to_owned();
-                        self.site(host, &any)
+                        let mut generic_site = site.clone();
+                        generic_site.paths[0].dns_name = "{http.vars.fleet_domain}".to_owned();
+                        self.site(host, &generic_site)
                     });
                     json!({"handler": "vars", "fleet_domain": path.dns_name, "fleet_kind": kind})
                 }

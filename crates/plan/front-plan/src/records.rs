@@ -1,5 +1,5 @@
-//! The records of the front. They contain private keys, so they are kept in the vault and must not
-//! be printed.
+//! The records of the front. They contain private keys, so they are kept in the vault, the
+//! encrypted part of the registry, and must not be printed.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -34,7 +34,7 @@ pub enum Key<'a> {
 pub struct Records {
     /// The settings. `None` until the front is first enabled, and after the records were lost.
     pub settings: Option<FrontSettings>,
-    /// The account at the authority.
+    /// The account at the ACME authority, such as Let's Encrypt.
     pub account: Option<Account>,
     /// The replacement of the keys that is under way.
     pub key_replacement: Option<KeyReplacement>,
@@ -55,14 +55,16 @@ pub struct Account {
     pub thumbprint: String,
 }
 
-/// How far the replacement of the account and of the certificates' keys is. It follows that of the CA,
-/// so that the leaked keys give no access to the new ones.
+/// How far the replacement of the account and of the certificates' keys is. It waits until the
+/// cluster's own CA has been replaced, so that a leaked key of that CA gives no access to the new
+/// keys.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeyReplacement {
-    /// It begins when the CA of this generation has been replaced.
+    /// It begins when the cluster's CA of this generation has been replaced.
     AwaitsAuthority(u32),
-    /// This account is being replaced. The orders wait until all fronts answer challenges for the next.
+    /// This account is being replaced. Certificate orders wait until all fronts answer challenges
+    /// for the new account.
     Retires(Account),
     /// The certificates are being ordered, and the authority is yet to close this account.
     Closes(Account),

@@ -1,8 +1,9 @@
 //! Which instances get the requests of each domain, and how long the front listens.
 //!
-//! Every route expires unless the records or the instance's machine confirm it again. So a front that
-//! knows of no instance needs no order to stop. Caddy reads the routes as DNS names, and looks
-//! the address of an instance up for each connection. All times count from the machine's boot.
+//! Every route expires unless the records or the instance's machine confirm it again. So a front
+//! that is cut off from all of them closes its ports by itself. Caddy reads the routes as DNS
+//! names, and looks the address of an instance up for each connection. All times count from the
+//! machine's boot.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{Ipv4Addr, SocketAddr};
@@ -37,9 +38,9 @@ pub enum Answer {
         /// See [`Routes::current_sites`].
         current_sites: Option<String>,
     },
-    /// The answer while its fleetd is down. Earlier releases take it for silence.
+    /// The answer while its fleetd is down. Earlier releases treat it as no answer.
     Ports {
-        /// The ports whose sockets have had the same owner since then.
+        /// The ports whose sockets have had the same owner since fleetd went down.
         held_ports: BTreeSet<u16>,
     },
 }
@@ -79,8 +80,8 @@ struct Route {
 
 /// How much a route is preferred. A domain's requests go to its routes of the earliest rank.
 ///
-/// The serialized names must not change. The guard of release 1.5.0 keeps running through an
-/// upgrade, and closes the front if it reads an unknown name.
+/// The serialized names must not change. The service `fleet:front-guard.service` of release 1.5.0
+/// keeps running through an upgrade, and closes the front if it reads an unknown name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum Rank {
     Ready,
@@ -197,7 +198,8 @@ impl Routes {
                     (Rank::Reserve, renewed)
                 }
                 None if route.expires <= seen => return None,
-                // an expired route stays, because its unit may be about to restart
+                // Keep the route without renewing it. If the machine answers, keep even an expired
+                // one: its unit may restart, and a later answer then renews it.
                 Some(Answer::Ports { .. }) | None => (Rank::Unconfirmed, route.expires),
             };
             Some(Route {

@@ -1,4 +1,8 @@
 //! Which host names the front serves, and on which machines.
+//!
+//! A *domain* is a value of `Domain=`: a host name with an optional path, such as
+//! `example.com/api`. A *site* is all that is served under one host name. Its *own* certificate is
+//! one that an administrator has supplied, in place of one ordered with ACME.
 
 use std::collections::{BTreeMap, BTreeSet};
 

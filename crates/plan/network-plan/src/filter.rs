@@ -4,6 +4,8 @@
 //!
 //! An *active* network closes the private ports that units declare. A *closed* network also closes
 //! their undeclared ports.
+//!
+//! `has_collision` means that the machine has another use for the network's address range.
 
 mod closed;
 
@@ -16,7 +18,8 @@ use model::requirements::{Exposure, PortRange};
 
 use crate::{Host, Mesh, Owner, Protocol};
 
-/// The bridges of podman's networks. Their names hold before the first container has started.
+/// The bridges of podman's networks. They are matched by name, so that the rules cover a bridge
+/// that podman creates later.
 const PODMAN_BRIDGES: [&str; 2] = ["podman*", "cni-podman*"];
 
 /// The protocols with ports; 132 is SCTP.
@@ -50,7 +53,8 @@ impl Filter<'_> {
     fn arriving(&self) -> Vec<String> {
         let (network, mut rules) = (self.mesh.network, self.admit_inside());
         if !self.host.has_collision {
-            // the answers of a container on a bridge that counts as outside
+            // accept a container's replies from a published port first, because its bridge may not
+            // be among those of `admit_inside`
             rules.push("ct status dnat ct direction reply accept".to_owned());
             rules.push(format!("ip daddr {} drop", network.range));
             rules.push(format!("ip saddr {} drop", network.range));
@@ -92,7 +96,8 @@ impl Filter<'_> {
         let network = self.mesh.network;
         if !self.host.has_collision {
             return vec![
-                // a relay would tell both ends to talk directly
+                // a machine that forwards between two members would otherwise tell them to talk
+                // directly
                 format!("oifname \"{INTERFACE}\" icmp type redirect drop"),
                 format!(
                     "ip daddr {} oifname != {{ \"lo\", \"{INTERFACE}\" }} drop",

@@ -91,7 +91,8 @@ pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(),
 }
 
 /// Returns the ended operations to delete. The latest operation is kept, so that no number is used
-/// twice, and so is a drain that keeps units from returning.
+/// twice, and so is the drain of a machine that is still drained: it tells the scheduler not to
+/// send failed units back there.
 fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let latest = cluster
         .operations

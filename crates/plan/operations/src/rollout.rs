@@ -126,7 +126,8 @@ fn plan_together(
         update.observe(observer, crashes);
         has_cover &= update.has_cover(observer, stand_ins);
     }
-    // One failure fails all tied services, except new requests that find its rollback recorded.
+    // One failure fails all tied services. A rollout that has not begun is spared if the rollback
+    // is already in the records.
     let failed = updates.iter().find(|update| update.failure().is_some());
     let failure = failed.and_then(Step::failure).cloned();
     let is_rollback_recorded = failed.is_some_and(Step::is_withdrawal_stored);
@@ -138,8 +139,9 @@ fn plan_together(
             update.fail_with(failure);
         }
     }
-    // Advance tied services only once the states of all their targets are recorded. The disruption
-    // budget reads those records, and with outdated ones would admit only a part of a slot.
+    // Advance tied services only once the states of all their targets are recorded. A slot is the
+    // targets that change together, such as `web@2` and `web-log@2`. The disruption budget reads
+    // the records, and with outdated ones would admit only a part of a slot.
     let is_recorded = services.len() == 1
         || updates
             .iter()

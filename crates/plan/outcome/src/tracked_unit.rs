@@ -19,8 +19,8 @@ const REPORT_DELAY: Duration = Duration::from_secs(1);
 const POLLED_REPORT_DELAY: Duration = Duration::from_millis(1500);
 /// How long to wait for the reason of a crash.
 const EXPLANATION_LIMIT: Duration = Duration::from_secs(5);
-/// Time after which a request that the cluster still does not show has been overridden by another
-/// one. Longer than a lost server may stay away.
+/// How long the cluster may take to show a request, or a machine to act on it. After that, the
+/// status is taken as it is. This is longer than a lost server may stay away.
 const CONFIRMATION_LIMIT: Duration = Duration::from_secs(15);
 
 /// One unit that a command waits for.
@@ -48,7 +48,7 @@ pub struct TrackedUnit {
     phase: Phase,
     /// When the unit entered its phase.
     phase_since: Duration,
-    /// The time of the latest call that has passed one.
+    /// The latest time that the caller has supplied.
     now: Duration,
 }
 
@@ -118,7 +118,8 @@ impl TrackedUnit {
         self.now = now;
         self.note_late_explanations(&status);
         if status.global {
-            // a machine that has reported a change has made another attempt
+            // forget the earlier state of a machine once it reports another, so that the same
+            // failure counts as new if it comes again
             self.states_before.retain(|it| status.states.contains(it));
             // machines on which the unit keeps running still report its earlier crashes
             let is_untouched = |state: &&mut MachineUnitState| {
@@ -176,7 +177,7 @@ impl TrackedUnit {
         let is_certain = self.acted || job_ended || self.age() >= report_delay;
         if let Some(crash) = self.crash() {
             let problem = match &self.phase {
-                // also names the machine
+                // prefer the reason of the phase, which also names the machine
                 Phase::Failed(problem) if self.settle_time.is_zero() => problem.clone(),
                 _ => Reason::Reported(crash.to_owned()),
             };
@@ -186,7 +187,8 @@ impl TrackedUnit {
             Phase::Reached => (self.age() >= self.settle_time).then_some(Ok(())),
             Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
             Phase::ProbablyReached if is_certain => Some(self.check_exit()),
-            // a server of an earlier release does not say whether the leader tries another machine
+            // wait before accepting a skip, because a server of an earlier release does not say
+            // whether the leader tries another machine
             Phase::Skipped(_) if self.age() >= report_delay => Some(Ok(())),
             Phase::Interrupted(problem) if self.age() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))

@@ -44,8 +44,13 @@ impl BuildContext {
         let of_recipes = recipes
             .iter()
             .flat_map(|it| IGNORE_FILES.map(|end| format!("{it}{end}")));
-        let lists = Vec::from_iter(named.chain(of_recipes).chain(IGNORE_FILES.map(inside)));
-        let text = lists.iter().find_map(|path| read(path)).unwrap_or_default();
+        let ignore_files = Vec::from_iter(named.chain(of_recipes).chain(IGNORE_FILES.map(inside)));
+        // Only the first ignore file that exists counts: a named one, then one such as
+        // `Containerfile.containerignore`, then that of the context.
+        let text = ignore_files
+            .iter()
+            .find_map(|path| read(path))
+            .unwrap_or_default();
         let secrets = quadlet.words("Secret").join(",");
         let secrets = secrets
             .split(',')
@@ -57,7 +62,11 @@ impl BuildContext {
                 .lines()
                 .filter_map(Rule::parse)
                 .collect(),
-            needed: recipes.into_iter().chain(lists).chain(secrets).collect(),
+            needed: recipes
+                .into_iter()
+                .chain(ignore_files)
+                .chain(secrets)
+                .collect(),
         }
     }
 

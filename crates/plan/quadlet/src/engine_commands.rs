@@ -93,7 +93,8 @@ fn commands(line: &str, file: &UnitFile) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// Splits a script at `;`, `&` and `|`, except within quotes. `$(...)` stays one word.
+/// Splits a script at `;`, `&` and `|`, except within quotes. `$(...)` is reduced to `$`, so that
+/// nothing inside it splits a command or a word.
 fn split_script(script: &str) -> Vec<String> {
     let (mut commands, mut command) = (Vec::new(), String::new());
     let (mut quote, mut depth) = (None, 0_usize);
@@ -183,8 +184,9 @@ pub fn starts_with_names(file: &UnitFile) -> Option<Vec<String>> {
     (adapted != lines).then_some(adapted)
 }
 
-/// Whether a variable from an environment file stands among the options, as in `docker run $OPTIONS a`.
-/// Docker refuses `--dns` beside some of them.
+/// Whether a variable from an environment file stands among the options, as in
+/// `docker run $OPTIONS a`. It may contain an option that Docker refuses together with `--dns`. The
+/// last word is not checked, since it cannot be an option of `run`.
 fn may_hide_options(words: &[String]) -> bool {
     let mut others = words.iter().rev().skip(1);
     others.any(|word| word.starts_with('$') && !word.contains(['{', ':', '=', '/']))
@@ -231,6 +233,7 @@ fn read_command(words: &[String], is_local: bool) -> Option<EngineCommand> {
         .position(|word| COMMANDS.contains(&&**word))?;
     let rest = &arguments[command + 1..];
     let options = Invocation::parse(rest);
+    // with `--cgroups=split`, the container stays in the unit's control group
     if options.values("--cgroups").any(|mode| mode == "split") {
         return None;
     }

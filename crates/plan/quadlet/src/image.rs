@@ -51,7 +51,8 @@ impl Quadlet {
     /// registry.
     fn image_name(&self) -> Option<String> {
         let has_image = matches!(self.kind(), QuadletKind::Container | QuadletKind::Image);
-        // an archive gets the name `ImageTag=`
+        // No registry is involved with `Pull=never`, with `ImageTag=`, which names the image of an
+        // archive, or if fleetctl sends the image (`ImageFrom=`).
         let is_local = self.value("Pull") == Some("never")
             || self.value("ImageTag").is_some()
             || self.image_source().is_some();
@@ -101,7 +102,8 @@ impl Quadlet {
         self.image_named(&reference, unit)
     }
 
-    /// A container's image in `localhost/`, unless a command or another unit may create it for the start.
+    /// Returns a container's image in `localhost/` if the machine must already have it. `None` if a
+    /// command or another unit may still create it during the start.
     pub fn local_image(&self, unit: &UnitName) -> Option<Image> {
         let name = self
             .value("Image")

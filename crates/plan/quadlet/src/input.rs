@@ -17,8 +17,8 @@ use crate::moved_mounts::MovedMounts;
 use crate::source::secret_name;
 use crate::{DEPENDENCIES, Mount, Quadlet, QuadletKind, Used, health};
 
-/// The network of containers that have the cluster's names and name no network. Since 1.2.0, they can
-/// find each other there by the names of their containers.
+/// The podman network for containers that use the cluster's DNS names and have no `Network=`. Since
+/// 1.2.0, they can find each other there by the names of their containers.
 pub const NAMES_NETWORK: &str = "fleet-names";
 
 /// An `ExecStop=` command that fails if SIGKILL (status 137) has ended the container before the
@@ -53,10 +53,11 @@ impl GeneratorInput {
         let source = Source::new(unit, quadlet, &mut uses, has_resolver);
         let references = quadlet.references();
         uses.retain(|used| references.contains(&used.name));
-        let stand_ins = uses
+        // the generator needs a file for each Quadlet that this one names, but only for its names
+        let stubs = uses
             .iter()
             .map(|used| (used.name.to_string(), used.stand_in()));
-        let mut files = BTreeMap::from_iter(stand_ins);
+        let mut files = BTreeMap::from_iter(stubs);
         files.insert(name.to_string(), source.to_text());
         GeneratorInput {
             files,
@@ -259,6 +260,8 @@ impl<'a> Source<'a> {
         }
     }
 
+    /// Adapts mounts such as `./data`: the container's writes go to the unit's data directory, and
+    /// shipped files stay unchanged.
     fn move_relative_mounts(&mut self, unit: &UnitName) {
         let mut moved = MovedMounts::new(unit, self.quadlet);
         let volumes = self.quadlet.values("Volume").into_iter().map(|value| {

@@ -42,6 +42,7 @@ impl Invocation {
     /// The options that the generator writes for a stored Quadlet, after a machine has adapted it.
     pub fn of_quadlet(unit: &UnitName, quadlet: &Quadlet) -> Invocation {
         let (adapted, uses) = (input::adapted(unit, quadlet), quadlet.uses());
+        // replaces a Quadlet's file name, as in `data.volume:`, with its name in podman
         let resolve = |field: &str| {
             let name = field.trim_end_matches([':', ',']);
             let used = uses.iter().find(|used| used.name.to_string() == name);

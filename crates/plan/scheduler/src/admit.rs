@@ -4,6 +4,9 @@
 //! A machine stops a unit only because of its schedule, so this covers every request and every client.
 //! A unit that waits keeps its machine and its assignment. Rollouts, moves and drains have asked the
 //! disruption budget before.
+//!
+//! Earlier stages, such as `retain`, call `admit_eviction` while the placements are still
+//! incomplete. `admit_restarts` runs after all moves.
 
 use disruption_budget::{Cause, DisruptionBudget, Wait};
 use model::graph::reachable;

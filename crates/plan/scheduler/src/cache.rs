@@ -18,6 +18,9 @@
 //! - the machine is lost or leaving.
 //!
 //! A machine that may accept more than before is offered to all pending and global units.
+//!
+//! A *member* here is a registered machine. A unit's *spec* is what it asks of its machines; it has
+//! none if it should run nowhere. A *reopened* machine is one that is offered again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,7 +43,7 @@ pub(crate) struct Cache {
     pub(crate) turns: Turns,
     pub(crate) waits: Waits,
     work: Work,
-    /// Everything is loaded for the first time, so that no relation between units needs a look.
+    /// Set during `load`. All units are checked then, so none needs to mark its related units.
     loading: bool,
     /// Machines that are lost or leaving.
     departed_machines: BTreeSet<MachineId>,
@@ -280,6 +283,8 @@ impl Cache {
     /// own placement depends on this one.
     fn apply_spec(&mut self, unit: UnitKey, change: UnitChange) {
         self.check_related_units(unit);
+        // Take the unit off its machines before its spec changes, so that the placements subtract
+        // what they once added. The stage `retain` puts it back where it may stay.
         let machines: Vec<MachineKey> = self.placements.machines_of(unit).collect();
         for machine in machines {
             self.placements.evict(&self.snapshot, unit, machine);

@@ -81,9 +81,10 @@ impl Pass<'_> {
         true
     }
 
-    /// Moves the units that operators have asked to move. A request waits while another instance
-    /// starts. It is dropped if the others are down: the unit must not move at some unexpected time
-    /// later.
+    /// Moves the units that operators have asked to move. A request waits while the destination
+    /// checks the unit's needs, or the disruption budget waits for another instance to start. It is
+    /// dropped if the budget waits for instances that are down: the unit must not move at some
+    /// unexpected time later.
     fn apply_move_requests(&mut self) {
         let requested = self.snapshot.move_requests.keys().copied();
         for unit in self.snapshot.units.sorted_by_name(requested) {
@@ -186,7 +187,8 @@ impl Pass<'_> {
                     self.evict(member, from, reason.clone());
                     self.place(member, to);
                 }
-                // record a failed attempt, which keeps the drain from trying again
+                // The unit has gone back to the machine that is being drained. Record the failed
+                // attempt, so that the drain does not send it to `from` again at once.
                 if self.snapshot.machines[to].cordon().is_some() {
                     self.rescheduled.push((unit, from));
                 }
@@ -194,7 +196,8 @@ impl Pass<'_> {
         }
     }
 
-    /// The member that a unit is recorded on and that it has kept so far.
+    /// The unit's machine in the records, if that is registered and this plan has left the unit
+    /// there.
     fn current_target(&self, unit: UnitKey) -> Option<MachineKey> {
         let entry = &self.snapshot.units[unit];
         let target = entry.assigned_target().filter(|_| !entry.is_global())?;

@@ -13,9 +13,10 @@ use crate::feasible::View;
 use crate::snapshot::{MachineKey, Snapshot, UnitKey};
 use crate::{Failover, PlanContext};
 
-/// A cluster with every unit where it may stay, and no pending unit placed.
+/// Explains placements from the first part of a plan: units are on their recorded machines if they
+/// may stay there, and all others are left pending.
 ///
-/// An explainer is kept from question to question: an update costs what has changed.
+/// An explainer is kept from question to question: an update looks only at the changed records.
 #[derive(Default)]
 pub struct Explainer {
     cache: Cache,
@@ -286,7 +287,8 @@ fn print_cycle(
     names.collect::<Vec<_>>().join(" -> ")
 }
 
-/// The units without which a unit can run nowhere. A pattern that any unit fulfils requires none.
+/// The units without which a unit can run nowhere. Empty if its `MachineOf=` has a pattern without
+/// `all:`, which requires no particular unit.
 fn required_peers(snapshot: &Snapshot, unit: UnitKey) -> Vec<UnitKey> {
     let unit = &snapshot.units[unit];
     if unit.peers().any(|(_, peer)| peer.is_pattern() && !peer.all) {

@@ -45,7 +45,7 @@ impl<'a> View<'a> {
         unmet.next().map_or(Ok(()), Err)
     }
 
-    /// Rules 2 to 5, for a machine that fulfils rule 1.
+    /// Checks the rest of rule 1 and rules 2 to 5, for a machine that has passed `check_machine`.
     pub(crate) fn check_placement(self, unit: UnitKey, machine: MachineKey) -> Result<(), Refusal> {
         self.check_acceptance(unit, machine)?;
         self.check_availability(unit, machine)?;
@@ -65,8 +65,9 @@ impl<'a> View<'a> {
         }
     }
 
-    /// Whether the machine accepts the unit. Its own units are never replaced, a witness takes only
-    /// units with `MachineID=`, and an earlier release would run a unit without its files.
+    /// Whether the machine accepts the unit. A unit that is installed on the machine itself is
+    /// never replaced, a witness (a machine that only votes) takes only units with `MachineID=`,
+    /// and an earlier release would run a unit without its files.
     pub(crate) fn check_acceptance(
         self,
         unit: UnitKey,
@@ -255,6 +256,8 @@ impl<'a> View<'a> {
             return false;
         };
         let matches = |pattern: PatternKey| self.placements.matches(pattern, machine);
+        // Both directions count: a pattern of this unit matches a unit there, or a unit there has a
+        // pattern in `Conflicts=` that matches this unit.
         let mut conflicts = spec.conflicts.iter();
         let mut matched_by = spec.matched_by.iter();
         conflicts.any(|&pattern| matches(pattern).matching > 0)

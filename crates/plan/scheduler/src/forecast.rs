@@ -75,6 +75,7 @@ impl Cache {
             return Vec::new();
         };
         let changes = ChangeSet::Items(vec![ChangedItem::Machine(id.clone())]);
+        // date the loss far back, so that waits such as `MoveDelaySec=` are over
         let earlier_loss = copy
             .lost_machines
             .insert(id.clone(), LostMachine::long_ago());
@@ -162,7 +163,8 @@ impl View<'_> {
     }
 }
 
-/// Reads the decisions about one machine while it is a member again.
+/// Turns the decisions into outcomes. The machine is back in the snapshot by then, so that its
+/// checks are available.
 struct Reader<'a> {
     view: View<'a>,
     from: MachineKey,
@@ -171,6 +173,8 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
+    /// Returns one `Failover` for the units of each group that have the same outcome. A global unit
+    /// is a group of its own.
     fn failovers(&self) -> Vec<Failover> {
         let snapshot = self.view.snapshot;
         let global = self

@@ -24,7 +24,8 @@ impl Snapshot {
     }
 
     /// The needs of a unit that a machine has not found, including the uncertain ones. As in
-    /// [`model::Cluster::lack`], what the cluster supplies and disproved needs do not count.
+    /// [`model::Cluster::lack`], disproved needs do not count, nor do the cluster's own units and
+    /// paths in managed volumes.
     pub(crate) fn unmet_needs(
         &self,
         unit: UnitKey,
@@ -90,6 +91,8 @@ impl Snapshot {
         }
     }
 
+    /// The unit's ports that are taken or blocked at a machine's address. A unit with `Address=`
+    /// has none. The check of `ANY_AUTO_PORT` stands for all automatic ports.
     fn unusable_ports_of(
         &self,
         unit: UnitKey,
@@ -246,7 +249,8 @@ impl View<'_> {
 
 impl Pass<'_> {
     /// Whether a machine is still checking a certain need of these units, for example because it
-    /// has just joined. A planned move waits for the result.
+    /// has just joined. A planned move waits for the result, except in a simulation
+    /// (`ignores_budget`).
     pub(crate) fn is_checking(&self, group: &[UnitKey], machine: MachineKey) -> bool {
         let mut needs = group.iter().flat_map(|&unit| self.snapshot.needs_of(unit));
         needs.any(|need| {

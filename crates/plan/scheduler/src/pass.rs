@@ -1,4 +1,8 @@
 //! A plan in the making: the stages of the pipeline are methods of [`Pass`].
+//!
+//! The stages are `retain` (which units stay), `place` (machines for pending units), `disrupt`
+//! (moves), `admit` (which stops must wait) and `diff` (the records to write). A *follower* is a
+//! unit that names another in `MachineOf=`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,7 +31,8 @@ pub(crate) struct Pass<'a> {
     pub(crate) evictions: BTreeMap<(UnitKey, MachineKey), Refusal>,
     /// Units that were moved because of problems on their machines, and the machines they left.
     pub(crate) rescheduled: Vec<(UnitKey, MachineKey)>,
-    /// The working units that a drain moves to a machine which lacks an uncertain need.
+    /// The working units that a drain moves to a machine where they might fail, for lack of a
+    /// program or a free port. Their old machine is recorded, so that they can return.
     pub(crate) may_return: BTreeSet<UnitKey>,
     pub(crate) turns: &'a mut Turns,
     pub(crate) waits: Waits,
@@ -73,7 +78,7 @@ pub(crate) struct Outcome {
     pub(crate) changed_units: BTreeSet<UnitKey>,
     /// Unresponsive machines whose schedule is still to be confirmed.
     pub(crate) unconfirmed_machines: BTreeSet<MachineId>,
-    /// Unused unit files that orphaned units still need.
+    /// Unused unit files that are kept for units whose records were lost.
     pub(crate) retained_files: BTreeSet<Hash>,
 }
 

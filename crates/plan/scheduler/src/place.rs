@@ -1,4 +1,7 @@
 //! The stage `place`: finds machines for pending units.
+//!
+//! A *follower* is a unit that names a *peer* in `MachineOf=`. *Sharers* are units with the same
+//! managed volume. A *selector* is what a unit requires and prefers of a machine's metadata.
 
 mod sharers;
 
@@ -122,8 +125,8 @@ impl Pass<'_> {
 }
 
 impl View<'_> {
-    /// The feasible machine with the lowest score. One with the unit's data comes first, and one that has
-    /// skipped the unit is the last resort.
+    /// The feasible machine with the lowest score. A machine with the unit's data comes first. A
+    /// machine on which systemd has skipped the unit for an unmet condition is the last resort.
     fn best_machine(self, unit: UnitKey) -> Option<MachineKey> {
         let fits = |machine| {
             !self.has_conflict(unit, machine) && self.check_placement(unit, machine).is_ok()

@@ -1,4 +1,8 @@
 //! Which unit is on which machine while a plan is made.
+//!
+//! The keys of units, machines and patterns are indices into the snapshot, and into the vectors
+//! here. A *pattern* is a name or glob from an option such as `Conflicts=`. A *selector* is what a
+//! unit requires and prefers of a machine's metadata.
 
 mod ranking;
 
@@ -135,7 +139,8 @@ impl Placements {
         };
         add(&mut usage.load, change * weight);
         if usage.units.is_empty() {
-            // a unit's load is a share of the machine's capacity, which may have changed meanwhile
+            // Reset the sums. A unit's load is a share of the machine's capacity, so after a change
+            // of the capacity, the amounts added and subtracted differ.
             usage.load = 0;
             usage.reserved = Resources::default();
         }

@@ -33,6 +33,7 @@ pub fn recall(cluster: &Cluster, context: &PlanContext) -> Vec<Change> {
             continue;
         };
         let absence = context.now.abs_diff(loss.since);
+        // each unit that was moved away has left an order to remove it from this machine
         let units = cluster.removals.get(id).into_iter().flatten();
         let units = units.filter(|unit| still_has(cluster, machine, unit, absence));
         moves.extend(units.filter_map(|unit| move_back(cluster, unit, id)));
@@ -57,6 +58,7 @@ fn still_has(cluster: &Cluster, machine: &Machine, unit: &UnitName, absence: Dur
         Vec::from_iter(requirements.volume_names().iter().filter(is_replicated));
     match &replicated_volumes[..] {
         [] => {
+            // `rejoined`: the machine has not rebooted. `early_expiry`: it sets no `agent_ttl`.
             let has_claim = requirements.fence || !requirements.addresses.is_empty();
             !has_claim && machine.rejoined && machine.early_expiry && absence <= SHORT_OUTAGE
         }

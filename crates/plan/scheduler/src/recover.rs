@@ -30,20 +30,20 @@ pub struct Recovery {
     pub changes: Vec<Change>,
 }
 
-/// Compares the records of `cluster` with what its machines report. The rollback was noticed at the
+/// Compares the records of `cluster` with what its machines report. The restore was noticed at the
 /// revision `noticed`; units destroyed after it stay destroyed.
 pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
     let returned = returned_machines(cluster);
     let mut recovery = Recovery::default();
     for unit in cluster.units.values() {
-        let holder = find_holder(cluster, unit, &returned);
-        if let Some((_, state)) = holder {
+        let reporter = find_holder(cluster, unit, &returned);
+        if let Some((_, state)) = reporter {
             let record = corrected_record(cluster, unit, state);
             if (record.hash, record.desired) != (unit.hash, unit.desired) {
                 recovery.units.insert(unit.name.clone(), record);
             }
         }
-        let machine = holder.map(|(machine, _)| machine);
+        let machine = reporter.map(|(machine, _)| machine);
         if let Some(target) = cluster.targets.get(&unit.name)
             && Some(target) != machine
             && !keeps_target(unit, machine, returned.contains(target))
@@ -73,7 +73,8 @@ pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
     recovery
 }
 
-/// The machines that have registered since the records were lost or restored. They require the new epoch.
+/// The machines that have registered since the records were lost or restored. They are recognized
+/// by the highest `min_epoch`.
 fn returned_machines(cluster: &Cluster) -> BTreeSet<&MachineId> {
     let machines = || cluster.machines.values();
     let epoch = machines().map(|machine| machine.min_epoch).max();
@@ -81,8 +82,8 @@ fn returned_machines(cluster: &Cluster) -> BTreeSet<&MachineId> {
     returned.map(|machine| &machine.id).collect()
 }
 
-/// The machine that has a unit: its target if possible, else one that runs it, else one that has the
-/// recorded unit file.
+/// The machine that reports a unit (unrelated to the holder of a volume): its target if possible,
+/// else one that runs it, else one that has the recorded unit file.
 fn find_holder<'a>(
     cluster: &'a Cluster,
     unit: &Unit,
@@ -104,10 +105,10 @@ fn find_holder<'a>(
 
 /// Whether a unit that no machine reports keeps its recorded machine. It does if that machine has
 /// not returned yet, or has the data of a sticky unit.
-fn keeps_target(unit: &Unit, holder: Option<&MachineId>, target_has_returned: bool) -> bool {
+fn keeps_target(unit: &Unit, reporter: Option<&MachineId>, target_has_returned: bool) -> bool {
     let requirements = unit.requirements.as_ref();
     let is_sticky = requirements.is_some_and(|requirements| requirements.sticky);
-    holder.is_none() && (is_sticky || !target_has_returned)
+    reporter.is_none() && (is_sticky || !target_has_returned)
 }
 
 fn corrected_record(cluster: &Cluster, unit: &Unit, state: &UnitState) -> UnitRecord {

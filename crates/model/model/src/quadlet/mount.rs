@@ -29,6 +29,7 @@ pub struct Mount {
     option: MountOption,
     /// The value, divided at its separators.
     fields: Vec<String>,
+    /// The index of the source in `fields`.
     source_field: usize,
 }
 
@@ -112,7 +113,9 @@ impl Mount {
         self.is_writable && !path.ends_with(".sock") && !WITHOUT_DATA.iter().any(is_below)
     }
 
-    /// Whether podman can keep the changes to a directory in a layer above it.
+    /// Whether the mount can become an overlay, which leaves the shipped directory unchanged and
+    /// keeps the container's writes elsewhere. That needs `Volume=`, with a source other than the
+    /// Quadlet's whole directory.
     pub fn can_be_layered(&self) -> bool {
         self.option == MountOption::Volume && self.source != MountSource::Relative(".".to_owned())
     }

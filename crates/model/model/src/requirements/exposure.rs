@@ -22,7 +22,8 @@ pub struct Exposure {
     public: BTreeSet<u16>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     limited: BTreeMap<IpNetwork, BTreeSet<u16>>,
-    /// Those that are public for one unit, and private for another.
+    /// The ports that are public for one unit, and private for another. They are in neither
+    /// `public()` nor `private()`, so only a closed network closes them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     contested: BTreeSet<u16>,
 }
@@ -128,7 +129,8 @@ pub(super) fn unknown_public_port(section: &Section<'_>) -> Option<String> {
         .find(|word| !word.contains('%') && !is_valid(word))
 }
 
-/// Splits `PORT[@NETWORK,...]`. It is one word, so that 1.4.0 cannot take the port for a public one.
+/// Splits `PORT[@NETWORK,...]`. The syntax has no space, because 1.4.0 knows no networks here, and
+/// would open a port that is a word of its own to everyone.
 fn split_networks(word: &str) -> Option<(&str, Vec<IpNetwork>)> {
     let Some((port, list)) = word.split_once('@') else {
         return Some((word, Vec::new()));
@@ -151,7 +153,7 @@ fn auto_name(name: &str) -> &str {
     if name.is_empty() { "auto" } else { name }
 }
 
-/// Returns the words of `PublicPort=`. An empty line discards the earlier ones.
+/// Returns the words of `PublicPort=`. An empty value discards the earlier ones.
 fn public_words(section: &Section<'_>) -> Vec<String> {
     let lines = Vec::from_iter(section.values(PUBLIC_PORT));
     let valid = lines.iter().rev().take_while(|line| !line.is_empty());

@@ -37,7 +37,8 @@ pub struct HealthCheck {
     pub start_period: Duration,
     /// `HealthCheckAction=`: what becomes of an unhealthy unit.
     pub action: HealthAction,
-    /// `NameCheck=`: the further names, without a namespace, and what an instance must pass to have each.
+    /// `NameCheck=`: further DNS names, without a namespace, each with its probe. With
+    /// `NameCheck=db http://localhost:8008/primary`, `db` leads only to instances that pass it.
     pub names: BTreeMap<String, Probe>,
 }
 

@@ -1,7 +1,9 @@
 //! The table of the options of `[X-Fleet]`. Any other option is an error when a unit is submitted.
 //!
-//! A row is `CONSTANT "Name": Type = "default", release, [properties];` with its help above it. The
-//! types are in [`values`]. `UPDATE=1 cargo test -p model` copies the table to the reference.
+//! A row is `CONSTANT "Name": Type = "default", release, [properties];` with its help above it.
+//! `release` has added the option. The types are in [`values`], and [`Property`] explains the
+//! properties. The string before a block of rows is their link in the reference.
+//! `UPDATE=1 cargo test -p model` copies the table to the reference.
 
 use super::option::{FleetOption, Property, Typed};
 use super::values::{self, ValueType};

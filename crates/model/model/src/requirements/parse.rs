@@ -169,6 +169,7 @@ fn machine_selector(section: &Section<'_>) -> (MachineSelector, Option<String>) 
             Err(_) => {}
         }
     }
+    // Both options become costs: `Avoid=` adds its weight, and `Prefer=` subtracts it.
     let preferred = section
         .weighted_values(PREFER)
         .map(|(weight, text)| (-weight, text));

@@ -1,4 +1,6 @@
-//! Which units belong together: their new versions are released together.
+//! Reads which units a unit is tied to, and which units stop together with it.
+//!
+//! If tied units are updated at the same time and one fails, all of them are rolled back.
 
 use unitfile::{UnitFile, UnitName, UnitType};
 

@@ -1,7 +1,9 @@
 //! The stored form of a rollout's targets: a list, because the keys of JSON are strings.
 //!
-//! A record has a limited size. In a large rollout, instances that are equally far therefore share an
-//! entry.
+//! A record has a limited size. In a large rollout, instances with the same versions and progress
+//! therefore share an entry, which has `template` and `instances` in place of `unit`. Up to
+//! `MAX_LISTED_TARGETS`, each target keeps its own entry, which is the only form that releases
+//! before 1.2.0 read.
 
 use std::collections::BTreeMap;
 

@@ -15,7 +15,8 @@ use crate::{Cluster, DesiredState, Kind, Phase, Requirements, Unit, UnknownField
 const PROVEN_SETTLE_TIME: Duration = Duration::from_secs(2);
 
 impl Rollout {
-    /// Requests a rollout that has no targets yet. `time` is in seconds since the Unix epoch.
+    /// Creates a rollout that has no targets yet. It has the fastest pace, until `follow_policy`
+    /// slows it down. `time` is in seconds since the Unix epoch.
     pub fn new(id: Arc<str>, author: Arc<str>, time: u64) -> Rollout {
         Rollout {
             id,
@@ -53,7 +54,7 @@ impl Rollout {
         }
         let mut targets = targets(cluster, unit, previous);
         if targets.is_empty() {
-            // it is down and not global, or a template
+            // the unit runs nowhere, and only joins the rollout of its service; see `joins_rollout`
             targets.insert(TargetId {
                 unit: unit.name.clone(),
                 machine: None,

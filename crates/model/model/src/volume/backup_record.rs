@@ -1,4 +1,7 @@
 //! The record about the backups of a unit. The rules that use it are in `volume_plan::backups`.
+//!
+//! A repository may also contain backups of another cluster, such as a lost one. Each backup
+//! therefore has a *series*, a random name that tells who made it, and a rising number.
 
 use serde::{Deserialize, Serialize};
 
@@ -15,7 +18,7 @@ pub struct BackupRecord {
     /// Making backups. Its time is that of the data in the latest backup.
     #[serde(flatten)]
     pub backup: BackupJob,
-    /// Reading the latest backup back.
+    /// The verification, which reads the latest backup back (`VolumeVerify=`).
     #[serde(skip_serializing_if = "is_default")]
     pub verification: BackupJob,
     /// The failures of the latest checks.
@@ -49,7 +52,7 @@ pub struct BackupJob {
     pub problem: String,
 }
 
-/// The failures that checks have found. Unlike a condition, each stays until its check passes.
+/// The failures that checks have found. Each stays in the record until its check passes.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupCheck {
@@ -73,9 +76,12 @@ pub struct BackupHistory {
     pub latest_time: u64,
     /// The time of the last backup that the cluster has made with 1.3.0, which numbers none.
     pub unnumbered_until: u64,
-    /// The present data may not descend from the backups up to this number.
+    /// The backups up to this number may have writes that the present data lacks, as after the
+    /// restore of an older backup. They do not expire.
     pub diverged_at: Option<u64>,
-    /// The hash of a target that has no backups of a lost cluster which are still to be restored.
+    /// The hash of the backup destination (`fleetctl volume target`), once it had only this
+    /// cluster's backups at the start of a backup, or a restore from it has happened. Until then,
+    /// foreign backups there make the operator choose which backup to restore.
     pub settled_target: String,
 }
 

@@ -70,8 +70,9 @@ impl Lineage {
         self.0.iter().any(|end| end.includes(state))
     }
 
-    /// Whether the lineage begins with a generation from 1.3.0, and skips no generation since. Only
-    /// then does an old directory without a recorded state count as an ancestor.
+    /// Whether a directory that a move has left behind without a recorded state counts as an
+    /// ancestor. Its generation is unknown, so the lineage must begin with a generation from 1.3.0,
+    /// and skip none since.
     pub(super) fn includes_unlabeled_moves(&self) -> bool {
         self.0.first().is_some_and(|oldest| oldest.branch == 0)
             && self
@@ -103,13 +104,15 @@ impl Lineage {
     /// In the module's example, the lineage of snapshot 11 is `[8, 11]`. Cut off at 10, it is
     /// `[8, 10]`, and cut off at 7, it is `[7]`.
     pub fn of(&self, state: State) -> Lineage {
+        // with snapshot 0, `includes` tests only whether the generation is the same
         let Some(index) = self.0.iter().position(|end| end.includes(state.at(0))) else {
             return Lineage(vec![state]);
         };
         Lineage([&self.0[..index], &[self.0[index].at(state.snapshot)]].concat())
     }
 
-    /// The lineage of a generation that begins at `base`, or with other data.
+    /// The lineage of the new generation `tip`, which continues from `base`. Without a base, as
+    /// after a restore, it has no ancestors.
     pub fn fork(&self, base: Option<State>, tip: State) -> Lineage {
         let mut states = base.map(|base| self.of(base).0).unwrap_or_default();
         states.push(tip);

@@ -164,7 +164,7 @@ impl VolumeRecord {
         others.all(|machine| self.departed.contains(machine))
     }
 
-    /// Whether a machine needs no more than the latest changes before it can run the units.
+    /// Whether a machine is the holder, or has a copy that lacks only the latest changes.
     pub fn is_prepared_on(&self, machine: &MachineId) -> bool {
         let mut transfer = self.transfer.iter();
         self.machine == *machine
@@ -185,7 +185,8 @@ pub struct InSync {
     /// lease.
     #[serde(with = "millis")]
     pub max_loss: Duration,
-    /// The generation for which this holds. An earlier release copies the field into the next one.
+    /// The generation for which this holds. An earlier release would carry the list over to the
+    /// next.
     pub generation: u64,
     /// The epoch in which this holds. Restored records know nothing of the time after their backup.
     pub epoch: u64,
@@ -515,8 +516,8 @@ impl VolumeRecords {
 }
 
 impl Cluster {
-    /// Whether the machine in the record of a volume is registered, and has seen the directory since
-    /// it has booted. Without that, any earlier state may be the last one.
+    /// Whether the machine in the record of a volume is registered, and has seen the directory
+    /// since it has booted. Otherwise an old directory may be the only data left.
     pub fn has_valid_directory(&self, name: &VolumeName) -> bool {
         let check = || {
             let record = self.volumes.all.get(name).filter(|record| !record.lost)?;

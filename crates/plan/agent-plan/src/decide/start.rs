@@ -50,6 +50,7 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
     }
     let mut gate = own_gate(draft, stopping, name);
     let mut others = started_together(units, name);
+    // a job whose timer counts from its last run also waits for whatever holds up that timer
     let timer = draft.interval_timers.get(name).copied();
     others.extend(timer.filter(|timer| units.get(*timer).is_some_and(|unit| !unit.seen.is_up())));
     // go through all units even if one has to wait, so that all questions are asked at once
@@ -114,7 +115,8 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
     let state = draft.state;
     if let Some(holder) = spec.and_then(|spec| state.site_ports.holder(&state.units, spec))
         && !holder.until.is_some_and(|end| draft.has_come(end))
-        // two units may give their domains to one web server of the machine
+        // do not wait if a program of the machine has the port: both units then only declare
+        // domains for that web server
         && !matches!(
             draft.ask(name, Question::ForeignServer(holder.port)),
             Some((Answer::ForeignServer(true), _))
@@ -173,8 +175,9 @@ fn conflicts_with(requirements: &Requirements, unit: &UnitName) -> bool {
     patterns.any(|pattern| glob::matches(pattern, unit.as_str()))
 }
 
-/// Whether a unit starts although another machine reports it as running. A fenced unit waits for its
-/// claim instead, but the claim of a job may be released before its run is recorded.
+/// Whether a unit starts although another machine reports it as running. A fenced service does,
+/// because it waits for its claim instead. A fenced job must wait for the report too: its claim may
+/// be released before its run is recorded, and it would then run twice.
 fn may_overlap(spec: &UnitSpec) -> bool {
     let requirements = &spec.requirements;
     requirements.global || requirements.start_first || (requirements.fence && !spec.kind.is_job())

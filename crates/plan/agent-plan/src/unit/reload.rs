@@ -24,10 +24,12 @@ pub(crate) struct Reload {
     pub(crate) in_place: Option<InPlace>,
     /// The version that the processes have read, while the files of another one are in place.
     pub(crate) read_version: Option<Hash>,
-    /// The version and the order for which `ExecReload=` runs at present. That is no operation of the
-    /// unit: a command that hangs must not hold up a stop.
+    /// The version and the order for which `ExecReload=` runs at present. It is kept apart from
+    /// `Attempt::operation`, which blocks all other steps: a command that hangs must not hold up a
+    /// stop.
     in_progress: Option<(Option<Hash>, Option<Order>)>,
-    /// Whether the next agent would restart the unit, because it has not read its files.
+    /// Whether a mark on the disk says that the unit has not read its new files. If fleetd restarts
+    /// and finds the mark, it restarts the unit.
     pub(crate) is_marked: bool,
 }
 
@@ -39,8 +41,8 @@ impl Unit {
         // that is to repair it
         let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
         match self.file.version() {
-            // always restart after an edit: the processes of an edited file may have been started
-            // from any text
+            // Restart if the file on the disk was edited, or the same version must be written
+            // again. The processes may then have been started from any text.
             Some(present) if present.hash == next.hash || present.is_edited() => {
                 UpdateAction::Restart
             }

@@ -18,12 +18,15 @@ impl Unit {
         Some(state)
     }
 
-    /// Whether the unit is ready, even if it is withdrawn.
+    /// Whether the unit is ready, even if it is *withdrawn*: taken out of DNS before a stop.
     pub(crate) fn takes_requests(&self) -> bool {
         let state = self.observed_state();
         state.is_some_and(|state| state.is_ready())
     }
 
+    /// Builds the state from systemd's status. A unit without files gets a made-up `not-found`
+    /// status, so that its fetch or failure is published. The callers fill in the fields that are
+    /// constants here.
     fn observed_state(&self) -> Option<UnitState> {
         let ([load, active, sub], hash, current_state) = match self.effective_file() {
             Some(hash) => {
@@ -96,8 +99,9 @@ impl Unit {
 
     /// Returns the version that the status is about; none if the unit has none yet.
     ///
-    /// Uncertain files count in two cases. A running unit is reported, so that no other machine
-    /// starts it. So is a unit without an intended version, so that the leader removes it.
+    /// Files that are incomplete or changed (`Uncertain`) count in two cases. A running unit is
+    /// reported, so that no other machine starts it. So is a unit without an intended version, so
+    /// that the leader removes it.
     fn effective_file(&self) -> Option<Hash> {
         match &self.file {
             FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),
@@ -120,8 +124,8 @@ impl Unit {
         planned.filter(|_| self.has_intended_file()).or(found)
     }
 
-    /// Whether the outcome of a start is still unknown. A reader who sees false sees the outcome,
-    /// with its problem.
+    /// Whether the outcome of a start is still unknown. Clients rely on this: once it is false, the
+    /// same state must show the outcome, including any problem.
     fn is_starting(&self) -> bool {
         self.start_wait().is_some()
             || self.phase == Phase::Starting

@@ -19,6 +19,8 @@ pub fn verdict(status: &ClusterStatus, name: impl Fn(&str) -> String) -> String 
     if !status.etcd_servers.is_empty() {
         return super::external_etcd::describe(status, name);
     }
+    // First the three cases in which the cluster has gone on without this machine: with a new CA,
+    // with new members, or after its removal. Each field says where the cluster is now.
     if !status.new_ca_at.is_empty() {
         return api_types::v2::missed_ca_replacement(&status.new_ca_at);
     }

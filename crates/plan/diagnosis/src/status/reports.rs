@@ -13,7 +13,8 @@ use model::format_time_span;
 /// The difference between two clocks from which on it is a problem.
 const MAX_CLOCK_DIFFERENCE_MILLIS: u64 = 2_000;
 
-/// Adds the reports, and what follows from them.
+/// Adds the reports to `status`, and lists its problems. A member whose disk has failed then counts
+/// as offline, and so does the answering machine if it is cut off from the others.
 pub fn add_reports(status: &mut ClusterStatus, reports: Vec<MemberReport>) {
     status.reports = reports;
     let is_cut_off = !writable_elsewhere(status).is_empty();
@@ -38,7 +39,7 @@ pub fn add_reports(status: &mut ClusterStatus, reports: Vec<MemberReport>) {
 
 /// Replaces the recorded store problem of each machine by the one in its report: a machine for
 /// which the store fails cannot update its record. Adds none if the whole cluster is not writable,
-/// because the verdict says that.
+/// because the summary from `fault_tolerance::verdict` says that.
 fn add_store_problems(status: &mut ClusterStatus) {
     for report in &status.reports {
         if let Some(store) = &report.store {
@@ -55,7 +56,8 @@ fn add_store_problems(status: &mut ClusterStatus) {
 /// with an ID.
 pub fn faults(status: &ClusterStatus, name: impl Fn(&str) -> String) -> Vec<Problem> {
     if !status.new_ca_at.is_empty() {
-        // the refused certificate explains all that this machine sees
+        // this machine has missed a replacement of the CA, so all faults that it sees follow from
+        // its refused certificate
         return Vec::new();
     }
     let front = status.front.iter().flat_map(|front| front.problems(&name));

@@ -27,12 +27,13 @@ const MAX_LOCAL_REQUESTS: u32 = 32;
 const SLOW_RESPONSE: &str = "100ms";
 const BUSY_TIME: &str = "2s";
 
-/// A limit of requests that is never reached. Caddy puts it into a placeholder when it selects an
-/// instance, which shows that the last stage has made an attempt.
+/// A limit of requests that is never reached, and serves as a marker. When Caddy selects an
+/// instance, it copies the limit into a placeholder. `retry_match` reads that to tell "no instance
+/// yet", which is retried, from a request that the last stage has already sent.
 const LAST_STAGE_MARK: u32 = 1_000_000;
 
-/// Too short for a further attempt. With it, a recent Caddy keeps the body of a request for the next
-/// stage.
+/// A `try_duration` that is too short for a retry. It is set at all because a recent Caddy then
+/// keeps the body of a request, which the next stage needs.
 const ONE_ATTEMPT: &str = "1ns";
 
 const SAFE_METHODS: [&str; 3] = ["GET", "HEAD", "OPTIONS"];
@@ -49,7 +50,7 @@ impl Proxies<'_> {
     pub(super) fn handler(&self) -> Value {
         let probed = json!({"enabled": false, "probe_interval": "1s"});
         // Streams of events get no keep-alive probes. That is how the module `connections`
-        // recognizes them.
+        // recognizes these endless requests, to close them when their instance is to stop.
         let unprobed = json!({"enabled": false, "probe_interval": -1});
         let wants_events = json!({"header": {"Accept": ["text/event-stream"]}, "method": ["GET"]});
         // on a kept connection, Go's client repeats requests with these headers whatever their method
@@ -106,7 +107,8 @@ impl Proxies<'_> {
         mut next_stages: Vec<Value>,
     ) -> Value {
         // A server with one thread serves no other front while a connection is open. So an idle
-        // connection is closed soon, and two equal proxies take turns of two or three seconds.
+        // connection is closed soon. To make connections idle even under steady load, two equal
+        // proxies take turns of two or three seconds.
         let idle_timeout = if self.path.routing.is_grpc {
             "1s"
         } else {

@@ -1,8 +1,8 @@
 //! The further rules of a closed network, which closes even the ports that units have not declared.
 //!
 //! The ports of a unit are not known before it listens, so these rules list what is open: the
-//! public ports, and the sockets that have proved to be the machine's own. Any other socket is closed from
-//! its first moment, and a list that is late opens nothing.
+//! public ports, and the sockets that have proved to be the machine's own. Any other socket is
+//! closed from its first moment, even before it appears in the list of listeners.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -13,7 +13,8 @@ use crate::{Listener, Owner, Protocol};
 /// The bridges of the machine's own guests, whose ports are forwarded without a socket.
 const GUEST_BRIDGES: [&str; 4] = ["lxcbr*", "lxdbr*", "incusbr*", "virbr*"];
 
-/// The chain for a closed port. A connection from before is reset, so that its client does not hang.
+/// The chain for a closed port. A connection that was made before the port closed is reset, so that
+/// its client does not hang.
 pub(super) fn refusal() -> String {
     chain(
         "refuse",
@@ -81,6 +82,7 @@ impl Filter<'_> {
     /// first, in case a unit shares its port with a socket of the machine. Published ports are
     /// covered too, because the engines of containers keep a socket on each.
     fn judge_listeners(&self, destination: Destination) -> impl Iterator<Item = String> {
+        // The key begins with `is_own`. `false` sorts first, which puts the refusals first.
         let mut groups: BTreeMap<(bool, Protocol, Option<IpAddr>), BTreeSet<u16>> = BTreeMap::new();
         for Listener {
             protocol,

@@ -2,6 +2,9 @@
 //!
 //! Before the pause, only the groups with a canary change, and those that they wait for. Their rollouts
 //! have a [`Pause`], which outlasts the deployment: only a promotion or another deployment ends it.
+//!
+//! A *group* is the services that change at the same time. A *promotion* is the operator's request
+//! to continue. It clears `deployment.canary`.
 
 use model::deployment::{GroupState, Write};
 use model::rollout::{Pause, TargetId, TargetUpdate};

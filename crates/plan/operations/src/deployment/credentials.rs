@@ -1,4 +1,4 @@
-//! Withdraws the new value of a credential whose rollout has failed.
+//! Rolls back ("withdraws") the new value of a credential whose rollout has failed.
 //!
 //! `fleetctl credential set` makes a value the latest one, and then gives it to the units that use it.
 //! If it stayed the latest one after a failure, the next version of each unit would get it again. A
@@ -20,7 +20,8 @@ pub fn withdrawn_credentials(
 ) -> Option<CredentialWithdrawal> {
     let (rollout, stored) = (step.rollout.as_ref()?, cluster.rollouts.get(&step.service)?);
     let is_failure = rollout.failure.is_some() && stored.phase != Phase::Restoring;
-    // act only on a new failure, and only for a rollout that belongs to no deployment
+    // Act only on a new failure, and only for a rollout that belongs to no deployment. The ID of a
+    // deployment's rollout begins with the deployment's ID.
     let mut deployments = cluster.sets.values().filter_map(|set| set.latest());
     if !is_failure || deployments.any(|deployment| rollout.id.starts_with(&*deployment.id)) {
         return None;

@@ -19,12 +19,15 @@ impl Run<'_, '_> {
         };
         let (step, done) = (step.clone(), StepOutcome::Done(String::new()));
         let outcome = match (&step.task, step.task.backup()) {
+            // A step that is open but no longer due has failed for good. With all groups skipped,
+            // the deployment runs to its end and fails without changing a service.
             (_, Some(backup)) if self.deployment.due_step().is_none() => {
                 self.record_failure(failure(&backup.unit, step.describe()));
                 self.deployment.groups.fill(GroupState::Skipped);
                 self.deployment.phase = Phase::Running;
                 None
             }
+            // the holder records the outcome, so the leader only notices if there is no holder
             (_, Some(backup)) => {
                 if step.is_restore() {
                     // keep the units stopped, because another client may start one meanwhile

@@ -80,7 +80,9 @@ impl<'a> Run<'a, '_> {
         }
     }
 
-    /// Returns the next state of a waiting group. `ready` are the groups that others may overtake.
+    /// Returns the next state of a waiting group. It usually waits until the earlier groups have
+    /// succeeded. For those in `ready`, it may skip the settle time if a new password has locked it
+    /// out; see the module `hurry`.
     fn wait(&self, group: usize, ready: &BTreeSet<usize>) -> GroupState {
         let mut after = self.layout.content.groups[group].after.iter();
         let mut earlier = after
@@ -219,7 +221,7 @@ impl<'a> Run<'a, '_> {
         planned.before.as_ref().is_some_and(|before| is_launched(before.state))
             && is_launched(planned.desired())
             && unit.is_some_and(|unit| !is_launched(unit.desired))
-            // rule out that a deployment has stopped it
+            // rule out that a replaced deployment or a second attempt has stopped it
             && !planned.inherited
             && !self.is_second_attempt(group)
     }
@@ -236,6 +238,8 @@ impl<'a> Run<'a, '_> {
         if findings.is_version_broken && self.displace(group) {
             return Ok(GroupState::TakingOver);
         }
+        // A failure rolls the group back if the deployment is atomic, or if there is something to
+        // return to: stopped predecessors, or a version that worked. Otherwise the units stay.
         let must_return = self.deployment.atomic
             || !self.predecessors(group).is_empty()
             || (findings.is_version_broken

@@ -1,4 +1,7 @@
 //! A renamed template takes over instance by instance, so that the others keep serving.
+//!
+//! For example, `old@1` stops, `new@1` starts and becomes healthy, and then `old@2` stops. The old
+//! instances are the *predecessors* of the new template's group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +31,7 @@ impl<'a> Run<'a, '_> {
         let at_a_time = pairs
             .first()
             .map_or(1, |pair| pair.policy.parallelism as usize);
+        // if `UpdateParallelism=` covers all of several instances, the disruption budget is skipped
         let is_all_at_once = at_a_time >= pairs.len().max(2);
         for batch in pairs.chunks(at_a_time) {
             let mut is_complete = true;
@@ -39,6 +43,7 @@ impl<'a> Run<'a, '_> {
                 match self.hand_over(pair) {
                     Verdict::Healthy => {}
                     Verdict::Unsettled => is_complete = false,
+                    // try once more, after stopping the other pruned services on its machines
                     Verdict::Failed(_) if self.displace(group) => return Ok(false),
                     Verdict::Failed(failure) | Verdict::Pending(failure) => {
                         return Err(Setback {

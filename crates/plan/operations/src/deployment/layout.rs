@@ -2,6 +2,9 @@
 //!
 //! A unit is *tied* to the units in its `Requires=`, `Requisite=`, `BindsTo=`, `PartOf=` and
 //! `MachineOf=`.
+//!
+//! A *group* is the services that change at the same time. Its *stage* is its position in the
+//! sequence of the deployment, from 1.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -110,6 +113,7 @@ fn groups_before_pause(cluster: &Cluster, content: &Content) -> Vec<bool> {
     {
         precedes[group] = true;
     }
+    // a group waits only for groups with lower indices, so one backward pass finds them all
     for (index, group) in content.groups.iter().enumerate().rev() {
         for &earlier in &group.after {
             precedes[earlier] |= precedes[index];

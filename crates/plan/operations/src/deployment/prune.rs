@@ -30,7 +30,8 @@ impl Run<'_, '_> {
     }
 
     /// Stops the timers among these units. Returns whether no job among them runs any more. Until
-    /// then all of them stay: a backup needs its database.
+    /// then none of the units is destroyed, because a job may need the others, as a backup needs
+    /// its database.
     fn end_jobs(&mut self, removals: &[&DeployedUnit]) -> bool {
         let records = removals.iter();
         let records = records.filter_map(|unit| self.cluster.units.get(&unit.name));
@@ -70,11 +71,11 @@ impl Run<'_, '_> {
         }
         let planned = content.units.iter().filter(|unit| unit.is_present());
         let planned = self.uses(planned.map(|unit| unit.hash));
-        let present = self.uses(self.cluster.units.values().map(|unit| unit.hash));
+        let current_uses = self.uses(self.cluster.units.values().map(|unit| unit.hash));
         changed.retain_mut(|credential| {
             let name = &credential.name;
             // `None` sorts first, so this finds a use of any version of the credential
-            let next = present.range((name.clone(), None)..).next();
+            let next = current_uses.range((name.clone(), None)..).next();
             let is_unused = next.is_none_or(|(used, _)| used != name);
             if credential.action == CredentialAction::Delete {
                 return !has_failed && is_unused;
@@ -82,7 +83,7 @@ impl Run<'_, '_> {
             let version = (name.clone(), Some(credential.version.clone()));
             let is_withdrawn = (has_failed && self.deployment.atomic)
                 || !self.deployment.has_reached_units()
-                || (planned.contains(&version) && !present.contains(&version));
+                || (planned.contains(&version) && !current_uses.contains(&version));
             if is_withdrawn {
                 credential.action = CredentialAction::Delete;
             }

@@ -1,4 +1,7 @@
 //! One step of a deployment in the making: its phases, and its outcome.
+//!
+//! A *group* is the services that change at the same time. To *withdraw* it is to roll it back.
+//! *Pruned* units are those that the deployment removes.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -57,6 +60,7 @@ impl<'a, 'c> Run<'a, 'c> {
 
     /// Goes through the phases that are complete. Returns what to write; none if nothing changes.
     pub(super) fn step(mut self, record: &SetRecord) -> Option<DeploymentStep> {
+        // a new deployment has no states of groups yet, so this is its first step
         if self.deployment.phase == Phase::Preparing && self.deployment.groups.is_empty() {
             self.report(
                 EventKind::DeploymentStarted,

@@ -86,8 +86,8 @@ impl<'a> Run<'a, '_> {
         })
     }
 
-    /// Gives withdrawn groups their previous versions, the latest stage first, and removes what
-    /// skipped groups have in advance. Returns whether nothing is left to do.
+    /// Gives withdrawn groups their previous versions, the latest stage first, and removes the
+    /// units that were loaded in advance for skipped groups. Returns whether nothing is left to do.
     pub(super) fn restore_groups(&mut self) -> bool {
         let groups = &self.layout.content.groups;
         let mut last_stages: BTreeMap<usize, u32> = BTreeMap::new();
@@ -223,8 +223,9 @@ impl<'a> Run<'a, '_> {
             let unit = self.cluster.units.get(&planned.name);
             let mut failures = self.deployment.failures.iter();
             let by_timer = false;
-            // wait for a running job: a migration must not be cut off, unless it has exceeded its
-            // own deadline
+            // Wait for a running job, so that no migration is cut off. Do not wait if the job
+            // itself has failed the deployment, as by a timeout. A cancellation is not such a
+            // failure.
             if let Some(unit) = unit.filter(|unit| unit.hash == planned.hash)
                 && failures.all(|failure| {
                     failure.unit != planned.name
@@ -250,6 +251,7 @@ impl<'a> Run<'a, '_> {
         }
         let rollout = self.cluster.rollouts.get(service);
         for Goal { unit, .. } in goals {
+            // a rollout of this deployment, forward or back, judges its own targets
             let is_judged = rollout.is_some_and(|rollout| {
                 rollout.id.starts_with(&*self.deployment.id) && has_target(rollout, &unit.name)
             });

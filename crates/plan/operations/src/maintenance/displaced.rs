@@ -1,7 +1,12 @@
 //! Remembers the units of machines that shut down, and returns them after a start of the whole cluster.
 //!
-//! Machines that shut down one after the other hand all units to the last one. Machines that boot one
-//! after the other get the units of those that are late. In both cases the units would stay there.
+//! Machines that shut down one after the other hand all units to the last one. Machines that boot
+//! one after the other get the units of those that are late. In both cases the units would stay
+//! there.
+//!
+//! So `displaced/<machine>` lists the units that a machine had. A start of the cluster or
+//! `fleetctl reboot` sets its field `returns`, and the units move back. If a single machine returns
+//! otherwise, the record is deleted and its units stay where they are.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -49,7 +54,8 @@ impl Returns {
             if is_present(cluster, machine) {
                 self.present.insert(machine.clone());
             } else if has_left(cluster, machine) && self.present.remove(machine) {
-                // a reboot soon after the start is a reboot like any other
+                // a shutdown ends the start of the cluster, so this machine's units will not return
+                // because of that start
                 self.has_seen_start = false;
                 self.restarted.clear();
             }

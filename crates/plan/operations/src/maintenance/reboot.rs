@@ -1,4 +1,8 @@
 //! Takes the machines of a reboot through their steps, one machine at a time.
+//!
+//! A machine's *turn* has four steps. `Checking` waits until the cluster can lose the machine.
+//! `Draining` moves its units away. `Rebooting` runs a job on it, and waits for a new boot ID.
+//! `Returning` restores its previous cordon, and waits until its units are back.
 
 use std::time::Duration;
 
@@ -35,6 +39,7 @@ struct Planning<'a> {
     machine: &'a MachineId,
     reboot: Reboot,
     turn: Turn,
+    /// The records to write. The step of the reboot is `turn.step`.
     step: Edit,
 }
 
@@ -259,6 +264,7 @@ impl<'a> Planning<'a> {
         }
     }
 
+    /// Ends the present step. Each arm makes the writes with which the following step begins.
     fn take_next_step(&mut self) {
         let (cluster, machine, now) = (self.cluster, self.machine, self.context.now);
         let mut turn = self.turn.clone();

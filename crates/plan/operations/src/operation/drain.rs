@@ -39,7 +39,9 @@ pub(super) fn judge(observer: &mut Observer<'_>, from: &str, unit: &Unit) -> Ver
     }
 }
 
-/// How long a unit must run on its new machine. If it fails meanwhile, the scheduler may send it back.
+/// How long a unit must run on its new machine. If the scheduler doubts that the unit works there,
+/// it notes `from` in `ran/<unit>`, and may send the unit back after a failure. A unit without that
+/// note needs no trial.
 fn trial_time(cluster: &Cluster, unit: &Unit, from: &str, to: &MachineId) -> Duration {
     let listeners = |port| {
         let subjects = cluster.conditions.get(to).into_iter().flatten();

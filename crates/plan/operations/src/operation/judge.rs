@@ -21,8 +21,8 @@ pub(super) fn judge(
 ) -> Option<Step> {
     let ended = |progress, reason: &str| Some(step.clone().with(progress, reason));
     let cluster = observer.cluster;
-    // a machine carries a task out and reports its outcome, so only the loss of that machine is
-    // judged here
+    // a machine carries out a backup or restore ("task") and reports its outcome, so only the loss
+    // of that machine is judged here
     if step.action.is_task() {
         let lost = step
             .machine
@@ -41,6 +41,8 @@ pub(super) fn judge(
         Action::Move | Action::Evict => DesiredState::Loaded,
         _ => DesiredState::Launched,
     };
+    // A unit that was stopped or destroyed meanwhile supersedes its step. A drain only needs the
+    // unit to be gone from its machine, and a restore then has no start to wait for.
     let unit = match cluster.units.get(&step.unit) {
         Some(unit) if unit.desired >= required_state => unit,
         _ if step.action == Action::Evict
@@ -107,7 +109,7 @@ pub(super) fn judge(
     Some(ended(progress, &failure.reason)?.on(machine))
 }
 
-/// Why the requested machine does not run a unit that it has got.
+/// Returns the unmet condition for which systemd has skipped a moved unit on its new machine.
 fn skip_after_move(observer: &Observer<'_>, step: &Step) -> Option<String> {
     let to = step
         .machine

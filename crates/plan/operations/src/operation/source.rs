@@ -70,6 +70,7 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
         requests.remove(&*operation.id);
     }
 
+    // there is no number, and so no operation, while an earlier release may become the leader
     let first = requests
         .first_key_value()
         .and_then(|_| cluster.next_operation_number());

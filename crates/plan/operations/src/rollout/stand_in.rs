@@ -4,7 +4,7 @@
 //! A rollout names its stand-in in each plan for as long as it needs it. All others are destroyed, so
 //! none outlives a rollout that was replaced, cancelled or lost.
 //!
-//! An *order* is a request to restart or reload a unit once, without changing its version.
+//! A blue-green update has one stand-in for each instance, called its *double*; see `blue_green`.
 
 use std::collections::BTreeMap;
 
@@ -89,8 +89,9 @@ impl Step<'_> {
         });
     }
 
-    /// Whether the stand-in is gone, so that the command after the rollout does not find it.
-    /// Destroyed doubles may still be finishing their requests.
+    /// Whether the stand-in is gone from the records and its machine. The rollout ends only then,
+    /// so that the operator's next command does not see it. Doubles only have to be gone from the
+    /// records, and may still be finishing their requests.
     pub(super) fn is_without_stand_in(&self, observer: &Observer<'_>) -> bool {
         self.doubles().next().is_none()
             && stand_in::name(self.service).is_none_or(|name| match self.cluster.units.get(&name) {

@@ -24,10 +24,13 @@ pub(super) struct Step<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) now: Duration,
     pub(super) service: &'a UnitName,
+    /// The rollout as it is stored.
     pub(super) previous: &'a Rollout,
+    /// The rollout after this step.
     pub(super) rollout: Rollout,
     /// Pending targets for which the end of the rollout does not wait any longer.
     pub(super) long_pending: BTreeSet<TargetId>,
+    /// The changes to the records of units, which are written together with the rollout.
     pub(super) versions: BTreeMap<UnitName, VersionChange>,
     pub(super) events: Vec<Event>,
     backends: OnceCell<Backends>,
@@ -148,7 +151,8 @@ impl<'a> Step<'a> {
         targets.filter(|id| !id.unit.is_template()).count()
     }
 
-    /// How many targets may change at a time.
+    /// How many targets may change at a time. An urgent rollout has no limit, because its targets
+    /// serve no clients until they are updated.
     pub(super) fn max_updates(&self) -> usize {
         if self.rollout.urgent && self.rollout.failure.is_none() {
             return usize::MAX;

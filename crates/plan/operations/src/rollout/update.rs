@@ -166,6 +166,7 @@ impl Step<'_> {
             };
         }
         let targets = self.rollout.targets.iter();
+        // a target that was healthy can still fail the rollout, if it crashes with the new version
         for (id, target) in targets.filter(|(_, target)| target.state == Progress::Done) {
             let is_of_update = target.from != target.to
                 && state_of(cluster, id).is_some_and(|state| state.hash == target.to);
@@ -189,7 +190,8 @@ impl Step<'_> {
         Some(failure(&id.unit, reason))
     }
 
-    /// Whether the server of the targets has a new value of their credential already.
+    /// Whether the targets cannot log in until they are updated, because their server already has
+    /// the new value of their credential.
     fn is_locked_out(&self) -> bool {
         let first = self
             .rollout
@@ -300,11 +302,11 @@ impl Step<'_> {
     /// After a mass failure they keep their version: they are probably running, and would all
     /// restart at the same time when the network is back.
     fn update_lost_targets(&mut self) {
-        let is_last = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
+        let is_finished_or_lost = |(id, target): (&TargetId, &TargetUpdate)| match target.state {
             Progress::Waiting => !has_machine(self.cluster, id),
             state => state != Progress::InProgress,
         };
-        if !self.rollout.targets.iter().all(is_last) {
+        if !self.rollout.targets.iter().all(is_finished_or_lost) {
             return;
         }
         for id in self.targets_in(Progress::Waiting) {

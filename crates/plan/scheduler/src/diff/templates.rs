@@ -133,7 +133,8 @@ impl Pass<'_> {
         }
     }
 
-    /// The templates that the units on a machine refer to, as far as the cluster has them.
+    /// The templates that the units on a machine refer to, as far as the cluster has them. A
+    /// machine whose release knows no templates in its schedule gets none.
     fn needed_templates<'c>(
         &self,
         machine: MachineKey,
@@ -152,6 +153,7 @@ impl Pass<'_> {
         while let Some(TemplateReference { template, instance }) = references.pop() {
             // an instance with a record runs where the scheduler has placed it
             let is_placed = instance.is_some_and(|unit| cluster.units.contains_key(&unit));
+            // a template that is installed on the machine itself is never replaced
             let is_own = member.is_some_and(|member| member.own_units.contains_key(&template));
             if is_placed || is_own {
                 continue;

@@ -113,6 +113,8 @@ impl<'a> UnitDiff<'a> {
 
     fn changes(&self) -> Vec<Change> {
         match &self.unit.spec {
+            // A unit without a spec should run nowhere. But if its record was lost and not
+            // destroyed, it is left alone.
             None if self.unit.is_orphaned() => Vec::new(),
             // the module `templates` assigns templates
             None if self.unit.name.is_template() => {
@@ -233,8 +235,9 @@ impl<'a> UnitDiff<'a> {
         }
     }
 
-    /// Whether the machine has the unit, or may return with it. A leaving machine removes its units
-    /// by itself.
+    /// Whether the machine must be told to remove the unit, because it has the unit or may return
+    /// with it. A unit that is merely missing from the schedule keeps running. A leaving machine
+    /// removes its units by itself.
     fn needs_removal_order(&self, machine: MachineKey) -> bool {
         let snapshot = self.pass.snapshot;
         let machine = &snapshot.machines[machine];

@@ -1,5 +1,9 @@
 //! Moves that even out the load of the machines. The leader makes none of them by itself: an
 //! operator reviews them (`fleetctl rebalance`) and requests them.
+//!
+//! A unit adds 1 to its machine's *load*, or the percentage of the machine that it reserves. The
+//! *penalty* says how badly a machine suits a unit's preferences. A *group* is the units that move
+//! together, and its *leading* unit is the one that the others follow with `MachineOf=`.
 
 use std::collections::BTreeSet;
 

@@ -46,7 +46,7 @@ macro_rules! command {
 #[doc(hidden)]
 pub fn command(program: impl AsRef<OsStr>, arguments: &[&OsStr]) -> Command {
     let program = program.as_ref();
-    // the kernel would search only `PATH`
+    // look the program up here if `/opt/bin` has it, because `Command` searches only `PATH`
     let is_local = !program.as_encoded_bytes().contains(&b'/')
         && Path::new(LOCAL_PROGRAMS).join(program).is_file();
     let found = is_local.then(|| find(program).ok()).flatten();
@@ -133,8 +133,9 @@ pub fn find(program: impl AsRef<Path>) -> io::Result<PathBuf> {
     })
 }
 
-/// The path of this program at the first call. When another version is installed, the kernel marks the
-/// path as deleted, or follows a rename of the old file.
+/// Returns the path from which this program was started. The first result is cached, because an
+/// upgrade changes the kernel's answer: it appends " (deleted)", or follows a rename of the old
+/// file.
 pub fn own_program() -> PathBuf {
     static PATH: OnceLock<PathBuf> = OnceLock::new();
     let path =

@@ -73,7 +73,9 @@ impl<T: Serialize + DeserializeOwned> StateFile<T> {
         written.map_err(|error| self.error("write", &error))
     }
 
-    /// Replaces the file from a second process, while the usual writer may do the same.
+    /// Replaces the file from a second process, while the usual writer may do the same. It writes
+    /// `PATH.deputy` and renames that, because two calls of [`write`](Self::write) would share one
+    /// temporary file.
     pub fn write_as_deputy(&self, value: &T) -> io::Result<()> {
         let mut next = self.path.clone().into_os_string();
         next.push(".deputy");

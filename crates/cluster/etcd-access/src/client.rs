@@ -1,4 +1,8 @@
 //! Calls with timeouts, retries and fail-over.
+//!
+//! The client also looks for a *rollback*: etcd was restored from a backup, or has lost its data. A
+//! linearizable answer shows a rollback if its revision is below one that was known before the
+//! request.
 
 pub(crate) mod health;
 mod server_status;
@@ -47,6 +51,8 @@ pub struct Etcd {
     metrics: Metrics,
     pub(crate) watched_records: AtomicU64,
     rollback_detector: RollbackDetector,
+    /// The known progress of etcd's raft log, which reveals a restore even if the revision has
+    /// risen.
     known_log: KnownLog,
     is_external: bool,
     pub(crate) health: Health,

@@ -1,7 +1,8 @@
-//! [`Contents`], and the state that its parts share.
+//! [`Contents`], and the state that uploads, fetches and the reconciler share.
 //!
 //! A *content* is the bytes of one shipped file. A *manifest* lists the files of a unit, and a
-//! *copy* is a manifest with all its contents on one machine.
+//! *copy* is a manifest with all its contents on one machine. Contents travel in *parts* of up to 1
+//! MiB. The *store* is this machine's directory of contents, not the cluster's registry.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -101,7 +102,7 @@ impl Contents {
         self.on_disk(move |store| store.find(digest)).await
     }
 
-    /// Returns the parts of those contents that this machine has.
+    /// Streams the `wanted` contents as encoded parts. Skips those that this machine lacks.
     pub fn read(&self, wanted: Vec<MissingContent>) -> impl Stream<Item = Vec<u8>> + Send + use<> {
         let reader = PartReader::new(self.0.store.clone(), wanted);
         stream::unfold(reader, |mut reader| async move {

@@ -1,4 +1,8 @@
 //! What can go wrong with contents.
+//!
+//! A *content* is the bytes of one shipped file, and travels in *parts*. A *manifest* lists the
+//! files of a unit, and is stored as a content too. A *copy* is a manifest with all its contents on
+//! one machine.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -47,13 +51,13 @@ pub enum Error {
     /// The bytes that arrived do not have the digest that they were sent under.
     #[error("the bytes that were sent as {0} have another SHA-256")]
     Mismatch(Digest),
-    /// A part begins behind the bytes that have arrived.
+    /// A part would leave a gap after the bytes that have arrived.
     #[error("a part of {0} is missing before the one that was sent")]
     Gap(Digest),
     /// The bytes are no sequence of parts.
     #[error(transparent)]
     Malformed(#[from] MalformedPart),
-    /// The content that was given as a manifest is none.
+    /// The content that was given as a manifest is not a valid manifest.
     #[error("invalid manifest {}: {reason}", .manifest.short())]
     InvalidManifest {
         /// Its digest.

@@ -1,6 +1,7 @@
 //! Gets contents from other machines, over the cluster's port.
 //!
-//! A *content* is the bytes of one shipped file, and a *manifest* lists the files of a unit.
+//! A *content* is the bytes of one shipped file, and a *manifest* lists the files of a unit. A
+//! response is a sequence of *parts*, each with a header and up to 1 MiB of one content.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -54,6 +55,7 @@ impl Contents {
     #[boxed::future]
     pub async fn fetch_manifest(&self, digest: Digest) -> Result<Manifest, Error> {
         let read = || self.on_disk(move |store| store.manifest(digest));
+        // mark the manifest as kept before it arrives, or the store could delete it as unused
         let keep = || self.on_disk(move |store| store.keep(digest));
         if let Some(manifest) = read().await? {
             keep().await?;

@@ -5,7 +5,8 @@
 //!
 //! A *manifest* lists the shipped files of a unit, and a *content* is the bytes of one file. A
 //! machine that has a manifest and all its contents has a *copy*, and is a *holder*. A manifest is
-//! *named* while a unit file refers to it.
+//! *named* while a unit file refers to it. It is *needed* while it is named, or reserved for an
+//! upload on any machine.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,16 +21,16 @@ use crate::Holding;
 /// be on its way: unit files and copies arrive through different watches.
 pub const GRACE: Duration = Duration::from_secs(60);
 
-/// How long a manifest is kept if no operator has given it up, unless its space is needed: an
-/// upload may be resumed, and lost records may be restored.
+/// How long an unneeded manifest is kept without [`Local::was_named`], unless its space is needed.
+/// An upload may be resumed, and lost records may be restored.
 pub const ABANDONED: Duration = Duration::from_secs(24 * 3600);
 
 /// A machine does not publish its copy beside this many others. Every machine receives every
 /// record, and a global unit gives each of them a copy.
 const MAX_PUBLISHED: usize = 8;
 
-/// So many machines, in the order of their IDs, look out for zones without a copy. The others need not
-/// follow the machines of a large cluster.
+/// Only this many machines, the first by ID, take a copy for a zone that has none. The others then
+/// need not watch all machines of a large cluster.
 pub const ZONE_CANDIDATES: usize = 32;
 
 /// What this machine knows about a manifest.
@@ -43,7 +44,9 @@ pub struct Local {
     pub problem: Option<String>,
     /// The time since the manifest was last needed, or since fleetd started.
     pub idle: Duration,
-    /// Whether this fleetd has seen a unit file name the manifest, with no rollback since.
+    /// Whether this fleetd has seen a unit file name the manifest, and the records were not
+    /// restored lately. If no unit file names it any more, an operator has then given it up on
+    /// purpose.
     pub was_named: bool,
 }
 

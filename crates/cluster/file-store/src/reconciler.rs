@@ -100,8 +100,9 @@ impl Contents {
         }
     }
 
-    /// Whether this machine, which has no files, may have to take a missing copy. Otherwise it follows
-    /// neither the machines nor the unit files of the cluster.
+    /// Whether this machine, which has no files, may have to take a missing copy. Only the first
+    /// few machines by ID can be chosen. The others watch neither the machines nor the unit files
+    /// of the cluster.
     async fn may_be_chosen(&self, copies: &Copies, has_zone: bool) -> bool {
         if copies.records.is_empty() {
             return false;
@@ -194,6 +195,8 @@ impl Reconciler {
         for (manifest, reservation) in reservations.iter_mut() {
             reservation.is_fulfilled |= copies.named.contains(manifest);
         }
+        // After the records were lost or restored, a unit file may be missing by accident. Hide
+        // `was_named` then, so that the plan keeps the files for a day instead of a minute.
         let rollback = shared.registry.last_rollback();
         let may_be_restored = rollback.is_some_and(|at| at.elapsed() < ABANDONED);
         let records = copies.records.keys();

@@ -11,6 +11,10 @@
 //! are verified and flushed before they get their names, and never change. A power cut therefore
 //! damages nothing but `incoming`, which is verified when it is complete. The index exists only in
 //! memory, so it cannot disagree with the disk after a crash.
+//!
+//! A *content* is the bytes of one shipped file, and a *part* is up to 1 MiB of it with a header. A
+//! *manifest* is a content that lists the files of a unit. A *sweep* deletes the contents that no
+//! kept manifest lists.
 
 mod index;
 mod read;
@@ -152,6 +156,7 @@ impl ContentStore {
         let mut bytes = Vec::with_capacity(content.size as usize);
         match self.copy_to(content, &mut bytes) {
             Ok(()) => {}
+            // the read has found the manifest damaged, and has discarded it
             Err(_) if self.find(digest).is_none() => return Ok(None),
             Err(error) => return Err(Error::io(&self.directory)(error)),
         }
@@ -162,8 +167,8 @@ impl ContentStore {
         parsed.map(Some)
     }
 
-    /// Returns what the store lacks of the contents of a manifest, and remembers whether that is
-    /// anything.
+    /// Returns the contents of a manifest that the store lacks, and updates the manifest's
+    /// [`Holding`].
     pub fn missing(&self, digest: Digest, manifest: &Manifest) -> Vec<MissingContent> {
         let _shared = self.exclude_sweep();
         let mut index = self.index();

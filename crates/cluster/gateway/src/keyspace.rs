@@ -4,6 +4,9 @@
 //! |---|---|
 //! | `key/<key>` | what the application has written as `<key>` |
 //! | `lease/<ID>` | nothing; it is attached to the lease, and shows that the login has granted it |
+//!
+//! A *login* is the account of an application such as Patroni. It sees only its own keys and
+//! leases, and has a quota for them.
 
 use std::collections::BTreeMap;
 

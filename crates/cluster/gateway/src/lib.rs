@@ -75,8 +75,9 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Creates a gateway to `store`, which must have access to the hidden keys. Without an embedded
-    /// store, all requests are refused.
+    /// Creates a gateway to `store`. That service must include the keys that the store hides from
+    /// etcd's API, because the keys of logins are among them. Without an embedded store, all
+    /// requests are refused.
     pub fn new(store: Option<store::Service>, passwords: Arc<dyn Passwords>) -> Self {
         let logins = Arc::new(Logins::new(passwords));
         Gateway { store, logins }
@@ -141,7 +142,8 @@ impl Gateway {
             return watch::start(session, create_request, self.logins.clone(), token).await;
         }
         let call = Call::parse(head.uri.path(), &body)?;
-        // a client that disconnects must not leave a lease without its owner
+        // Run the call as a task, so that it finishes if the client disconnects. A grant takes two
+        // writes: the lease, and the key that assigns it to the login.
         let answer = tokio::spawn(session.call(call)).await;
         let answer = answer.map_err(|_| Error::Unavailable)??.to_string();
         login.count_bytes(answer.len());

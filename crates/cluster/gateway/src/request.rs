@@ -81,7 +81,8 @@ pub(crate) struct Range {
     _serializable: bool,
 }
 
-/// A write. Transactions cannot read keys: one request could ask for the same ones many times.
+/// A write, alone or in a transaction. Reads in a transaction are not supported, because one small
+/// request could ask for the same keys many times and cause a huge response.
 #[derive(Deserialize)]
 pub(crate) enum Op {
     #[serde(rename = "request_put")]
@@ -150,7 +151,7 @@ pub(crate) enum Target {
     Lease,
 }
 
-/// A client cannot choose the ID of its lease.
+/// A request for a new lease. Unlike in etcd, the client cannot choose the ID.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Grant {
@@ -177,7 +178,7 @@ pub(crate) struct Watch {
     pub(crate) key: Binary,
     pub(crate) range_end: Binary,
     pub(crate) start_revision: Integer,
-    /// Patroni sends an empty list.
+    /// Accepts only an empty list, which Patroni sends.
     #[serde(rename = "filters")]
     _filters: [(); 0],
 }

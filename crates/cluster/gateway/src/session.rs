@@ -1,4 +1,8 @@
 //! Carries out the requests of a login for keys and leases.
+//!
+//! A *login* is the account of an application such as Patroni. It owns a lease if it has the empty
+//! key `lease_key(ID)`, which is attached to that lease. The writes of a login take turns on each
+//! machine, so that the check of its quota includes the previous write.
 
 use std::sync::Arc;
 
@@ -118,7 +122,8 @@ impl Session {
     }
 }
 
-/// The transaction for a write. It does nothing if the write would replace another leader.
+/// Wraps a write in a transaction. The transaction does nothing if the write would replace another
+/// leader of the application.
 ///
 /// Patroni before 3.0.3, which Debian 12 has, puts its key `leader` without a comparison when its lease
 /// has expired. A former primary would depose its successor, and the commits since then would be lost.

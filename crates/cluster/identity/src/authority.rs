@@ -32,7 +32,9 @@ impl Authority {
         Authority::create_for(None)
     }
 
-    /// Creates a CA that machines with a chosen token recognize.
+    /// Creates the first CA of a cluster. `token` is a join token that was chosen in advance, and
+    /// so cannot contain the CA's fingerprint. The certificate then gets a *seal*, an HMAC of its
+    /// public key under the token, by which joining machines recognize it.
     pub(crate) fn create_for(token: Option<&JoinToken>) -> Result<Self, Error> {
         let mut name = DistinguishedName::new();
         name.push(DnType::CommonName, CA_NAME);
@@ -103,7 +105,7 @@ impl Authority {
         self.fingerprint
     }
 
-    /// Its place among the CAs of its cluster.
+    /// Which cluster the CA belongs to, and how many CAs that cluster has had before.
     pub fn lineage(&self) -> Lineage {
         self.lineage
     }

@@ -1,4 +1,9 @@
 //! A machine's new key and certificate while the cluster replaces its CA.
+//!
+//! The machine takes three steps. After `prepare` it trusts both CAs, after `switch` it shows the
+//! new certificate, and after `complete` it trusts only the new CA. While `next.json` is in use, it
+//! takes precedence over the old files. `complete` deletes it last, and so can be repeated after a
+//! crash.
 
 use std::io::ErrorKind;
 use std::path::Path;

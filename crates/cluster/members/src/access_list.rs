@@ -104,7 +104,8 @@ impl CurrentAccessList {
         list.members.get(id).map(|member| member.address.clone())
     }
 
-    /// The network in which this machine chooses its address.
+    /// The IP range from which this machine chooses its published address
+    /// (`fleetctl cluster prefer`).
     pub fn preferred_network(&self) -> Option<IpNetwork> {
         self.list
             .borrow()
@@ -150,7 +151,7 @@ impl CurrentAccessList {
         }
     }
 
-    /// Whether an address is in the cluster's network.
+    /// Whether an address is in the cluster's private WireGuard network.
     pub(super) fn is_in_network(&self, ip: std::net::IpAddr) -> bool {
         self.list
             .borrow()
@@ -215,8 +216,8 @@ async fn expired(owner: &CertificateOwner) {
 
 /// Returns the caller if the certificate counts.
 ///
-/// A list without `this_machine` is older than its certificate. Every member is accepted then,
-/// because this machine can get a newer list only from them.
+/// A list that lacks `this_machine` may date from before this machine joined. Every machine with a
+/// certificate of the CA is accepted then, because only they can provide a newer list.
 fn identify(
     list: &AccessList,
     this_machine: &MachineId,
@@ -245,7 +246,8 @@ fn identify(
     }
 }
 
-/// The address of a member, as `host:port`. A member behind NAT is reached through the network.
+/// The address of a member, as `host:port`. For a member behind NAT, it is the address in the
+/// WireGuard network.
 pub fn host_and_port(member: &MemberRecord) -> String {
     match &member.peer {
         Some(peer) if peer.behind_nat => join_port(&peer.address.to_string(), member.port),

@@ -23,6 +23,7 @@ pub struct AddressBook {
     /// The address from which this machine has last reached another one.
     own: Mutex<Option<IpAddr>>,
     /// Machines with a certificate of the CA that the access list did not contain, latest first.
+    /// They were removed, or have joined while this machine was off.
     unlisted: Mutex<Vec<(CertificateOwner, String)>>,
     /// Counts the addresses that were added.
     additions: watch::Sender<u64>,
@@ -49,7 +50,7 @@ impl AddressBook {
         if known.is_some_and(|known| known.seen.first().is_some_and(|first| first == address)) {
             return;
         }
-        // it may have been the address of another machine
+        // remove the address from any other machine that was seen there before
         for (id, known) in machines.iter_mut() {
             known.seen.retain(|seen| id == machine || seen != address);
         }
@@ -64,7 +65,7 @@ impl AddressBook {
         }
     }
 
-    /// Notes what another member has told.
+    /// Notes that another member has reported this address for `machine`.
     pub(super) fn heard(&self, machine: &MachineId, address: &str) {
         let mut machines = self.machines.lock();
         let known = machines.entry(machine.clone()).or_default();

@@ -103,7 +103,8 @@ pub(super) struct Connection {
     pub(super) client: Option<Arc<ClientLimits>>,
     /// Why all requests are refused.
     pub(super) refusal: Option<LimitReached>,
-    /// Set when the client has used a login of the gateway that may keep another connection.
+    /// Set when an application has authenticated at the gateway, if its login is below its limit of
+    /// connections. The port then keeps this connection open, although it has no certificate.
     pub(super) login: Arc<SetOnce<OwnedSemaphorePermit>>,
 }
 
@@ -239,12 +240,15 @@ impl Connection {
     /// Whether this is the request that describes the cluster, sent with a machine's certificate.
     ///
     /// It is allowed even if the access list lacks the machine. A removed machine must learn that
-    /// the cluster continues without it, or it might revive an earlier incarnation.
+    /// the cluster continues without it. Otherwise it might bring the cluster from before a
+    /// recovery or restore back to life.
     fn may_ask_for_the_cluster(&self, path: &str) -> bool {
         let is_machine = |owner: &CertificateOwner| matches!(owner.subject, Subject::Machine(_));
         path == store::DESCRIBE_PATH && self.owner.as_ref().is_some_and(is_machine)
     }
 
+    /// Answers an application such as Patroni. Until this machine's gateway has started, the
+    /// request is relayed to another member.
     async fn call_gateway(&self, caller: &Caller, request: Request<Incoming>) -> Response<Body> {
         let Some(gateway) = self.services.gateway.get() else {
             return match (caller, self.services.gateway_relay.get()) {

@@ -60,7 +60,8 @@ impl MemberConnector {
         &self.addresses
     }
 
-    /// The running instances of the members, and their copies.
+    /// The fleetd process that is admitted for each member, and the clones of members that are kept
+    /// out.
     pub fn instances(&self) -> &Instances {
         &self.instances
     }
@@ -147,7 +148,9 @@ impl MemberConnector {
         candidates
     }
 
-    /// Connects to one address, without a time limit.
+    /// Connects to one address, without a time limit. After the TLS handshake, this machine
+    /// switches to its prepared certificate if the other member already uses a new CA. Both then
+    /// exchange the greeting, which detects clones, unless the other member's release lacks it.
     pub(super) async fn open(
         &self,
         machine: Option<&MachineId>,

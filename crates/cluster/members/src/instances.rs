@@ -96,7 +96,8 @@ impl Instances {
             }
         }
         if let Ok(address) = instance.address.parse::<SocketAddr>() {
-            // a copy has replaced the member
+            // stop listing this address as a copy, in case a former copy has taken the member's
+            // place
             self.copies.lock().remove(&(machine.clone(), address.ip()));
         }
         let mut admitted = self.admitted.lock();
@@ -136,8 +137,8 @@ impl Instances {
         current.map(|(copy, _)| copy.clone()).collect()
     }
 
-    /// Notes that this machine is a copy of the member at an address. The mark on the disk keeps it out
-    /// while that member restarts, too.
+    /// Notes that this machine is a copy of the member at an address. The mark is saved on the
+    /// disk, so that this machine stays out even while that member restarts and does not answer.
     pub(super) fn become_copy(&self, original: &str) {
         if self.original().is_some() {
             return;

@@ -154,9 +154,9 @@ impl ClusterHandle {
             .collect()
     }
 
-    /// The address of a machine that has a leader, and that this one's access list does not contain: it
-    /// has joined while this one was off. A removed machine can claim the same, so only an operator acts
-    /// on the answer.
+    /// Returns the address of a machine that has a leader, but is missing in this machine's access
+    /// list. It may have joined while this machine was off. A removed machine can look the same, so
+    /// fleetd leaves it to an operator to act on the result.
     #[boxed::future]
     pub async fn find_unlisted_cluster(&self) -> Option<String> {
         let store = self.store.as_ref()?;

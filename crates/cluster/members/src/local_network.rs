@@ -2,6 +2,9 @@
 //!
 //! Packets go only to all neighbors of an interface, and never to an address that a packet names. They
 //! cannot be directed to a third machine.
+//!
+//! An *announcement* is a signed UDP packet with a member's address. It lets members find each
+//! other after their addresses have changed.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -60,7 +63,8 @@ impl LocalNetwork {
         })
     }
 
-    /// Announces each of this machine's own addresses to its neighbors, on these ports.
+    /// Announces each of this machine's own addresses to its neighbors, on these ports. With
+    /// `is_searching`, the receivers answer with their own announcements.
     pub(super) async fn announce(
         &self,
         is_searching: bool,

@@ -1,4 +1,8 @@
 //! The port for the other members and the cluster's users. It accepts only TLS.
+//!
+//! The *access list* has the certificates that *count*. After the handshake, two members exchange a
+//! *greeting* with the random IDs of their fleetd processes, the *instances*. That tells a member
+//! from a clone of its machine.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -257,7 +261,8 @@ impl Port {
         let caller = self.access_list.caller(owner.as_ref());
         let is_superseded = |owner| self.access_list.is_superseded(owner);
         if caller == Caller::Anonymous && owner.as_ref().is_some_and(is_superseded) {
-            // close the connection, so that the member opens another one with its new certificate
+            // The certificate is of a replaced CA. Close the connection, so that the member opens
+            // another one with its new certificate.
             return;
         }
         let client = match &caller {

@@ -82,6 +82,7 @@ pub(super) async fn probe(
     let addresses = required_proofs(&own, found, unit_addresses);
     let dialer = &connector.dialer;
     let connect = |address| async move {
+        // treat a firewall's recent ICMP "prohibited" like a refusal: both are answers
         if dialer.is_rejected(address) {
             return Err(ErrorKind::ConnectionRefused.into());
         }
@@ -139,12 +140,16 @@ where
                 Err(ErrorKind::ConnectionRefused) => Ok(None),
                 Err(ErrorKind::HostUnreachable | ErrorKind::TimedOut) => continue,
                 Err(_) => {
+                    // the probe could not be sent to the machine's own address, so silence proves
+                    // nothing
                     if proof == Proof::AnyAnswer {
                         without_answer = Reachability::Unknown;
                     }
                     continue;
                 }
             };
+            // Without a certificate, the kind of address decides. An address whose answer does not
+            // count is not probed again.
             let has_right_certificate = shown.ok().flatten();
             if has_right_certificate.unwrap_or(proof == Proof::AnyAnswer) {
                 return Reachability::Reachable;

@@ -1,4 +1,7 @@
 //! Keeps the identity records and this machine in agreement.
+//!
+//! The *identity records* have the CA, the members and the users. The *access list* is the part
+//! that tells which certificates the cluster accepts.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -25,11 +28,11 @@ const PAUSE_PER_MEMBER: Duration = Duration::from_millis(1);
 /// Publishes this machine's certificate and address, and follows the access list.
 ///
 /// After `fleetctl cluster init` this creates the cluster's records, and deletes the CA's private
-/// key from `directory`. If an interrupted restore has left the machine with a certificate of another
-/// CA than that in the store, this replaces it.
+/// key from `directory`. If an interrupted restore has left the store with another CA than the
+/// machine's, the machine gets a certificate of the store's CA.
 ///
-/// The address is published only while the machine is registered: a copy of a member must not replace
-/// that member's.
+/// The address is published only while the machine is registered, so that a clone of a member
+/// cannot overwrite that member's address.
 ///
 /// # Errors
 /// The records belong to another cluster, or the identity is unusable.

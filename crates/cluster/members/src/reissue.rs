@@ -56,7 +56,9 @@ pub async fn add_this_machine(
         let listed = records.member(machine).await?;
         let is_listed =
             listed.is_some_and(|listed| listed.certificate_with(&member.fingerprint).is_some());
-        // a certificate of a replaced CA must not count again
+        // Change nothing if the backup lists the certificate, or has a successor of this machine's
+        // CA (the first in `identity.ca`). A certificate of a replaced CA must not be accepted
+        // again.
         if is_listed || !identity.ca.starts_with(&authority.certificate) {
             return Ok(None);
         }

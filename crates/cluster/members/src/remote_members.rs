@@ -1,6 +1,8 @@
 //! Reaches other members from a process that is not fleetd.
 //!
-//! The connections have no [greeting](super::greeting), which would displace this machine's fleetd.
+//! The connections omit the [greeting](super::greeting), in which a fleetd process identifies
+//! itself. A member talks to only one such process of each machine, so a greeting from here would
+//! close the connections of this machine's fleetd.
 
 use std::io;
 use std::path::Path;

@@ -1,4 +1,7 @@
 //! This machine as a member: its identity and its open port.
+//!
+//! A *copy* is a clone of a member's machine, with the same certificate. It is kept out of the
+//! cluster. The two differ in their *instance*, the random ID of each fleetd process.
 
 use std::convert::Infallible;
 use std::io;
@@ -127,8 +130,8 @@ impl ThisMember {
     /// Finds out whether another machine has this one's certificate and its published address. Then this
     /// machine is a [copy](Instances::original).
     ///
-    /// The other members would tell it, too. But the copy of an only voter needs none of them to run a
-    /// cluster of its own.
+    /// Other members also detect a copy when it connects. But the copy of the store's only voter
+    /// could run a cluster of its own without ever reaching them.
     #[boxed::future]
     pub async fn look_for_original(&self, machine: &MachineId) {
         let (list, own_address) = (&self.access_list, self.own_address.borrow().clone());
@@ -148,7 +151,8 @@ impl ThisMember {
     pub async fn report_as_copy(&self) -> Infallible {
         loop {
             let report = |address: String| async move {
-                // the greeting is the report, and ends the connection
+                // connecting is enough: the first message says that this machine is a copy, and
+                // then the connection ends
                 _ = self.connector.connect_to_any(&address).await;
             };
             let members = stream::iter(self.access_list.addresses());

@@ -1,5 +1,9 @@
 //! Claims on units with `Fence=yes`: only the machine that holds the claim may run the unit. See
 //! [`model::fence`].
+//!
+//! A floating address is claimed in the same way, under the name of the systemd service that holds
+//! it. A claim belongs to one boot of a machine. Its revision is the *fencing token*, which rises
+//! with each new claim.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -55,8 +59,8 @@ impl Membership {
             .await
     }
 
-    /// Claims a unit for this boot of the machine. A claim that this boot already holds stays
-    /// valid, with the same fencing token, unless the unit may take another time to stop now.
+    /// Claims a unit for this boot of the machine. A claim that this boot already holds keeps its
+    /// fencing token, unless `stop_timeout` has changed.
     ///
     /// The machine's schedule must contain `assignment` or, with `None`, no record of the unit. The
     /// unit will be down at most `stop_timeout` after the machine's lease has expired. `is_running`

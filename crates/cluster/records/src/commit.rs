@@ -4,6 +4,10 @@
 //! nothing. It also compares and rewrites `commit`, so that each transaction is executed once and
 //! in order. Without that, a delayed request that was already repeated could take effect after a
 //! later one, and assign a unit to two machines.
+//!
+//! The *header* of a machine's schedule names the registration and the epoch for which the schedule
+//! was decided. The machine stops units only while both are current. A new *epoch* begins after the
+//! records were lost or restored.
 
 use etcd_access::{Error, random_u64, txn_records};
 use etcd_client::{KeyValue, Txn, TxnOp};
@@ -279,11 +283,11 @@ impl Leadership {
 /// then gets its units in one or two transactions, and starts them as a batch.
 fn in_order_of_writing(changes: &[Change]) -> Vec<(usize, &Change)> {
     let mut ordered = Vec::from_iter(changes.iter().enumerate());
-    let rows = ordered
+    let runs = ordered
         .chunk_by_mut(|(_, first), (_, next)| assigned_to(first).and(assigned_to(next)).is_some());
     // sort only runs that need several transactions; each assignment takes two operations
-    for row in rows.filter(|row| 2 * row.len() > MAX_TXN_OPS) {
-        row.sort_by_key(|&(_, change)| assigned_to(change));
+    for run in runs.filter(|run| 2 * run.len() > MAX_TXN_OPS) {
+        run.sort_by_key(|&(_, change)| assigned_to(change));
     }
     ordered
 }

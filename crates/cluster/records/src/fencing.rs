@@ -1,4 +1,7 @@
 //! Switching lost machines off: the lock that permits it, and the release of their claims.
+//!
+//! A machine is *lost* when its lease has expired. Its *claims* are the records that keep other
+//! machines from running its fenced units and taking its floating addresses.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -100,7 +100,8 @@ impl Registry {
                 .filter(|claim| claim.is_of_twin(machine));
             let twin_stops_after = of_twin.map(|claim| claim.stopped_after).max();
             let no_new_claim = self.no_claim_since(cluster.revision);
-            // take the epoch only now, after the answers have shown whether etcd was rolled back
+            // The machine follows no schedule from before `min_epoch`, which rises when etcd is
+            // restored. Read it only now, because the answers above may have revealed a restore.
             let machine = &Machine {
                 min_epoch: self.epoch(),
                 ..machine.clone()
@@ -134,6 +135,7 @@ impl Registry {
                             record: Box::new(owner.machine),
                         });
                     }
+                    // let the twin's registration expire; the wait for its claims begins then
                     OwnerStatus::Down if twin_stops_after.is_some() => {
                         sleep(TWIN_INTERVAL).await;
                         None

@@ -20,7 +20,7 @@ pub struct Leadership {
     /// Mod-revision of the record `commit`, as this leader has read or written it; 0 if it does not
     /// exist.
     pub(crate) last_commit: i64,
-    /// The epoch of the schedule.
+    /// The epoch of the schedule: a number that rises after the records were lost or restored.
     pub epoch: u64,
 }
 
@@ -97,8 +97,8 @@ impl Membership {
             return Ok(None);
         }
         let epoch = find(registry.keyspace.key::<Epoch>(&()))
-            // with a malformed record, machines that follow a later epoch make the leader begin a
-            // new one
+            // A malformed record counts as epoch 0. That corrects itself: the leader begins a new
+            // epoch if a machine requires a later one.
             .and_then(|record| registry.keyspace.decode::<Epoch>(record));
         Ok(Some(Leadership {
             registry: registry.clone(),
@@ -159,8 +159,8 @@ impl Membership {
 }
 
 impl Registry {
-    /// Deletes a record that no leader wrote. It is on no lease, or its value is not what the
-    /// machine of its lease wrote; no expiry of a lease would delete it in time.
+    /// Deletes a record `leader` that no election has written: it has no lease, or does not name
+    /// the machine that owns its lease. It would otherwise block all elections.
     async fn delete_stale_leader(&self, stale: &KeyValue) -> Result<(), Error> {
         tracing::warn!(
             value = %String::from_utf8_lossy(stale.value()),

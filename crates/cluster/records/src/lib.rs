@@ -27,6 +27,10 @@
 //!
 //! The API of this crate uses the types of `model` and `unitfile`. A malformed record is logged
 //! once and ignored.
+//!
+//! A *rollback* means that etcd was restored to an earlier state. The restored schedule might stop
+//! units that are still wanted, so machines ignore it until the leader has begun a new *epoch* and
+//! decided the schedule again.
 
 mod claims;
 mod commit;

@@ -86,7 +86,8 @@ impl Membership {
         }
     }
 
-    /// Whether this machine ignores the schedule until a new epoch begins.
+    /// Whether this machine ignores the schedule because the records were restored. That lasts
+    /// until the leader begins a new *epoch* of the schedule.
     pub fn is_awaiting_epoch(&self) -> bool {
         self.registry.required_epoch.is_awaited()
     }
@@ -142,7 +143,9 @@ impl Membership {
     }
 }
 
-/// What this machine knows about its [`records::Sequence`].
+/// What this machine knows about its [`records::Sequence`]. Each write of unit states compares the
+/// revision of that record. The machine rewrites the record after an *indeterminate* request, one
+/// without an answer, so that the request fails if it arrives late.
 #[derive(Debug, Default)]
 pub(crate) struct WriteSequence {
     /// Mod-revision of the record; 0 if it does not exist.
@@ -153,8 +156,9 @@ pub(crate) struct WriteSequence {
 }
 
 impl WriteSequence {
-    /// The sequence must be written before the first states: a request of the earlier process may
-    /// still arrive.
+    /// Returns a state that makes the machine rewrite the record before its first unit states,
+    /// because a request of the earlier process may still arrive. `u64::MAX` differs from any real
+    /// count.
     pub(crate) fn after_earlier_process() -> Self {
         WriteSequence {
             revision: AtomicI64::new(0),

@@ -2,6 +2,8 @@
 //!
 //! The key of an operation is its number. While a machine runs a release without such numbers, only
 //! `scale` and `rebalance` can begin. They get the number 0, and their subject is the key.
+//!
+//! An *operation* is the record of work that takes time. Its *subject* is what it acts on.
 
 use etcd_access::{Error, Range, RangeWatch};
 use etcd_client::{KeyValue, TxnOp};
@@ -152,8 +154,8 @@ impl Leadership {
             Write::Edit(edit) => self.edit(edit, cluster).await,
             Write::Deployment(step) => self.advance_deployment(step).await,
             Write::Rollout(step, withdrawal) => {
-                // withdraw the credentials first, because a later leader only repeats the step if
-                // it is not written
+                // Roll the credentials back before the step is written. If this leader fails in
+                // between, the next one plans the step again, and repeats both.
                 if let Some(withdrawal) = withdrawal {
                     self.withdraw_credentials(withdrawal).await?;
                 }
@@ -166,6 +168,8 @@ impl Leadership {
         }
     }
 
+    /// Writes an edit in one transaction, unless the operation, the reboot or a cordon that it
+    /// concerns has changed since the plan.
     async fn edit(&self, edit: &Edit, cluster: &Cluster) -> Result<Option<i64>, Error> {
         let (registry, keyspace) = (&self.registry, &self.registry.keyspace);
         let (mut when, mut writes) = (vec![self.is_leader()], Vec::new());

@@ -5,6 +5,11 @@
 //!
 //! Most steps of a large rollout add a record with their [progress](RolloutProgress) instead, and leave
 //! the rollout's own as it is. The revision of the rollout is then that of the latest step.
+//!
+//! For example, the record `rollout/SERVICE` is written at revision 100. The next step writes
+//! `rollout/SERVICE/100` at revision 105, and the step after it `rollout/SERVICE/105`. The rollout
+//! is therefore still at revision 105 if its record is no newer and `rollout/SERVICE/105` does not
+//! exist. (The real keys pad these numbers with zeros.)
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -144,6 +149,8 @@ impl Leadership {
         Ok(response.succeeded().then_some(revision))
     }
 
+    /// Returns the writes that record a step: only its progress if possible, otherwise the whole
+    /// rollout, which replaces all records of progress.
     fn rollout_writes(&self, step: &RolloutStep, cluster: &Cluster) -> Vec<TxnOp> {
         let (keyspace, service) = (&self.registry.keyspace, &step.service);
         if let Some(progress) = step.progress(cluster) {

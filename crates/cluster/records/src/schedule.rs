@@ -1,4 +1,8 @@
 //! One machine's schedule, as that machine follows it.
+//!
+//! A machine stops units only if the schedule's generation and epoch are its present ones. The
+//! *generation* is the revision at which the machine registered, and rises when it returns after
+//! losing its lease. The *epoch* rises after the records were lost or restored.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -120,6 +124,7 @@ impl Membership {
     ) -> Result<(), MemberError> {
         let orders: Vec<(&UnitName, &i64)> = orders.iter().collect();
         for batch in orders.chunks(MAX_TXN_OPS) {
+            // one changed order fails the whole batch, so try each order alone then
             if !self.delete_removals(batch).await? && batch.len() > 1 {
                 for order in batch.chunks(1) {
                     self.delete_removals(order).await?;

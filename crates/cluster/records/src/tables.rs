@@ -21,10 +21,10 @@ use crate::{MAX_TXN_OPS, Registry};
 
 /// The length of the seal's lease.
 ///
-/// An outdated table confirms routes until its seal ends, and each route then lasts another
-/// `ROUTE_LIFETIME`. Both times together must fit into `PORT_RESERVATION`, so that no route
-/// outlasts the reservation of its port. The lease gets only half of the difference, because an
-/// election in the store renews every lease.
+/// A *route* sends the requests of a domain to an instance's port. An outdated table confirms
+/// routes until its seal ends, and each route then lasts another `ROUTE_LIFETIME`. Both times
+/// together must fit into `PORT_RESERVATION`, after which another unit may get the port. The lease
+/// gets only half of the difference, because an election in the store renews every lease.
 const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()).cast_signed() / 2;
 
 /// A record of a table.
@@ -178,7 +178,8 @@ impl<E: TableEntry> TableWriter<E> {
         self.lease = Some((lease, seconds));
         let is_sealed =
             self.stored.entries.get(E::SEAL) == Some(seal) && self.stored.seal_lease == Some(lease);
-        // write no seal if the lease is too long, as it is in an etcd with slow elections
+        // write no seal if etcd has granted a longer lease than requested, as it does with a long
+        // election timeout
         if !is_sealed && seconds <= SEAL_SECONDS {
             self.commit(&[keyspace.put_on_lease(&E::SEAL.to_owned(), seal, lease)])
                 .await?;

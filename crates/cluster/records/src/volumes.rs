@@ -1,4 +1,8 @@
 //! Following and writing the records about volumes.
+//!
+//! The record of a *managed* volume names its *holder*, the machine with the valid data. A
+//! *replica* is a snapshot of that data on another machine. An *inventory* lists the volumes on one
+//! machine's disks.
 
 use etcd_access::{Error, Range, RangeUpdate, RangeWatch};
 use etcd_client::{Compare, Txn, TxnOp};
@@ -162,8 +166,9 @@ impl Membership {
         .await
     }
 
-    /// Like [`put_volume`](Self::put_volume), but only while the previous `holder` is not registered. A
-    /// holder that has registered again and finds itself in the record can thus rely on that.
+    /// Like [`put_volume`](Self::put_volume), but only while the previous `holder` is not
+    /// registered. If that machine registers again and the record still names it, no delayed
+    /// takeover can succeed.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.

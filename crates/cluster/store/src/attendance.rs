@@ -3,7 +3,8 @@
 //!
 //! A *copy* is a member that has the records, and a *client* is a member that passes its requests
 //! on to a copy. A client sends *beats*, and the copy answers with *pulses*. A pulse may invite the
-//! client to take a copy.
+//! client to take a copy. A *volunteer* is a client that would accept. A *standby* is a copy
+//! without a vote; the leader *dismisses* a surplus standby, which then becomes a client.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -93,7 +94,8 @@ async fn renew(node: &Node, request: LeaseRequest) -> Result<LeaseResponse, Prop
     Ok(LeaseResponse { id, seconds })
 }
 
-/// While this member leads, reports the silent members and keeps the right number of copies.
+/// While this member leads, reports the silent members and keeps the right number of copies. The
+/// copies stay as they are while `is_replacing` says that the records are about to be replaced.
 pub(crate) async fn look_after_members(
     node: &Node,
     cluster: &ClusterOptions,

@@ -1,4 +1,7 @@
 //! Several stores as one cluster: joining, removing members, and their status.
+//!
+//! Only a few members have a *copy* of the records. They are *voters* in raft, or *standbys*
+//! without a vote. The other members are *clients*, and pass their requests on to a copy.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -30,7 +33,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(30);
 const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Store {
-    /// Tells the other members that this one is at another place from now on.
+    /// Tells the other members that this member has a new address or zone.
     pub fn set_place(&self, place: Place) {
         self.shared.place.send_replace(place);
         self.shared.update_copy();
@@ -90,8 +93,9 @@ impl Store {
     /// others continue as a new cluster after [`recover`](crate::recover) or
     /// [`restore`](crate::restore).
     ///
-    /// If the new cluster is open, this store must be [set aside](crate::set_aside), and a new one
-    /// can join there. Otherwise the store must be opened again, and does not vote any more.
+    /// If the new cluster admits this member ([`NewCluster::is_open`]), this store must be [set
+    /// aside](crate::set_aside), and a new one can join there. Otherwise the store must be opened
+    /// again, and does not vote any more.
     pub async fn left_behind(&self) -> NewCluster {
         found(self.shared.left_behind.subscribe()).await
     }

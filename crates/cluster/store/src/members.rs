@@ -1,4 +1,7 @@
 //! The list of the members with a copy, which the store keeps among its own keys.
+//!
+//! A *copy* has the records and takes part in raft. The other members are *clients* of the copies,
+//! and are not listed. A member keeps its name, but gets a new ID with each new copy.
 
 use std::collections::BTreeMap;
 
@@ -41,6 +44,7 @@ pub(crate) fn joined_at(state: &State) -> BTreeMap<u64, i64> {
 fn read_with_revisions(state: &State) -> Vec<(Member, i64)> {
     let request = RangeRequest {
         key: key("").into(),
+        // the first key after the prefix, because `0` follows `/` in ASCII
         range_end: format!("{HIDDEN_PREFIX}store/member0").into(),
         ..Default::default()
     };
@@ -58,8 +62,8 @@ fn read_with_revisions(state: &State) -> Vec<(Member, i64)> {
     members.collect()
 }
 
-/// The latest protocol that all members support, apart from the one with this name: they may use it. 0 if
-/// there are no others.
+/// The latest protocol that all members except `name` support; 0 if there are no others. They may
+/// already use its commands, so `name` must support it too.
 pub(crate) fn protocol_of_others(members: &Members, name: &str) -> u32 {
     let others = members.values().filter(|member| member.name != name);
     others.map(|member| member.protocol).min().unwrap_or(0)

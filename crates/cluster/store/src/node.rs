@@ -5,6 +5,10 @@
 //!
 //! Several fields use a `CancellationToken` as a flag that is set once. For example,
 //! `may_vote.cancel()` *permits* voting.
+//!
+//! Only a member with a *copy* of the records has a [`Node`]. The other members are its *clients*.
+//! Each recovery or restore begins a new *incarnation* of the cluster, which supersedes the earlier
+//! one.
 
 mod clients;
 pub(crate) mod disk;
@@ -301,6 +305,7 @@ impl Node {
         self.state().clone()
     }
 
+    /// Waits until most voters have confirmed the leader. The only voter needs no confirmation.
     async fn confirm(&self, kind: ReadKind) -> Result<(), ProposeError> {
         if self.leadership.borrow().decides_alone {
             return Ok(());

@@ -4,6 +4,9 @@
 //! another member. Both run while the copy arrives or leaves, and the client answers during that
 //! time. A copy always begins as a new member of raft, with a new ID: a vote must never come from a
 //! member that has forgotten its log.
+//!
+//! The leader *invites* a client when it needs another copy. With too many copies, it *dismisses* a
+//! *standby*, a copy without a vote.
 
 use std::convert::Infallible;
 use std::path::Path;
@@ -335,6 +338,7 @@ impl Changes<'_> {
         let opened = Replica::open(options, place, disk, shared.quota_exceeded.clone()).await;
         let replica = opened.map_err(|error| Stopped(Err(Arc::new(error))))?;
         shared.set_parts(Parts::Both(replica.clone(), Arc::clone(&client)));
+        // the copy has caught up when a linearizable read succeeds
         let is_complete = async {
             while replica.node.linearize().await.is_err() {
                 // a copy that has stopped fails at once, and `keep` must notice its end

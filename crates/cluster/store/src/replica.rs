@@ -1,4 +1,6 @@
 //! A member while it has a copy: its file, its raft loop and its connections.
+//!
+//! A *copy* has the records and takes part in raft. Members without one are clients; see `client`.
 
 mod stand_down;
 
@@ -27,6 +29,8 @@ const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(crate) struct Replica {
     pub(crate) node: Arc<Node>,
     end: latch::Receiver<Option<End>>,
+    /// Set when the cluster turns out to continue without this copy, after a removal, recovery or
+    /// restore.
     pub(crate) left_behind: latch::Receiver<Option<NewCluster>>,
     /// How to reach other members, if there may be any.
     pub(crate) reach: Option<Arc<ClusterOptions>>,

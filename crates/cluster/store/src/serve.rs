@@ -1,4 +1,7 @@
 //! Serves the API on listeners, and to clients in the same process.
+//!
+//! Requests go to one of the member's two *parts*: its own copy of the records, or a client that
+//! passes them on to another member's copy. The parts can change while a service is in use.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -149,7 +152,8 @@ impl Store {
     }
 }
 
-/// The protocol between members, and etcd's API for clients.
+/// Serves the protocol between members, and the requests of etcd's API that members without a copy
+/// pass on. Those have a prefix in their path that says whether they may use the hidden keys.
 fn peer_service(node: &Arc<Node>) -> Service {
     let peers = answer_until(node.stopped.clone(), peer_routes(Arc::clone(node)));
     let for_clients = [Access::All, Access::Public].map(|access| {

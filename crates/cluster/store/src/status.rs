@@ -1,4 +1,7 @@
 //! What a member knows of the cluster.
+//!
+//! A *copy* has the records; a *client* is a member without them. Each recovery or restore begins a
+//! new *incarnation* of the cluster.
 
 use std::time::Duration;
 
@@ -62,7 +65,8 @@ impl Node {
         let members = self.members.borrow();
         let roles = self.roles.borrow();
         let health = self.health.borrow();
-        // while votes move, the previous voters are needed as well
+        // during a change of voters (raft's joint consensus), report the previous voters, because
+        // writes still need most of them
         let voters = if roles.voters_outgoing.is_empty() {
             &roles.voters
         } else {

@@ -1,7 +1,8 @@
 //! The files with which fleetd grants addresses, and with which the services report about them.
 //!
 //! A *grant* lets this machine have an address until its lease ends. The address also gets a
-//! *lifetime*, after which the kernel deletes it even if no process runs.
+//! *lifetime*, after which the kernel deletes it even if no process runs. Each address has a
+//! systemd *service*, which adds and removes it and writes a *report*.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -23,13 +24,15 @@ use crate::netlink::{self, InterfaceAddress};
 const REPORT: &str = "report";
 /// Held while an address is added, and while its grant is revoked.
 const LOCK: &str = "lock";
-/// The service removes an address this long before the grant ends, and its lifetime ends no later. The
-/// kernel may delete an address a second late, and other machines wait for a second after the grant.
-/// Lifetimes are whole seconds: with a margin of a full second, each would end two seconds early.
+/// The service removes an address this long before the grant ends, and its lifetime ends no later.
+/// The kernel may delete it a second late, which is safe because other machines wait for a second
+/// after the grant. The margin is below a second because lifetimes are rounded down: with 5.9 s of
+/// the grant left, the lifetime is 5 s instead of 4 s.
 const MARGIN: Duration = Duration::from_millis(800);
 /// The kernel's timers are late by up to this part of their duration.
 const TIMER_SLACK_DIVISOR: u64 = 8;
-/// A lifetime that is set this long before a whole second loses little by rounding.
+/// A lifetime is renewed this much early, so that rounding down loses little: 12.1 s become 12 s,
+/// whereas 11.99 s would become 11 s.
 const RENEWAL_LEAD: Duration = Duration::from_millis(100);
 /// Raise this to have fleetd replace the running services of earlier releases.
 const SERVICE_REVISION: u32 = 1;
@@ -88,7 +91,8 @@ impl Grant {
 /// What a service has achieved.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct Report {
-    /// Whether the service may have added the address. It is not removed from the machine otherwise.
+    /// Whether the service may have added the address. The service removes an address only if this
+    /// is set.
     pub added: bool,
     /// Why the machine does not have the address; may be empty.
     pub problem: String,

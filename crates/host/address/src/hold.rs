@@ -2,6 +2,10 @@
 //!
 //! fleetd writes the grant to a file, and renews it with the machine's lease. The service answers
 //! in another file, its report. See [`AddressFiles`].
+//!
+//! The address is added with a *lifetime*, after which the kernel deletes it even if this process
+//! hangs. The service *announces* the address, so that the neighbours send its packets here, and
+//! announces it again if another machine uses it.
 
 use std::io;
 use std::net::IpAddr;
@@ -98,6 +102,8 @@ impl Holder {
     /// Does what is due, and returns when the next step is if nothing changes before.
     async fn step(&mut self) -> io::Result<Duration> {
         let grant = self.files.read_grant(self.ip);
+        // the unit starts when this service is ready; with `MoveOrder=start-first`, it does not
+        // wait for the address
         if grant.as_ref().is_some_and(|grant| grant.start_first) {
             self.notify_ready();
         }
@@ -239,6 +245,8 @@ impl Holder {
             let Some(lifetime) = lifetime else {
                 return Ok(None);
             };
+            // report first, so that the address is known to be a unit's even if this process dies
+            // after adding it
             self.report(true, NO_PROBLEM)?;
             for change in changes {
                 netlink::apply(change, lifetime.seconds)?;

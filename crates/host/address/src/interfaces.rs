@@ -71,7 +71,8 @@ impl Interfaces {
         for address in &mut addresses {
             address.of_unit = !address.is_permanent && of_units.contains(&address.network.ip);
         }
-        // the entries with IP addresses have labels, such as eth0:1, in place of names
+        // `getifaddrs` lists each link and each IP address. Use only the links, because an address
+        // may have a label such as eth0:1 in place of the interface's name.
         let links = getifaddrs()?.filter_map(|entry| {
             let link = match entry.address {
                 Some(address) => Some(*address.as_link_addr()?),
@@ -104,8 +105,9 @@ impl Interfaces {
         own.map(|address| address.network.ip)
     }
 
-    /// The machine's own addresses in its networks, without temporary ones. The store must work without
-    /// the cluster's network, so that one is left out.
+    /// The machine's own addresses, without temporary ones. The address in the cluster's WireGuard
+    /// network is left out too, because the members of the store must reach each other without that
+    /// network.
     pub fn own_addresses(&self) -> BTreeSet<IpAddr> {
         let external = self.0.iter().filter(|it| it.state != LinkState::Internal);
         let external = external.filter(|it| it.name != model::network::INTERFACE);

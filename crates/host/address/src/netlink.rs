@@ -1,4 +1,8 @@
 //! Reads and changes addresses and routes with rtnetlink(7).
+//!
+//! A [`Placement`] says on which interface a unit's address belongs. The address is added without a
+//! network (/32 or /128), and gets a separate route if the machine has no address in that network.
+//! It always has a lifetime, so a *permanent* address is never a unit's.
 
 mod socket;
 mod types;
@@ -52,7 +56,8 @@ pub(crate) fn apply(change: &Change, lifetime: u32) -> io::Result<()> {
             enable_ipv4_option(*interface, IPV4_DEVCONF_PROMOTE_SECONDARIES)
         }
         Change::Restore(address) => {
-            // the kernel derives the route from an address whenever that is set
+            // set the machine's own address again, unchanged, so that the kernel gives the route of
+            // its network that address's lifetime again
             let mut messages = address_messages()?.into_iter();
             let same = messages.find(|it| parse_address(it).as_ref() == Some(address));
             same.map_or(Ok(()), |message| {
@@ -90,7 +95,8 @@ fn put_address(placement: &Placement, lifetime: u32) -> io::Result<()> {
     let mut message = address_message(IpNetwork::host(placement.ip), placement.interface);
     let mut times = CacheInfo::default();
     times.ifa_valid = lifetime;
-    // connections from this machine do not use a deprecated IPv6 address
+    // a preferred lifetime of 0 deprecates an IPv6 address, so that outgoing connections do not
+    // choose it as their source
     times.ifa_preferred = if placement.ip.is_ipv4() { lifetime } else { 0 };
     message.attributes.extend([
         AddressAttribute::CacheInfo(times),
@@ -177,7 +183,7 @@ fn route_message(placement: &Placement) -> Option<RouteMessage> {
     route.header.address_family = family(network.ip);
     route.header.destination_prefix_length = network.prefix;
     route.header.table = RouteHeader::RT_TABLE_MAIN;
-    // network managers leave the routes alone that the kernel derives from addresses
+    // mark the route as the kernel's own, because network managers leave such routes alone
     route.header.protocol = RouteProtocol::Kernel;
     route.header.scope = RouteScope::Link;
     route.header.kind = RouteType::Unicast;

@@ -6,7 +6,8 @@
 //!
 //! A *claim* is the record that reserves an address for one machine of the cluster. A *grant* is a
 //! local file that tells the service until when it may keep the address. A *need* is a grant that
-//! is not valid yet, and only tells the service to wait.
+//! is not valid yet, and only tells the service to wait. A *tenure* is the time in which a claim is
+//! certain: until the machine joins again, or the records are restored.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -116,11 +117,14 @@ impl Addresses {
                 .write(&tenure, claim, assignment, is_in_use)
                 .await;
             let wait = written.as_ref().err().and_then(Failure::wait);
+            // another machine has the claim: give the address up, and let the service wait
             if matches!(wait, Some(Wait::Address(..))) {
                 self.revoke(ip).await;
                 self.write_need(&need);
             }
             written?;
+            // Restored records may lack the claim of a machine that still has the address. Wait for
+            // that machine to give it up, unless the address was granted here before.
             let grant = self.files.read_grant(ip);
             let is_first_grant = grant.is_none_or(|grant| grant.until.is_zero());
             if is_first_grant {

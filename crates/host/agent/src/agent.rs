@@ -37,7 +37,7 @@ pub struct Agent {
     pub(crate) files: Arc<UnitFiles>,
     /// `None` if the machine has no certificate of a cluster.
     pub(crate) credentials: Option<Arc<dyn CredentialSource>>,
-    /// `None` if the machine keeps no contents.
+    /// Provides the files that are shipped with units. `None` if the machine keeps no such files.
     pub(crate) contents: Option<Arc<dyn ContentSource>>,
     pub(crate) containers: Arc<Containers>,
     /// Whether systemd looks for unit files in the directory that fleetd writes to.
@@ -88,8 +88,9 @@ impl Agent {
         let files = Arc::new(UnitFiles::open(directories, in_unit_path)?);
         let claims = Arc::new(Claims::new(registry.clone()));
         let fence = Fence::new(claims.clone(), systemd.clone(), files.clone());
-        // start the guard first, because the new drop-ins release the units from the timers of an
-        // earlier release
+        // Start the guard, which stops fenced units when the lease ends, before `adopt` rewrites
+        // their drop-ins. An earlier release used timers for that, and the new drop-ins detach the
+        // units from them.
         fence.check_guard().await;
         if files.adopt()? {
             systemd.reload().await?;
@@ -139,7 +140,8 @@ impl Agent {
         self.publisher.unpublished()
     }
 
-    /// Returns the units that this machine refuses because of their names.
+    /// Returns the cluster's units that this machine refuses, because it has units of its own with
+    /// the same names.
     pub fn own_units(&self) -> watch::Receiver<OwnUnits> {
         self.own_units.refused()
     }
@@ -154,7 +156,7 @@ impl Agent {
         &self.containers
     }
 
-    /// Returns the connection to the keeper of the volumes.
+    /// Returns the connection to the crate `volumes`.
     pub fn volumes(&self) -> &VolumeLink {
         &self.volumes
     }
@@ -169,8 +171,8 @@ impl Agent {
         &self.counters
     }
 
-    /// Returns when the reconciler has answered. Returns as well if none runs, or if it waits for
-    /// systemd.
+    /// Waits until the agent's loop shows that it is alive. Does not wait if no loop runs, or if
+    /// the loop waits for systemd.
     pub async fn responds(&self) {
         self.liveness.probe().await;
     }

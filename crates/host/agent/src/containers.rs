@@ -1,4 +1,7 @@
 //! The podman of this machine: it turns Quadlets into services, and pulls their images.
+//!
+//! A *Quadlet* is a unit file for podman, from which podman's *generator* makes a service.
+//! [`Version`] is one version of a unit's file, whereas the field `version` is that of podman.
 
 mod resolve;
 mod upkeep;
@@ -22,7 +25,8 @@ use resolve::Resolutions;
 use crate::unit_files::{Directories, Places};
 use crate::{ContentSource, Podman};
 
-/// How long the start of a unit waits for a login that it rarely needs.
+/// How long the start of a unit waits for the login of the image registry. The image is usually
+/// there already.
 const LOGIN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The podman of this machine, which need not be installed.
@@ -148,6 +152,8 @@ impl Containers {
             .unwrap_or_else(|| Err(String::new()));
         let service = service.map_err(|message| not_fetched(self.rejection(&message)))?;
         let requirements = Requirements::from_unit_file(unit, &quadlet.file);
+        // if the unit's data occupies `/opt/fleet/%N`, its shipped files are in
+        // `/opt/fleet/.files/%N`
         if self.places.has_link_apart(unit, &requirements) {
             return Ok(with_files_apart(unit, &service));
         }
@@ -161,6 +167,7 @@ impl Containers {
         contents: Option<Arc<dyn ContentSource>>,
         progress: &(dyn Fn(String) + Send + Sync),
     ) -> Result<(), Failure> {
+        // only test that podman accepts the Quadlet
         self.generate(version).await?;
         let unit = &version.spec.names.record;
         let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());

@@ -1,4 +1,8 @@
 //! Gets the credentials that unit files name, before the files are written.
+//!
+//! A credential comes from the cluster's records or, if they lack it, from the machine itself. A
+//! *rollback* means that the records were lost or restored. It raises the *epoch* that the machine
+//! requires.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,8 +105,8 @@ async fn read_all(
     Ok(credentials)
 }
 
-/// The failure for a missing credential. Without it, systemd would start the unit without the
-/// credential.
+/// The failure for a missing credential. The agent must refuse the unit itself, because systemd
+/// would start it without the credential.
 fn missing(credential: &UsedCredential) -> Failure {
     let UsedCredential { name, version } = credential;
     let version = version

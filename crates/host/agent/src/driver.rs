@@ -38,6 +38,7 @@ pub(crate) struct Driver {
     agent: Arc<Agent>,
     /// None if the machine is not a member of the cluster.
     machine_id: Option<MachineId>,
+    /// The planner, with all that it has observed.
     pub(crate) machine: Machine,
     /// Unit files that need not be read from the records.
     pub(crate) known_files: BTreeMap<Hash, Arc<UnitFile>>,
@@ -54,6 +55,7 @@ pub(crate) struct Driver {
     wake_at: Option<Duration>,
     next_status_check: Instant,
     volume_access: watch::Receiver<BTreeMap<VolumeName, Access>>,
+    /// The units and volumes that the guard (the crate `fence-guard`) has paused.
     paused: watch::Receiver<BTreeSet<fence_guard::Resource>>,
 }
 
@@ -61,7 +63,8 @@ pub(crate) struct Driver {
 pub(crate) enum News {
     Changed(ChangedUnits),
     Result(TaskResult),
-    /// The time that the latest plan has named, or news that the next plan reads by itself.
+    /// The time that the latest plan has named has come, or `volume_access` or `paused` has
+    /// changed. [`Driver::act`] reads those two itself.
     Time,
 }
 
@@ -154,6 +157,8 @@ impl Driver {
             }
             next = self.tasks.arrived_result();
         }
+        // Read the units whose dependency has just stopped. With an outdated status, the next plan
+        // would take them for unaffected.
         let names = self.machine.dependents_of_ended_stops();
         if !names.is_empty() {
             self.read_changed_units(ChangedUnits { names, all: false })

@@ -1,4 +1,7 @@
 //! A program that runs, and the guard that ends it with this process.
+//!
+//! A *task* is a program in a transient service of systemd. Its *runner*, the main process of that
+//! service, starts the program and reports the exit status over a socket.
 
 use std::future::ready;
 use std::io;
@@ -45,7 +48,8 @@ impl Process {
         });
         Ok(Process {
             _reader: AbortOnDropHandle::new(reader),
-            // as a member of the group, the guard keeps its number from being used again
+            // the guard joins the group, so that the group's ID cannot be reused before the guard's
+            // `kill`
             _guard: Guard::start("-KILL 0", pid(&child)?)?,
             input: child.stdin.take(),
             max_output: u64::MAX,
@@ -90,14 +94,16 @@ impl Process {
         if let Some(stream) = self.child.stdout.take() {
             stream.take(self.max_output).read_to_end(output).await?;
         }
+        // wait for the end of the error output, at which the reader drops the sender
         while self.errors.changed().await.is_ok() {}
         let status = self.child.wait().await?;
         let Some(report) = &mut self.reported else {
             return Ok(status);
         };
         let status = report.await?;
+        // a task without a report counts as ended by SIGTERM
         let status = status.unwrap_or(ExitStatus::from_raw(Signal::SIGTERM as i32));
-        // a later call returns the same
+        // a handle can be awaited only once, so give a later call a new handle with the same status
         self.reported = Some(AbortOnDropHandle::new(tokio::spawn(ready(Ok(status)))));
         Ok(status)
     }

@@ -49,7 +49,8 @@ pub struct Step {
     pub variables: Vec<(String, String)>,
 }
 
-/// What the runner is asked to do. During an upgrade, it is of a later release than the sender.
+/// What the runner is asked to do. Later releases must still read this format: during an upgrade,
+/// the old fleetd sends it to a runner that starts from the new binary.
 #[derive(Debug, Serialize, Deserialize)]
 struct Request {
     /// The files to write first, with their texts.
@@ -149,8 +150,9 @@ impl Task {
         let child = command.process_group(0).kill_on_drop(true).spawn();
         let mut child = child.map_err(|error| start_error(&command, &error))?;
 
-        // systemd-run prints nothing there, so the stream only shows its end
+        // systemd-run prints nothing to its output; the end of that stream shows that it has exited
         let launcher = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+        // `Process` uses the streams of its child, so put the task's pipes in their place
         let [input, output, errors] = own_ends;
         if self.request.has_input {
             child.stdin = Some(ChildStdin::from_std(process::ChildStdin::from(input))?);

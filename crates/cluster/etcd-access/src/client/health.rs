@@ -59,8 +59,11 @@ pub(crate) struct Health {
     /// The renewals of all leases. They share one activity, because a lease that cannot be renewed
     /// may expire before its failure becomes a fault.
     pub(crate) renewals: Activity,
+    /// One activity for each watch.
     streams: Mutex<Vec<Weak<Activity>>>,
-    /// The latest operation that was denied. The rights may cover the test write, but not all keys.
+    /// The latest operation that was denied. It is kept apart from `writes`, the result of
+    /// [`Etcd::test_write`], because the user may have the right to the tested key but not to
+    /// others.
     denied: Mutex<Option<(&'static str, Failure)>>,
     /// When the latest test write began. Locked during a test.
     tested: tokio::sync::Mutex<Option<Instant>>,
@@ -157,6 +160,8 @@ impl Etcd {
                 .and_then([TxnOp::put(key, "", None)]);
             match self.txn("testing a write", txn).await {
                 Ok(_) => {
+                    // forget a denial only if the previous test had failed too: the rights may have
+                    // been corrected
                     if health.writes.succeed() {
                         *health.denied.lock() = None;
                     }

@@ -1,14 +1,14 @@
 //! What the servers say about themselves, and what it tells about a restore.
 //!
-//! The revisions of an etcd that was restored with `--bump-revision` continue above the earlier ones.
-//! Its raft log starts from the beginning. After a linearizable read, a server has applied all entries that
-//! any server had committed before: if it has applied fewer than one reported earlier, the log is
-//! another one.
-//!
-//! Some releases show the status only to root. The checks of revisions and of history then remain.
+//! A restore with `--bump-revision` does not lower etcd's revision, but its raft log starts from
+//! the beginning. After a linearizable read, a server has applied all entries that were committed
+//! before. If it then reports fewer applied entries than any server did earlier, etcd was restored.
 //!
 //! For example, a server has reported 5,000 applied entries. If a server reports 12 after a later
 //! read, etcd was restored, however high its revision is.
+//!
+//! Some releases of etcd show the status only to root. Other users notice a restore only by the
+//! revisions of answers (`rollback.rs`) and by the history of watches (`watch/task/history.rs`).
 
 use parking_lot::Mutex;
 

@@ -1,4 +1,8 @@
 //! Watches of key ranges that survive disconnects, compactions and rollbacks.
+//!
+//! A *rollback* means that etcd was restored to an earlier state. To *list* a range is to read all
+//! its records. The result, a *snapshot*, arrives as a complete update: at the start, and again
+//! whenever the watch cannot continue where it ended.
 
 mod task;
 
@@ -116,8 +120,9 @@ impl RangeWatch {
         self.updates.try_recv().ok()
     }
 
-    /// Asks the embedded store for an update with its present revision, which also counts changes outside
-    /// of the range. An etcd is not asked: its answer may overtake changes.
+    /// Asks the embedded store for an update with its present revision, which also counts changes
+    /// outside of the range. Does nothing with an external etcd, which may report a revision before
+    /// it has sent the changes up to there.
     pub fn request_progress(&self) {
         self.progress_wanted.notify_one();
     }

@@ -8,6 +8,10 @@
 //!   So the task compares the record that it saw last with what etcd had at that revision. A record
 //!   that is the same in both histories proves little; small ranges are therefore listed after
 //!   every disconnect.
+//!
+//! A stream can also *stall*: it stays open, but misses a change. The range is then listed again
+//! too. This happens behind etcd's gRPC proxy, where each watch therefore gets a range end of its
+//! own, and is replaced by polling if it does not open. `silence` has the details.
 
 mod history;
 mod silence;
@@ -309,7 +313,8 @@ impl WatchTask {
 /// Explains why the server canceled a watch.
 async fn canceled(reason: &str, server: &Server) -> StreamEnd {
     let status = tonic::Status::unavailable(format!("the watch was canceled: {reason}"));
-    // an expired token is one possible reason, and a new one does no harm in other cases
+    // An expired token is one possible reason, and a new one does no harm in other cases. Keep a
+    // token from the last second, so that watches that are canceled together share one login.
     let cause = server
         .refresh_token(Instant::now().checked_sub(Duration::from_secs(1)))
         .await

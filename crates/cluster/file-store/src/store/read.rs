@@ -1,4 +1,9 @@
-//! Reads contents from the store. Every read verifies, and a damaged content is discarded.
+//! Reads contents from the store. A read of a whole content verifies it, and discards it if it is
+//! damaged.
+//!
+//! A *content* is the bytes of one shipped file, and is sent in *parts* of up to 1 MiB. A large
+//! content is an *object*, with a file of its own. Small contents share a file, a *pack*, which a
+//! *sweep* rewrites to delete the unused ones.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -116,6 +121,7 @@ impl ContentStore {
         if index.location(content) == Some(location) {
             tracing::warn!(%digest, path = %path.display(), reason, "discarding a damaged content");
             index.contents.remove(&digest);
+            // any manifest may list this content, so forget which manifests are complete
             index.manifests.values_mut().for_each(|it| *it = None);
             index.damaged += 1;
             if let FileId::Object(_) = file {

@@ -1,4 +1,9 @@
 //! What each member does when the CA is replaced: it changes its files, and reports that.
+//!
+//! A member passes through four *stages*: `Old`, `Prepared` (it has a new certificate and trusts
+//! both CAs), `Switched` (it shows the new certificate) and `Done` (it trusts only the new CA). The
+//! cluster's *phase* says how far it may go. It reports each stage in its record before it takes
+//! the next step, because the others accept only certificates that the record lists.
 
 use std::convert::Infallible;
 

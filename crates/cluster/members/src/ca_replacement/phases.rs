@@ -3,6 +3,11 @@
 //! Any member may do that, so that no failure leaves a replacement unfinished: each write compares
 //! the record that it changes. To keep the load of a large cluster low, the first of the ready
 //! members checks every 0.5 s, the second every 1 s, the third every 1.5 s, and so on.
+//!
+//! The *phases* are `Preparing` (members make new certificates), `Switching` (they show them),
+//! `Revoking` (they drop the old CA) and `Finished`. Each member reports its own progress, its
+//! *stage*, and is *ready* when it has reached the goal of the phase. Members that are off are not
+//! awaited, as long as most voters of the store are ready.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -115,7 +120,8 @@ async fn participants(
     Ok(described.collect().await)
 }
 
-/// Encrypts all versions of all credentials, and the vault, with the key of the new CA.
+/// Encrypts all versions of all credentials, and Flotilla's own secrets (the vault), with the key
+/// that is derived from the new CA.
 pub(super) async fn encrypt_credentials_again(records: &IdentityRecords) -> anyhow::Result<()> {
     let authority = records.authority().await?.context("the store has no CA")?;
     let cipher = CredentialCipher::new(&authority.key, &authority.retired_credential_keys)?;

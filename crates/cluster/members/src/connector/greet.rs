@@ -50,7 +50,8 @@ impl MemberConnector {
         let other: Greeting = receive(stream).await?;
         let member = match self.access_list().caller(owner) {
             Caller::Machine(machine) => Some(machine),
-            // the access list decides what others may do
+            // only members are checked for copies; the requests of others are checked against the
+            // access list later
             _ => None,
         };
         if let (None, Some(owner)) = (&member, owner)
@@ -94,8 +95,8 @@ impl MemberConnector {
         admitted.map_err(|_| copy_error())
     }
 
-    /// Returns the ID of the instance at an address, if it has the certificate of `owner` and is no copy.
-    /// The ID of an earlier release is empty.
+    /// Returns the ID of the instance at an address, if it has the certificate of `owner` and is no
+    /// copy. A release before 1.2.0 sends no greeting; its ID counts as empty.
     pub(crate) async fn instance_at(
         &self,
         owner: &CertificateOwner,

@@ -2,6 +2,11 @@
 //!
 //! All such machines compete for a lost machine's [`FenceLock`]. The winner runs its agent. After a
 //! failure it pauses, so that the others have their turns.
+//!
+//! A *fence agent* is a program that switches a machine off. A machine is *lost* when its lease has
+//! expired. Its *claims* reserve its fenced units, which cannot start elsewhere until the claims
+//! expire or the machine is known to be off. A *rollback* means that the records were restored to
+//! an earlier state.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;

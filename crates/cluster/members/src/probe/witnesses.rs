@@ -1,4 +1,7 @@
 //! Asks other members to probe a machine, and answers them.
+//!
+//! A *probe* opens TCP connections to a machine to see whether it is on the network. A *witness* is
+//! a member that makes a probe.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -30,6 +33,8 @@ const MAX_ANSWER_BYTES: usize = 1 << 10;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 struct Question {
+    /// The floating addresses of units, as their claims in the records show them. They move between
+    /// machines, so an answer there counts only with the probed machine's certificate.
     unit_addresses: BTreeSet<IpAddr>,
 }
 

@@ -2,6 +2,10 @@
 //!
 //! Each transaction compares the revision of the set's record: nothing is written for a deployment
 //! that another one has replaced.
+//!
+//! A *set* is the units that `fleetctl apply` manages from one directory. A step writes the
+//! credentials, then the set's record, and then the units and rollouts. That may take several
+//! transactions. After an interruption, the next plan repeats what was not written.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,9 @@
 //! The steps of deployments that the holders of volumes carry out.
+//!
+//! Before a deployment changes units, it may back their volumes up or restore them. The *holder*,
+//! the machine with the valid data, does that. The steps and their outcomes are in the record of
+//! the *set*, the units that `fleetctl apply` manages from one directory. At most one step of a set
+//! is *due* at a time.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -96,6 +101,7 @@ impl Registry {
     pub async fn record_step(&self, due: &DueStep, ended: &DataStep) -> Result<(), Error> {
         let change = |record: &mut SetRecord| {
             if due.is_due_in(record) {
+                // the latest deployment comes first
                 record.deployments[0].steps[due.index].clone_from(ended);
             }
         };

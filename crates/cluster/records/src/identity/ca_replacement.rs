@@ -1,4 +1,8 @@
 //! Begins and advances the replacement of the cluster's CA.
+//!
+//! A replacement goes through phases in which the members get new certificates and then drop the
+//! old CA; see [`model::ca_replacement`]. Join tokens are deleted, because each identifies the
+//! cluster by its old CA.
 
 use etcd_access::{Error, txn_records};
 use etcd_client::{DeleteOptions, Txn, TxnOp};

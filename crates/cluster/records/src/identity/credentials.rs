@@ -1,4 +1,9 @@
 //! Credentials: values that units read at their start. They are encrypted before they get here.
+//!
+//! Each version has its value in `credential-value/<name>/<version>`, and the record
+//! `credential/<name>` names the latest version. A deployment writes its values first and changes
+//! the records later. A *set* is the units and credentials that `fleetctl apply` manages from one
+//! directory.
 
 use std::collections::BTreeMap;
 
@@ -156,7 +161,8 @@ impl IdentityRecords {
         Ok(())
     }
 
-    /// Writes the value and the record of a version, each only if it is missing.
+    /// Writes the value and the record of a version, each only if it is missing. Machines call this
+    /// with the values of their units after the records were lost or restored.
     ///
     /// An existing record is replaced in one case: it comes from a backup that lacks this value. If
     /// the backup has version A and units already use B, then B becomes the latest version. The

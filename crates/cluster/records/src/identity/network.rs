@@ -1,4 +1,8 @@
 //! The record of the network, and the members as its WireGuard peers.
+//!
+//! An [`AccessList`] has the members and the network as of one revision. The record
+//! `network-changed` has the time of an administrator's last change. It stays when the network is
+//! disabled, so that machines can tell a disabled network from a lost record.
 
 use std::collections::BTreeMap;
 use std::time::SystemTime;
@@ -66,8 +70,9 @@ impl IdentityRecords {
         self.etcd.txn("activating the network", txn).await.map(drop)
     }
 
-    /// Writes a network that `list` has lost. The members get their `peers` first, so that no address
-    /// changes. Stops if another machine does the same.
+    /// Writes the network back after the records have lost it. The members get their `peers` first,
+    /// because a member without one would choose a new address. Stops at a record that has changed
+    /// since `list`, as when another machine does the same.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -126,8 +131,9 @@ impl IdentityRecords {
             .succeeded())
     }
 
-    /// Records the key of a member, and gives the member an address that no other one and no unit has.
-    /// Returns the new list. The member has no [peer](AccessList::peer) in it if the range is full.
+    /// Records the WireGuard key of a member. A member without an address gets one that no other
+    /// member and no unit has. Returns the new list. The member has no [peer](AccessList::peer) in
+    /// it if the range is full.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -164,6 +170,8 @@ impl IdentityRecords {
             if member.peer.as_ref() == present {
                 return Ok(list);
             }
+            // Compare the whole list, so that two members cannot take the same address. The next
+            // pass finds out whether the write has succeeded.
             let unchanged = compare::unchanged_since(self.access_list_range(), list.revision);
             let txn = Txn::new()
                 .when([unchanged, compare::exists(self.member_key(id))])

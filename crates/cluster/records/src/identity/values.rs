@@ -84,10 +84,11 @@ pub struct MemberRecord {
     /// Set while the machine changes to a new CA.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub renewal: Option<Renewal>,
-    /// Its place in the cluster's network. It stays while the network is off.
+    /// Its address and key in the cluster's WireGuard network. They stay while that network is
+    /// disabled.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub peer: Option<model::network::Peer>,
-    /// The network in which the machine chooses its address (`fleetctl cluster prefer`).
+    /// The IP range from which the machine chooses `address` (`fleetctl cluster prefer`).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub preferred_network: Option<IpNetwork>,
     /// What a later release has added to the record.
@@ -145,7 +146,8 @@ pub struct UserRecord {
     /// The generation of the CA that has signed the certificate.
     #[serde(default)]
     pub ca_generation: u32,
-    /// The certificate with which the user has replaced the CA. It counts as long as the old CA.
+    /// For the user who has begun a replacement of the CA: the fingerprint of that user's old
+    /// certificate. It is accepted as long as the old CA is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub previous_fingerprint: Option<String>,
     /// The sign-in links and browser sessions of this user, oldest first. They end with the record.
@@ -167,7 +169,7 @@ pub struct UserLimit {
     expires: Option<u64>,
 }
 
-/// A secret for the permanent address of the web page.
+/// A secret with which a browser gets access to the cluster's web page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SignIn {

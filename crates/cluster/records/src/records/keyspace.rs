@@ -98,8 +98,8 @@ impl Keyspace {
 
     /// Returns the range of a machine's schedule: the header and the assignments.
     ///
-    /// It also contains keys of machines whose id continues with `-` or `.`: readers must compare
-    /// the id.
+    /// For `m1`, it runs from `schedule/m1` to the end of `schedule/m1/`. That includes the keys of
+    /// `m1-a` and `m1.a`, because `-` and `.` sort before `/`. Readers must compare the id.
     pub(crate) fn schedule_of(&self, machine: &MachineId) -> Range {
         let header = self.key::<ScheduleHeader>(machine);
         let end = Range::prefix(&format!("{header}/")).end;
@@ -114,8 +114,8 @@ impl Keyspace {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, UnitState::PREFIX))
     }
 
-    /// Returns the range of the states of all instances that have the prefix of this one, or else that of
-    /// the unit's own states.
+    /// Returns the range of the states of a unit's service: `state/web@*` for `web@1.service`. For
+    /// a unit that is no instance, returns the range of its own states.
     pub(crate) fn states_of_service(&self, unit: &UnitName) -> Range {
         if unit.template().is_none() {
             return self.states_of(unit);
@@ -129,7 +129,8 @@ impl Keyspace {
         Range::prefix(&format!("{}{}{unit}/", self.prefix, RunLog::PREFIX))
     }
 
-    /// Returns the writes that destroy a unit.
+    /// Returns the writes that destroy a unit. They delete its record and run logs, and leave the
+    /// marker on which the leader orders its removal from the machines.
     pub(crate) fn destroy(&self, unit: &UnitName) -> [TxnOp; 3] {
         let runs = self.runs_of(unit);
         let options = etcd_client::DeleteOptions::new().with_range(runs.end);

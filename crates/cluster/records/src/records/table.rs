@@ -1,4 +1,7 @@
 //! The kinds of records whose value is plain JSON, with one entry each.
+//!
+//! `records/mod.rs` says what the records contain. The comments here say who writes and deletes
+//! them.
 
 use std::sync::Arc;
 
@@ -92,10 +95,12 @@ table! {
     /// Written by the machine that runs `fence_command`, on a lease of its own.
     "fencing/" + MachineId => Fencing;
 
-    /// Written and deleted by the leader. The seal is on a lease of its own.
+    /// Written and deleted by the leader. One entry, the seal, is on a short lease of its own, and
+    /// shows that the entries are current.
     "front/" + String => front_plan::table::Entry;
 
-    /// Like the table of the front. The first machine that uses the names writes the demand for it.
+    /// The table of the DNS names, written like `front/`. The leader keeps it only after a machine
+    /// that uses the names has written an entry that asks for it.
     "names/" + String => model::names::table::Entry;
 
     /// Written by the machine that wins the election, on its lease. The leader deletes it when it

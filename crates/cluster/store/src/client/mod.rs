@@ -11,6 +11,10 @@
 //! | `proxy` | passes the requests of etcd's API on |
 //! | `peer` | answers other members |
 //! | `saved_view` | the copies that a client tries after a restart |
+//!
+//! A *copy* is a member that has the records. Its *view* names the leader and all copies. The
+//! leader may *invite* a client to take a copy too. Each recovery or restore begins a new
+//! *incarnation* of the cluster, and a client follows the latest one.
 
 mod choice;
 mod link;
@@ -71,7 +75,7 @@ enum Interest {
 
 /// What a client knows of the cluster.
 struct Known {
-    /// That of the copy in use; without a leader if there is no such copy.
+    /// The view of the copy in use. While no copy answers, it is the last view without its leader.
     view: View,
     leaderless_since: Instant,
     /// A copy that refuses this member, while no other one answers.
@@ -222,7 +226,7 @@ impl Client {
         known.ok().and_then(|known| known.view.leader.clone())
     }
 
-    /// Removes the copy that this member has had.
+    /// Asks the cluster to remove `member`, this member's own former copy, from raft.
     pub(crate) async fn leave(&self, member: Member) -> Result<(), Status> {
         let link = self.link().await?;
         let mut peer = PeerClient::new(link.channel.clone());

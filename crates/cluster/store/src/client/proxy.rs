@@ -2,6 +2,9 @@
 //!
 //! Only renewals of leases take another way: they go to all copies with a link, and so do not fail when
 //! the copy in use does.
+//!
+//! This member is a *client*: it has no records. A *copy* is a member that has them, and a *link*
+//! is the connection to a copy.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -55,6 +58,8 @@ impl Client {
         link.request(keys.delete_range(request)).await.map(drop)
     }
 
+    /// Sends a request to the copy in use. A prefix of the path tells the copy whether the caller
+    /// may use the hidden keys, which only fleetd itself sees.
     async fn pass_on(
         &self,
         access: Access,

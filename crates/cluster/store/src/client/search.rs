@@ -157,7 +157,8 @@ impl<'a> Search<'a> {
         self.links.retain(|_, link| !link.closing.is_cancelled());
     }
 
-    /// The links to copies of the cluster that this client follows.
+    /// Returns the links that are open and lead to the cluster that this client follows. After a
+    /// recovery or restore, copies of the earlier cluster may still answer.
     fn open_links(&self) -> Vec<(Arc<Link>, Arc<View>, Pace)> {
         let open = self.links.values().filter_map(|link| match link.state() {
             LinkState::Open(view, pace) => Some((Arc::clone(link), view, pace)),
@@ -228,6 +229,7 @@ async fn ask_around(client: &Client, hints: mpsc::Sender<Vec<CopyStatus>>) -> In
         let Ok(other) = describe(&mut peer).await else {
             return;
         };
+        // take hints only from this cluster, or from one that a later recovery or restore has begun
         let own = cluster_of(&client.known.borrow().view);
         if other.has_leader && compare((other.incarnation, other.cluster_id), own).is_ge() {
             // in a release without clients, every member has a copy

@@ -1,4 +1,7 @@
 //! The KV service. Reads use the state of this member, writes go through the log.
+//!
+//! Keys that begin with a zero byte are reserved for fleetd. For other callers, `hide` removes them
+//! from the range of a request, or refuses a request that has no other keys.
 
 use prost::bytes::Bytes;
 use tonic::{Request, Response, Status};

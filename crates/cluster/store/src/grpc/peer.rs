@@ -1,4 +1,7 @@
 //! Receives the messages of other members.
+//!
+//! A *copy* is a member that has the records, and a *client* is a member that passes its requests
+//! on to a copy. This service runs on copies.
 
 use std::sync::Arc;
 
@@ -71,6 +74,8 @@ impl Peer for PeerService {
         Ok(Response::new(Received {}))
     }
 
+    /// Admits a new member: as a client if it agrees and there are enough copies, otherwise as a
+    /// copy.
     async fn register(&self, request: Request<Registration>) -> Result<Response<Cluster>, Status> {
         let Registration {
             member,
@@ -101,6 +106,7 @@ impl Peer for PeerService {
         Ok(Response::new(cluster))
     }
 
+    /// Tells the caller the ID of this cluster, and whether the caller was removed from it.
     async fn identify(
         &self,
         request: Request<IdentifyRequest>,
@@ -128,6 +134,7 @@ impl Peer for PeerService {
         }))
     }
 
+    /// Serves a client: answers its heartbeats (`Beat`) with news about the cluster (`Pulse`).
     async fn attach(
         &self,
         request: Request<Streaming<Beat>>,

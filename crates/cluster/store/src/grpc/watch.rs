@@ -1,5 +1,8 @@
 //! The Watch service. Each stream has a task that reads the events of its watchers from the
 //! history.
+//!
+//! A write sends no events itself. It only *marks* the watchers of its key as *unsynced* from its
+//! revision on, which wakes their tasks. A slow client therefore delays no write.
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -323,6 +326,7 @@ impl ServerWatchStream {
     /// Sends all pending events and returns the revision up to which all watchers are synced.
     async fn sync_all(&mut self) -> Result<i64, ClientGone> {
         loop {
+            // read the revision first: every write up to it has marked its watchers by then
             let revision = self.node.state().revision();
             let unread = self.unsynced.take();
             if unread.is_empty() {

@@ -1,4 +1,7 @@
 //! Durable storage of the raft log and the state.
+//!
+//! The *state* is the keys and leases. A *checkpoint* saves it, so that a start replays only the
+//! later entries of the log.
 
 mod disk_log;
 mod file;
@@ -25,7 +28,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// A log on disk, in memory, or none.
 #[derive(Clone)]
 pub(crate) enum Log {
-    /// Nothing is kept. The store is a cluster of this member alone.
+    /// Nothing is kept. The number is the ID of the cluster's only member.
     None(u64),
     Memory(MemoryLog),
     Disk(Arc<DiskLog>),
@@ -97,7 +100,7 @@ impl Log {
         run_blocking(move || disk.commit(&batch)).await
     }
 
-    /// The indexes of entries that cannot be applied.
+    /// The indexes of the entries whose application has panicked. Later starts skip them.
     pub(crate) async fn skipped(&self) -> Result<BTreeSet<u64>, Error> {
         match self {
             Self::None(_) => Ok(BTreeSet::new()),

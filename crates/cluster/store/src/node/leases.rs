@@ -46,6 +46,8 @@ impl Node {
         let mut call = None;
         loop {
             let current = *leadership.borrow_and_update();
+            // Renew nothing if this member's disk has hung for long and the cluster works without
+            // it. The leases then expire, as if the machine had failed.
             if renew && self.gives_up_leases() {
                 sleep(REPEAT_AFTER).await;
             } else if current.leads {

@@ -2,6 +2,8 @@
 //!
 //! Saving does not block the node: while one [`Save`] is written, it processes further inputs and
 //! collects the next one. Messages that promise something wait until that is durable.
+//!
+//! The *roles* say which members vote and which only receive the log (raft's `ConfState`).
 
 mod log_cache;
 #[cfg(test)]
@@ -359,8 +361,10 @@ impl RaftNode {
         Ok(())
     }
 
+    /// Processes all readies that raft has.
     fn collect(&mut self, output: &mut Output) -> raft::Result<()> {
         loop {
+            // with nothing left to write, all readies so far count as durable
             if self.saving.is_none() && self.unsaved.is_none() {
                 self.node.on_persist_ready(self.last_ready);
             }
@@ -378,6 +382,8 @@ impl RaftNode {
             self.last_role_change = self.last_ready;
         }
         self.keep(&ready, output);
+        // raft allows these messages before the write, and the "persisted" ones only after it; of
+        // those, only promises really need to wait
         let messages = ready.take_messages();
         self.dispatch(messages, |_| false, output);
         let messages = ready.take_persisted_messages();
@@ -431,7 +437,8 @@ impl RaftNode {
         let has_snapshot = !ready.snapshot().is_empty();
         if has_snapshot {
             self.node.mut_store().reset(ready.snapshot());
-            // raft would learn this from the next committed entry, and panic in an election before
+            // Set the applied index now. raft would update it only with the next committed entry,
+            // and would panic if an election came first.
             self.node.raft.raft_log.applied = ready.snapshot().get_metadata().index;
             let save = self.unsaved.get_or_insert_default();
             save.entries.clear();

@@ -83,6 +83,8 @@ impl Replica {
         let mark = self.dir().and_then(|dir| superseded_by(&dir));
         let mut is_superseded = mark.is_some();
         node.superseded_by.send_replace(mark);
+        // the raft loop waits for this permission; a member without a vote cannot revive an earlier
+        // cluster, so it starts at once
         if !is_superseded && !self.is_voter() {
             node.may_vote.cancel();
         }
@@ -161,6 +163,8 @@ impl Replica {
         let listed = listed.map(|member| (member.name.clone(), member.address.clone()));
         let mut others: Vec<_> = listed.collect();
         let leads = node.leadership.borrow().leads;
+        // also ask a sample of the members without a copy, because a restore may have happened on
+        // one of them
         if leads || self.is_leaderless() || members.len() < wanted_copies(reach.max_voters) {
             let has_copy = |name: &String| members.values().any(|member| member.name == *name);
             let known = (reach.others)().into_iter();
@@ -197,6 +201,8 @@ impl Replica {
         let has_leader = other.has_leader && other.cluster_id == own.cluster_id;
         match compare((other.incarnation, other.cluster_id), own_cluster) {
             Ordering::Greater => {
+                // with ID 0, this only tests whether the later cluster accepts this member's
+                // certificate
                 let question = client.identify(IdentifyRequest { member_id: 0 });
                 let answer = timeout(ANSWER_TIMEOUT, question).await;
                 // without an answer, the cluster counts as closed to this member until it is asked

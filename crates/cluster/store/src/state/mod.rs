@@ -59,8 +59,8 @@ pub(crate) enum Reply {
 pub(crate) enum Change {
     /// A key was written or deleted.
     RecordAdded(Arc<Record>),
-    /// A compaction removed this record. The change stays in memory until the next checkpoint, which
-    /// an idle store does not reach.
+    /// A compaction removed this record. Only its ID is kept, so that the value is freed at once:
+    /// changes stay in memory until they are saved, which may take long in an idle store.
     RecordRemoved(RecordId),
     /// Revisions below this one were compacted.
     Compacted(i64),
@@ -203,7 +203,8 @@ impl State {
         put: &PutRequest,
         changes: &mut Vec<Change>,
     ) -> Result<PutResponse, RequestError> {
-        // etcd checks in this order, and in a transaction in the opposite one
+        // the order decides which error a client gets; etcd checks the lease first here, but last
+        // in a transaction
         write_txn::check_lease(self, put)?;
         write_txn::check_previous(self, put)?;
         Ok(self.writer(changes).put(put))

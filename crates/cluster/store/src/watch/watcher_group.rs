@@ -2,6 +2,10 @@
 //!
 //! Watchers of ranges are indexed by the common prefix of their keys: a write needs only a few
 //! lookups, even with thousands of watchers.
+//!
+//! For example, the range from `unit/` to `unit0` is indexed under `unit`, so each write looks up
+//! the first 4 bytes of its key. Each watcher whose range has the key is *marked* in the
+//! [`UnsyncedWatchers`] of its stream, whose task then reads the events from the history.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;

@@ -25,15 +25,15 @@ impl Agent {
     /// and then. Never returns.
     pub(crate) async fn follow_podman(&self) {
         let podman = &self.containers.podman;
-        let (mut followed, mut collect_at) = (None, Instant::now());
+        let (mut generated_for, mut collect_at) = (None, Instant::now());
         let mut must_reload = false;
         loop {
             let installation = podman.installation();
-            if installation != followed
+            if installation != generated_for
                 && self.containers.read_version().await
                 && self.regenerate_services(&mut must_reload).await
             {
-                followed = installation;
+                generated_for = installation;
             }
             if installation.is_some() && Instant::now() >= collect_at {
                 collect_at = Instant::now() + COLLECTION_INTERVAL;
@@ -70,7 +70,8 @@ impl Agent {
                 continue;
             }
             let replaced = self.containers.generate(&version).await.and_then(|text| {
-                // the drop-in of release 1.2.0 lacks the options that the new service expects
+                // Rewrite the unit's drop-in for the cluster's DNS names if its files are missing.
+                // The drop-in of release 1.2.0 lacks the options that the new service expects.
                 if self.files.lacks_view(&unit) {
                     self.files.write_names(&version, &Credentials::default())?;
                 }
@@ -97,6 +98,8 @@ impl Agent {
         is_complete
     }
 
+    /// Removes the pulled images that no unit file names. Checks this machine's files first, so
+    /// that the cluster's are read only if an image remains.
     async fn remove_unused_images(&self) {
         let podman = &self.containers.podman;
         let mut unused = podman.pulled_images(MIN_AGE);

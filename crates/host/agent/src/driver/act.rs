@@ -1,4 +1,7 @@
 //! Makes a plan, and starts its actions.
+//!
+//! `self.machine` is the planner. [`Action`] describes each action and the event that reports its
+//! result.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,6 +25,8 @@ use crate::task_result::TaskResult;
 /// The actions of a plan, grouped into the tasks that carry them out.
 #[derive(Default)]
 struct Work {
+    /// The unit files to read from the records, for `Action::Prepare`. `Action::Fetch` is not
+    /// collected here.
     fetches: Vec<(UnitName, Hash)>,
     questions: BTreeMap<Question, Vec<UnitName>>,
     stops: Vec<Stop>,
@@ -103,7 +108,8 @@ impl Driver {
             Action::RemoveStamp => batch.harmful_stamps.push(name),
             Action::Resume(version, assignment) => batch.resumes.push((version, assignment)),
             Action::Start => {
-                // systemd would load the unit to report its status, forget it, and load it again
+                // Do not read the unit's status until its start is queued. systemd would load the
+                // unit for the answer, unload it, and load it again for the start.
                 self.agent.systemd.changes().postpone(&name);
                 work.starts.extend(version);
             }
@@ -138,6 +144,8 @@ impl Driver {
         }
         if !fetches.is_empty() {
             let known = self.known_files.clone();
+            // check the credentials now for the units that are up, so that none is stopped for a
+            // version that cannot start
             let must_run =
                 |name: &UnitName| matches!(intents.units.get(name), Some(Intent::Run { .. }));
             let mut running = Vec::from_iter(fetches.iter().map(|(name, _)| name.clone()));

@@ -80,8 +80,9 @@ impl Driver {
     }
 }
 
-/// Reports the result of one attempt. Then renews the grant of an address, or waits for the other
-/// machine to release it.
+/// Tries once to acquire a claim, and reports the result. For an address, the task continues: it
+/// renews the grant that lets this machine keep the address, or waits until another machine has
+/// released its claim.
 async fn acquire(
     agent: Arc<Agent>,
     claim: Claim,
@@ -92,6 +93,7 @@ async fn acquire(
     // ignore a failure: the driver may have ended
     let send = |observations| drop(results.send(TaskResult::Observed(observations)));
     let Subject::Address { address, .. } = &claim.subject else {
+        // `true` says that the unit already runs or starts
         let result = agent.fence.acquire(&claim, assignment, true).await;
         return send(vec![Observation::Acquired(name.clone(), result)]);
     };
@@ -102,6 +104,7 @@ async fn acquire(
         agent.claims.membership(),
     ) {
         (Ok(()), _) => {
+            // an empty result makes the driver read the claims and plan again
             let wake = || send(Vec::new());
             agent.addresses.serve(address.ip(), wake).await;
             wake();

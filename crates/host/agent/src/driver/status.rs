@@ -2,6 +2,10 @@
 //!
 //! An *ending* says why a started unit is inactive again, for example because it has finished or
 //! was skipped. The status alone does not show that, and systemd soon forgets it.
+//!
+//! `self.machine` is the planner. Details cost further requests, so its `needs_*` methods say for
+//! which units to read them. To *adopt* is to continue with what the agent before a restart of
+//! fleetd has left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;

@@ -1,4 +1,9 @@
 //! `fleetd run-task SOCKET [WRAPPER]...`: the main process of a task's service.
+//!
+//! A *task* runs programs outside of fleetd's sandbox, in a transient service of systemd. This
+//! process, the *runner*, connects to fleetd. It receives the three standard streams and then the
+//! request as a line of JSON, and answers with the exit status. fleetd gives the task up by closing
+//! the program's input or, if there is none, the connection.
 
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, IoSliceMut, Read as _, Write as _};
@@ -14,8 +19,9 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use super::{END_OF_STEP, Request, Step, Streams, Work};
 use crate::program::start_error;
 
-/// Carries out the request that it gets at `socket`, and reports the status there. If this process is
-/// ended first, the missing report shows that. systemd would take SIGTERM for a success.
+/// Carries out the request that it gets at `socket`, and reports the status there. If this process
+/// is killed, fleetd notices the missing report. The result of the service would not show that,
+/// because systemd counts SIGTERM as a success.
 ///
 /// `wrapper` goes before a program that replaces the runner, as `podman exec NAME` does. It comes from
 /// the unit file, so that systemd expands its variables.
@@ -91,7 +97,8 @@ impl Step {
         command.stdin(input).stdout(output).stderr(errors);
         let child = command.as_std_mut().spawn();
         let mut child = child.map_err(|error| start_error(&command, &error))?;
-        // the command has copies of the streams, which would hide it if the program closes one
+        // close the command's copies of the streams, so that fleetd notices when the program closes
+        // a stream
         drop(command);
         child.wait()
     }

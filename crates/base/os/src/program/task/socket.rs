@@ -1,4 +1,7 @@
 //! The socket at which one task gets its request. Only a process of the task's service gets an answer.
+//!
+//! A *task* runs programs in a transient service of systemd. The main process of that service, the
+//! *runner*, is `fleetd run-task SOCKET`.
 
 use std::fs::{self, Permissions};
 use std::io::{self, IoSlice};
@@ -62,8 +65,8 @@ impl TaskSocket {
         &self.path
     }
 
-    /// Gives the runner its request and its streams, and returns the status that it reports. Fails if
-    /// `launcher` ends before the runner has connected.
+    /// Gives the runner its request and its streams, and returns the status that it reports.
+    /// `launcher` is the output of systemd-run. Fails if that ends before the runner has connected.
     pub(super) async fn serve(
         self,
         request: Request,
@@ -80,8 +83,8 @@ impl TaskSocket {
         Ok(ExitStatus::from_raw(runner.read_i32().await?))
     }
 
-    /// Waits for the runner of a service that the caller starts itself, and turns it into a program.
-    /// Until this has returned, the program has not run.
+    /// Waits for the runner of a service that the caller starts itself, and lets it `exec` the
+    /// command `line`. The program cannot run before the last step of this function.
     pub async fn hand_over(self, line: Vec<String>, streams: Streams) -> io::Result<()> {
         let request = Request {
             files: Vec::new(),
@@ -93,7 +96,8 @@ impl TaskSocket {
         };
         let mut runner = self.accept_runner().await?;
         send(&mut runner, &request, streams).await?;
-        // a sandbox may kill the runner at any call, so it asks before it becomes the program
+        // The runner sends one byte just before the `exec`, and waits for the echo. If the
+        // service's sandbox kills it earlier, this fails, and the program has certainly not run.
         let question = runner.read_u8().await?;
         runner.write_u8(question).await
     }

@@ -1,4 +1,9 @@
 //! Checks that a server continues the history that a watch has delivered.
+//!
+//! etcd may have been restored from a backup while the watch was disconnected (`is_unverified`).
+//! Three signs are checked in turn: the raft log has begun again, the server's revision is below
+//! the delivered one, or the records at that revision differ from the delivered ones. After any of
+//! them, the whole range is read again.
 
 use std::sync::atomic::Ordering;
 
@@ -82,7 +87,8 @@ impl WatchTask {
         };
         let read_last =
             |change: &KeyChange| TxnOp::get(change.record.key(), Some(at_known_revision()));
-        // only the listed ranges: records in the others may be newer than the snapshot's
+        // check only the ranges that the initial listing has read: the rest of the watched range
+        // may have newer records that were never delivered
         let mut reads: Vec<TxnOp> = self.listed.iter().map(read_newer).collect();
         reads.extend(last_change.map(read_last));
         let response = self

@@ -5,6 +5,10 @@
 //! that a machine has without being assigned to it come last: they evict no assigned unit.
 //!
 //! A departed machine keeps the units that are retained there: see [`Retention`].
+//!
+//! The stage takes all units off the machines to check, and puts them back one by one, so that each
+//! unit is checked against those before it. This happens only in memory. A unit's *peers* are the
+//! units in its `MachineOf=`, and it is their *follower*.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -25,6 +29,7 @@ impl Pass<'_> {
             .iter()
             .map(|&machine| self.clear_machine(machine))
             .collect();
+        // a machine that loses a unit is reopened: pending and global units may try it again
         let mut reopened = std::mem::take(&mut self.work.reopened_machines);
         for (&machine, previous_units) in machines.iter().zip(&previous_units) {
             self.retain_units_on(machine);
@@ -71,8 +76,8 @@ impl Pass<'_> {
             .filter(|&unit| units[unit].belongs_on(machine));
         let mut ordered: Vec<UnitKey> = recorded.collect();
         ordered.sort_by_key(|&unit| {
-            let is_copy = !units[unit].is_assigned_to(machine);
-            (is_copy, units[unit].is_global(), &units[unit].name)
+            let is_unassigned = !units[unit].is_assigned_to(machine);
+            (is_unassigned, units[unit].is_global(), &units[unit].name)
         });
         ordered
     }
@@ -157,6 +162,8 @@ impl View<'_> {
         self.check_machine(unit, machine)?;
         self.check_acceptance(unit, machine)?;
         self.check_conflicts(unit, machine)?;
+        // `running_apart` has the units that are up although the records have their volumes
+        // elsewhere. They stay, because their machine corrects the records or stops them.
         if !self.snapshot.volumes.running_apart.contains(&unit) {
             self.check_transfers(unit, machine)?;
         }

@@ -1,10 +1,14 @@
 //! How much better one feasible machine is than another.
+//!
+//! A *need* is a program, file, user or group that a unit expects on its machine. A unit's
+//! *followers* name it in `MachineOf=`, and its *siblings* are the instances of its template.
 
 use crate::feasible::View;
 use crate::placements::{LoadRank, MachineTraits};
 use crate::snapshot::{MachineKey, PatternKey, UnitKey};
 
-/// The rank of a machine for a unit; the lowest wins.
+/// The rank of a machine for a unit; the lowest wins. The fields are compared in order, so each
+/// only breaks the ties of those above it.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Score {
     /// A machine on which something would fail comes last.
@@ -16,7 +20,7 @@ pub(crate) struct Score {
     /// What the unit's preferences say against the machine: `Prefer=`, `Avoid=`, `Spread=`,
     /// `AvoidUnits=`.
     pub(crate) penalty: i64,
-    /// The instances of a site prefer different machines.
+    /// For a unit with `Domain=`, the number of its siblings on the machine.
     pub(crate) site_instances: u32,
     /// Among equals the least loaded machine wins, then the first by id.
     pub(crate) rank: LoadRank,

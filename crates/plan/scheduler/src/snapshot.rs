@@ -55,9 +55,10 @@ pub(crate) struct Snapshot {
     pub(crate) global_units: BTreeSet<UnitKey>,
     /// Units that failed on their target as often as `RescheduleAfter=` allows.
     pub(crate) failing_units: BTreeSet<UnitKey>,
-    /// Launched services with needs that have failed on their target.
+    /// Services that have failed on their target, and that need a port, program, file or user which
+    /// another machine might have.
     pub(crate) failed_services: BTreeSet<UnitKey>,
-    /// Units that their target has skipped, and that may try another machine.
+    /// Units whose `Condition...=` is not met on their target, and that may try another machine.
     pub(crate) skipped_units: BTreeSet<UnitKey>,
     /// Units with conditions that have run on their target, which `ran/<unit>` does not say yet.
     pub(crate) first_runs: BTreeSet<UnitKey>,
@@ -84,9 +85,11 @@ pub(crate) struct Snapshot {
     pub(crate) own_units: BTreeMap<MachineKey, BTreeMap<UnitName, String>>,
     /// Machines that cannot write the unit file of some unit.
     pub(crate) machines_with_unwritable_units: BTreeSet<MachineKey>,
+    /// Units with `Replaces=`.
     replacing_units: BTreeSet<UnitKey>,
+    /// The sets of units that could evict one another in a circle through `Replaces=`.
     replacement_components: replacement::Components,
-    /// The components must be found again before units are placed.
+    /// Whether `replacement_components` must be computed again before units are placed.
     pub(crate) replacement_is_stale: bool,
 }
 

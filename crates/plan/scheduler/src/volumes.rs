@@ -23,7 +23,7 @@ impl Snapshot {
         requirements.volumes.as_deref()
     }
 
-    /// The unit's volumes that it or another unit has managed, each with all its units.
+    /// The managed volumes of a unit, each with all units that use it.
     fn managed_volumes(
         &self,
         unit: UnitKey,
@@ -120,6 +120,8 @@ impl Snapshot {
             .into_iter()
             .chain(followers)
             .filter_map(|key| self.volumes_of(key));
+        // An unmanaged path that all instances use, such as `/srv/db`, does not attract a unit: the
+        // data there may belong to another instance.
         let is_own = |volumes: &&Volumes| {
             let is_managed = |name| self.volumes.records.managed(name).is_some();
             volumes.mode.is_managed()
@@ -256,7 +258,8 @@ impl View<'_> {
         let snapshot = self.snapshot;
         let (name, id) = (&snapshot.units[unit].name, &snapshot.machines[machine].id);
         let member = snapshot.machines[machine].member.as_ref();
-        // whether the machine would delay the unit's start until the data has arrived
+        // Whether the machine would delay the unit's start until the data has arrived. A release
+        // without `SHARED_VOLUMES` does that only for a manager.
         let would_wait = snapshot.volumes.managed_units.contains(&unit)
             || member.is_some_and(|member| member.protocols.include(protocol::SHARED_VOLUMES));
         for (volume, _) in snapshot.managed_volumes(unit) {

@@ -143,20 +143,20 @@ pub(crate) fn needs_tie(activating: &DesiredUnit, activated: &DesiredUnit) -> bo
 
 /// The options that bring two units to the same machine, by the unit that gets them.
 fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<UnitOption>)> {
-    let (leader, follower) = if must_follow(activated, activating) {
+    let (followed, follower) = if must_follow(activated, activating) {
         (activating, activated)
     } else if needs_tie(activating, activated) {
         (activated, activating)
     } else {
         return Vec::new();
     };
-    let machine_of = fleet_option("MachineOf", leader.name.as_str());
+    let machine_of = fleet_option("MachineOf", followed.name.as_str());
     let mut options = vec![(follower.name.clone(), vec![machine_of])];
-    // the leader chooses the machine, which must suit both
-    if leader.requirements().machine_id.is_none() {
+    // the followed unit chooses the machine, which must suit both
+    if followed.requirements().machine_id.is_none() {
         let of_follower = follower.file.section(requirements::SECTION);
         let choices = of_follower.filter(|option| option_is(&option.name, Property::Selects));
-        options.push((leader.name.clone(), choices.cloned().collect()));
+        options.push((followed.name.clone(), choices.cloned().collect()));
     }
     options
 }
@@ -166,17 +166,18 @@ fn tie(activating: &DesiredUnit, activated: &DesiredUnit) -> Vec<(UnitName, Vec<
 /// The activating unit chooses the machine if it has `MachineID=` or conditions. An unmet condition
 /// moves a unit to another machine only if that unit follows no other.
 fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
-    let (follower, leader) = (activated.requirements(), activating.requirements());
+    let (follower, followed) = (activated.requirements(), activating.requirements());
     let is_placed = |unit: &Requirements| unit.global || !unit.peers.is_empty();
-    if is_placed(&follower) || is_placed(&leader) || follower.machine_id.is_some() {
+    if is_placed(&follower) || is_placed(&followed) || follower.machine_id.is_some() {
         return false;
     }
-    // a follower loses its machine whenever the other unit is unloaded
+    // Conditions do not make such a service follow: it must keep its machine, and a follower loses
+    // that whenever the other unit is unloaded.
     let must_lead = follower.sticky
         || follower.fence
         || !follower.addresses.is_empty()
         || !follower.conflicts.is_empty();
-    leader.machine_id.is_some() || (leader.has_conditions && !must_lead)
+    followed.machine_id.is_some() || (followed.has_conditions && !must_lead)
 }
 
 fn fleet_option(name: &str, value: &str) -> UnitOption {

@@ -3,6 +3,10 @@
 //! A credential gets its value from a file in a set's directory, or from `fleetctl credential set`.
 //! Each value has a version, which the unit files name. A viewer may not compare values, so a
 //! viewer's plan takes a value of the same size for unchanged.
+//!
+//! The plan of a directory takes three steps, in this order. `protect_stored_values` drops the
+//! files that must not replace a value, `add_to` gives each remaining value a version, and
+//! `compare` decides which credentials are set, kept or deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -73,6 +77,8 @@ impl KnownCredentials {
                 None => latest.size == value.len() as u64,
             };
             let is_own = latest.set == *request.set;
+            // `fleetctl credential set` has stored the value: outside of any set, or over this
+            // set's
             let is_from_command = latest.set.is_empty() || (is_own && latest.overridden);
             let replaces_foreign_value = if is_from_command { !is_same } else { !is_own };
             let is_kept = keep && is_from_command;

@@ -1,4 +1,7 @@
 //! What a deployment means for the data of its units.
+//!
+//! These functions only produce warnings and notes. Data that a restore or a failover replaces is
+//! *set aside*: it stays on its machine, where `VolumeKeepReplacedSec=` limits its lifetime.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +27,7 @@ fn present<'a>(cluster: &'a Cluster, unit: &UnitName) -> Option<&'a Requirements
 /// Returns the lines that tell the operator which data an undo restores, and which it does not.
 pub(crate) fn undo_warnings(request: &Request, cluster: &Cluster) -> Vec<Warning> {
     if request.restores.is_empty() {
+        // mention `--with-data` only if the same undo would be accepted with it
         let has_backup = request.clone().with_data(cluster).is_ok();
         let note = |number| {
             format!("The data stays as it is; \"--to {number} --with-data\" returns it too")
@@ -126,6 +130,7 @@ pub(crate) fn warnings(desired: &Desired, content: &Content, cluster: &Cluster) 
                 .iter()
                 .filter(|name| !managed.contains(*name)),
         );
+        // warn only about new or changed volumes, and not at every deployment
         if can_move && !had_same_volumes && !local.is_empty() {
             let place = if service == *name {
                 format!(" in {}", volume::list(local))

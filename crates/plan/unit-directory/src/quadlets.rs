@@ -183,8 +183,11 @@ pub fn translate_quadlets(files: &mut Vec<SourceFile>, around: &Surroundings<'_>
     let mut report = QuadletReport::default();
     let mut members = sources::take(files, &mut report.problems);
     service::imply(&mut members, files, around);
+    // drop the shadowed Quadlets only now, because the step above resolves references to them
     members.retain(|member| !member.is_shadowed);
     paths::imply(&mut members, files, around);
+    // Placement comes after `paths`, which has found each member's data. Plain services that
+    // require a Quadlet, or that one requires, are members for this step only, and get a drop-in.
     let services = sources::tied_services(files, &members);
     members.extend(services);
     report.notes = groups::imply(&mut members, around);

@@ -105,6 +105,10 @@ pub fn is_optional_credential(path: &Path) -> bool {
 }
 
 /// What a file is, by its path below the directory.
+///
+/// In the top-level `credentials/`, a sub-directory or an invalid name is an error. Deeper down, as
+/// in `app/credentials/`, a file is a credential only if its name is valid and is not that of a
+/// unit.
 fn kind(path: &Path) -> Result<FileKind, DirectoryError> {
     let name = |component: Component<'_>| component.as_os_str().to_string_lossy().into_owned();
     let mut components: Vec<String> = path.components().map(name).collect();

@@ -53,7 +53,8 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
     let (records, record) = (&cluster.volumes, cluster.volumes.managed(name));
     let origin = records.all.get(name).map(|record| record.origin);
     let rank = |state: Option<State>, time| {
-        // generations are comparable only within one origin; an origin of 0 matches any
+        // The origin tells this volume from one with the same name in another cluster, whose
+        // generations are not comparable. A snapshot of 1.3.0 has the origin 0, which matches any.
         let state =
             state.filter(|state| origin.is_none_or(|origin| [0, origin].contains(&state.origin)));
         state.map_or(Rank::Unrelated(time), |state| Rank::Known {
@@ -126,7 +127,7 @@ pub fn find_states(cluster: &Cluster, name: &VolumeName) -> Vec<Found> {
 }
 
 /// Whether `found` is a directory that a move of 1.3.0 has left behind after `other` was current.
-/// 1.3.0 labels no directories, so only the times can be compared.
+/// 1.3.0 does not label such a directory with its `State`, so only the times can be compared.
 fn has_moved_after(found: &Found, other: &Found) -> bool {
     let Location::Old(OldDirectory {
         kind: OldKind::Moved,

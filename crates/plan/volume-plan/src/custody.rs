@@ -2,6 +2,10 @@
 //!
 //! One directory in the cluster has the volume's valid data. A new generation begins whenever
 //! another directory becomes the valid one, as after a move or a restore.
+//!
+//! A machine becomes the holder in three steps: it notes a `claim`, writes the volume's record, and
+//! installs the directory, which turns the claim into `held`. If two machines compete, the write of
+//! the record decides.
 
 use std::time::Duration;
 
@@ -15,7 +19,7 @@ use serde::{Deserialize, Serialize};
 pub struct Custody {
     /// The generation that the directory has. It is noted only after the record has named it.
     pub held: Option<Stamp>,
-    /// See [`State::branch`].
+    /// Tells two generations with the same number apart, which restored records can cause.
     #[serde(skip_serializing_if = "is_default")]
     pub branch: u64,
     /// Whether another machine may have taken a complete copy of that generation.
@@ -29,7 +33,8 @@ pub struct Custody {
 /// One generation of a volume.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stamp {
-    /// See [`VolumeRecord::origin`].
+    /// When the first generation began, in milliseconds since the Unix epoch. It tells the volume
+    /// from one with the same name in another cluster.
     pub origin: u64,
     /// See [`VolumeRecord::generation`].
     pub generation: u64,
@@ -44,7 +49,7 @@ pub struct Claim {
     pub source: Source,
     /// Why it becomes the valid one.
     pub reason: Reason,
-    /// See [`State::branch`].
+    /// Tells two generations with the same number apart, which restored records can cause.
     #[serde(default, skip_serializing_if = "is_default")]
     pub branch: u64,
     /// The state that the directory has; none for a backup, or data of unknown descent.
@@ -93,7 +98,7 @@ impl Stamp {
         }
     }
 
-    /// All writes of the generation.
+    /// Returns the state that includes all writes of this generation.
     pub(crate) fn end(self, branch: u64) -> State {
         State {
             origin: self.origin,

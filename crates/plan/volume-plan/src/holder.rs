@@ -3,6 +3,10 @@
 //! The *generation* rises whenever another directory becomes the valid one. The machine compares
 //! the generation in its *custody*, a note on its own disk, with that in the cluster's record. For
 //! a move, it *releases* the volume: first in the record, and then in its custody.
+//!
+//! A replicated volume is *packed* into an image, and only then has a size. Units may use it once
+//! it is *open*: writable, and under the guard. Each plan also says what the units may do:
+//! `Waiting` delays their start, and `Revoked` also stops them.
 
 use model::volume::{Access, OldKind, VolumeRecord};
 
@@ -29,6 +33,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
     if record.machine != *situation.machine || Stamp::of(record) != held {
         return retire(situation, record, held);
     }
+    // the volume is no longer managed: forget the custody, and leave the directory in place
     if record.ended {
         return Plan {
             access: None,
@@ -170,7 +175,8 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         _ => {}
     }
     if record.last_snapshot.is_some() && (demand.has_units || !situation.is_open) {
-        // the machine is back from its shutdown, and that snapshot is about to lack writes
+        // `last_snapshot` promises that a snapshot has all writes up to a clean shutdown. The
+        // machine is back, so remove that promise before the units write again.
         let reopened = VolumeRecord {
             last_snapshot: None,
             ..record.clone()
@@ -209,8 +215,9 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
         next.keep_replaced = situation.demand.keep_replaced;
     }
     let next_machine = record.transfer.as_ref().map(|transfer| &transfer.to);
-    // end a machine's turn to rebuild only once replicas have been chosen without it: it may not
-    // have heard of a restore yet
+    // `rebuilding` is the one machine that may delete its snapshots to make room for a full copy.
+    // End its turn only once replicas have been chosen without it: it may not have heard of a
+    // restore yet.
     next.rebuilding.take_if(|machine| {
         !next.replicas.is_empty()
             && !next.replicas.contains(machine)

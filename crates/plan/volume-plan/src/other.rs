@@ -3,6 +3,10 @@
 //! If its units need the volume, the machine copies it from the *holder*, which has that directory.
 //! A *live pass* copies while the units still run there. The *final pass* copies the rest after the
 //! holder has released the volume. Any other machine keeps a replica, or discards its copy.
+//!
+//! Only the record of a replicated volume has a `size`, and a record has `ended` when its volume is
+//! no longer managed. The *custody* is this machine's note about the volume, on its own disk. A
+//! *successor* is a machine whose replica may take over from a failed holder.
 
 use model::MachineId;
 use model::volume::{Access, Transfer, VolumeRecord};
@@ -136,7 +140,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let mut reason = format!("copying it from machine {holder}");
     let succession = situation.succession;
     let step = match (transfer, pass) {
-        // do nothing yet: the machine with a later generation may be about to correct the record
+        // the records were just restored, and a machine with a later generation may correct them
         _ if situation.is_after_rollback => None,
         (_, Some(Pass::Final)) => claim(Reason::Copy, Some(record.lineage().tip())),
         _ if has_place && *succession == Succession::Successor(record.generation) => {

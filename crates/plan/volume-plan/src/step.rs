@@ -1,4 +1,7 @@
 //! What a machine does next with a volume.
+//!
+//! The *record* is the volume's entry in the registry. The *custody* is the machine's note on its
+//! own disk, with the generation that it holds or claims.
 
 use std::time::Duration;
 
@@ -136,6 +139,8 @@ impl Custody {
                 size: Some(size),
                 ..self
             },
+            // Unpacking only copies the data to where a restore would put it. The copy then becomes
+            // the valid directory like any other, through a claim on the next generation.
             Step::Unpack => self
                 .claiming(Source::Restored, self.state(), record, now)
                 .because(Reason::Copy),

@@ -61,7 +61,8 @@ impl Outage {
             sent: serde_json::from_slice(&saved).unwrap_or_default(),
             ..Outage::default()
         };
-        // 1.4.0 leaves an empty list behind
+        // Delete the file with an empty list that 1.4.0 leaves behind. While the file exists, this
+        // machine tells the others that it has sent the alarm.
         if outage.sent.is_empty() && !saved.is_empty() {
             _ = outage.save();
         }
@@ -134,6 +135,7 @@ impl Outage {
         Ok(Problems::new())
     }
 
+    /// Sends the beginning or the end of the outage when it is due, and saves what was sent.
     pub(crate) async fn report(
         &mut self,
         present: &Problems,

@@ -2,6 +2,9 @@
 //! the risks, and the caller's policy decides whether each finding is a warning or a refusal.
 //!
 //! Every handler that changes units, their data or their machines takes a [`Judge`].
+//!
+//! A *strict* caller has asked for refusals in place of warnings. A *limited* caller may affect
+//! only the units of some namespaces, its *reach*.
 
 pub(crate) mod header;
 
@@ -106,8 +109,10 @@ impl Judge {
         })
     }
 
-    /// Asks the holder of a volume which processes its closing would affect. If the holder does not
-    /// answer, only the event of the closing names them.
+    /// Returns findings about the processes that write to a volume without belonging to its units.
+    /// The change closes the volume for writing, as a move or a restore does. If the holder does
+    /// not answer, there are no findings, and only the later event of the closing names the
+    /// processes.
     async fn other_writers(&self, volume: &ClosedVolume) -> Vec<Finding> {
         let Ok(volumes) = self.api.volumes() else {
             return Vec::new();

@@ -103,7 +103,9 @@ pub(super) fn decode<T: DeserializeOwned>(body: &[u8]) -> Result<T, ApiError> {
     serde_json::from_slice(body).map_err(ApiError::undecodable_body)
 }
 
-/// Decodes a directory, after counting its entries without storing them.
+/// Decodes the directory of an `apply`, which may exceed the usual limit of a body. The entries of
+/// such a body are first counted without being stored, because many tiny entries take far more
+/// memory than their JSON.
 pub(super) fn decode_directory(body: &[u8]) -> Result<ApplyRequest, ApiError> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
@@ -130,7 +132,7 @@ pub(super) fn decode_directory(body: &[u8]) -> Result<ApplyRequest, ApiError> {
 /// Reads all frames. The rest of a body that is too large is discarded, because a client that is
 /// still sending would not see the response.
 async fn read_frames(max_bytes: usize, mut body: Body) -> Result<Bytes, ApiError> {
-    // otherwise the buffer could take twice the size of the body
+    // reserve the announced size, because a growing buffer could take twice the size of the body
     let expected = axum::body::HttpBody::size_hint(&body).lower();
     let expected = usize::try_from(expected).unwrap_or(usize::MAX);
     let mut bytes = Vec::with_capacity(expected.min(max_bytes));

@@ -1,4 +1,8 @@
 //! Limits the requests of each client.
+//!
+//! An admitted request holds three permits of its client. `body` reserves memory until the handler
+//! returns. `in_progress` lasts until the response is ready. `request` also lasts while a response
+//! streams, so open streams count as requests without making others wait.
 
 use std::pin::Pin;
 use std::sync::Arc;

@@ -1,4 +1,7 @@
 //! A snapshot of the cluster that follows the registry, with the scheduler's explanations.
+//!
+//! The *mirror* is a copy of the records that a watch keeps up to date. The *explainer* is the
+//! scheduler's view of them. It is updated only when a request needs it.
 
 use std::sync::Arc;
 
@@ -59,7 +62,8 @@ impl Snapshot {
         (self.mirror.cluster(), &self.explainer)
     }
 
-    /// The problems that the records and the conditions show for the machines and for some units.
+    /// Returns the problems of the machines and of the selected units. `failures` is the number of
+    /// machine failures that the units should survive.
     pub(super) fn problems(
         &mut self,
         is_selected: &dyn Fn(&UnitName) -> bool,

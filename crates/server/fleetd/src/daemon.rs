@@ -2,6 +2,9 @@
 //!
 //! They start and stop together, but none waits for another one, and failed ones are restarted.
 //! While etcd is unreachable, the API answers 503 and the units keep running.
+//!
+//! The *membership* keeps the machine's record and its lease. The *engine* takes part in the
+//! election, and runs the scheduler while this machine leads.
 
 mod agent;
 mod conditions;
@@ -323,6 +326,10 @@ impl Daemon {
 
     /// Stops all components. Unless its units keep running, the machine stops them and leaves the
     /// cluster.
+    ///
+    /// The order matters. The engine resigns first, so that another leader can move the units. The
+    /// membership renews the lease until the units and volumes are handed over. Only then is the
+    /// registration deleted, and the API stops last.
     #[boxed::future]
     pub async fn stop(self, shutdown: Shutdown) {
         let mut successors = Successors::Unknown;

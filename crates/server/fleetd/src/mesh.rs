@@ -65,10 +65,12 @@ pub(crate) async fn disconnect(files: Option<NetworkFiles>) {
     front::uninstall().await;
 }
 
-/// Returns the network that this machine is in, if the records have lost it.
+/// Returns this machine's mesh if it is newer than the network in `list`, which means that the
+/// records have lost the network.
 ///
-/// A machine that has rejoined has a new key, and follows the cluster. One that has founded a cluster
-/// keeps its units, and so its network.
+/// Returns `None` if the machine has joined a cluster again, which shows in a new key and other
+/// members: it then follows that cluster. As the only member it has founded the cluster, and keeps
+/// its units and so its network.
 pub(crate) fn lost_network(
     files: NetworkFiles,
     list: &AccessList,
@@ -151,6 +153,8 @@ impl MeshWriter {
             let endpoint = found.ok().and_then(|addresses| addresses.ok()?.next());
             let endpoint = endpoint.or_else(|| previous.as_ref()?.others.get(id)?.endpoint);
             let endpoint = endpoint.filter(|_| !peer.behind_nat);
+            // the tunnel must not roam away from an address that `fleetctl cluster prefer` has
+            // chosen
             let pinned = member
                 .preferred_network
                 .zip(endpoint)

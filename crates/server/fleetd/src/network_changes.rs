@@ -1,4 +1,9 @@
 //! Notices when this machine's address or networks differ from what it has registered.
+//!
+//! A machine has two addresses, which may differ. `Machine::address` is in its registration, and is
+//! by default the IPv4 address on the interface with the default route. `OwnAddress` is where other
+//! members reach its fleetd. The first follows the second only if an administrator has selected an
+//! address, or the machine has only IPv6.
 
 use std::io;
 use std::net::Ipv6Addr;

@@ -125,11 +125,14 @@ impl Program {
     /// Starts Caddy, or gives it a configuration. Caddy ignores one that it has already.
     pub(crate) async fn serve(&self, configuration: &Value, ports: [u16; 2]) -> io::Result<()> {
         own_services::install(&[definition(&self.path)]).await?;
+        // after an upgrade from 1.4.0, keep systemd from starting Caddy at boot by itself
         if Path::new(FORMER_CONFIGURATION).exists() {
             systemctl(&["disable", FRONT.name]).await?;
             os::file::remove(FORMER_CONFIGURATION)?;
         }
         StateFile::private(NEXT_CONFIGURATION).write(configuration)?;
+        // Choose the verb for `systemctl`. A stopped or upgraded Caddy is restarted. Any other is
+        // reloaded here, after which "start" does nothing unless it has ended meanwhile.
         let action = match started() {
             _ if !is_running() => "restart",
             Some((stamp, _)) if stamp != self.stamp => "restart",
@@ -232,8 +235,9 @@ fn complaint(log: &str) -> String {
     error.or(log.lines().last()).unwrap_or_default().to_owned()
 }
 
-/// The unit file for a front that was started since the boot. The front of release 1.4.0 must keep
-/// its file until the guard runs.
+/// Returns the unit file of the front, if `serve` has started it since the boot. A front that 1.4.0
+/// has started keeps its old file for now, because the new file binds it to the guard: the service
+/// that stops Caddy when its routes expire.
 pub fn definitions() -> Vec<Definition> {
     let program = started().and(Program::find().ok());
     Vec::from_iter(program.map(|program| definition(&program.path)))

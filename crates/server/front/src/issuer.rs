@@ -1,4 +1,7 @@
 //! Orders and renews the certificates while this machine leads. Each host name has a task of its own.
+//!
+//! The *authority* is the ACME server. The attempts and the certificate of each host name are in
+//! the *vault*, the encrypted part of the records.
 
 mod acme;
 mod key_replacement;
@@ -63,6 +66,8 @@ async fn carry_out(task: Task, host: &str, front: &Front, vault: &Vault) -> io::
     }
 }
 
+/// Orders a certificate if that is still due. The attempt is recorded first, as a failure, so that
+/// it counts towards the limits even if this leader dies before it records the outcome.
 async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
     let name = Key::Orders(host).name();
     let begin = |stored: &mut Option<Orders>| {
@@ -100,6 +105,8 @@ async fn order(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
     Ok(())
 }
 
+/// Asks the authority when to renew the certificate (RFC 9773). After an error, an empty window
+/// keeps the previous advice and only postpones the next question.
 async fn ask_for_advice(host: &str, front: &Front, vault: &Vault) -> io::Result<()> {
     let orders = front.records.orders.get(host);
     let Some(certificate) = orders.and_then(|orders| orders.certificate.as_ref()) else {

@@ -2,6 +2,9 @@
 //!
 //! A part is the certificate or the directives of one site. A part that Caddy refuses is left out,
 //! so that the other sites keep working.
+//!
+//! A site is a host name, and its directives are lines of a Caddyfile, which Caddy *adapts* to
+//! JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -46,10 +49,12 @@ pub(crate) enum Task {
 #[derive(Default)]
 struct Server {
     report: Report,
+    /// When Caddy was last given the sites, whether or not that worked.
     checked: Option<Instant>,
     /// The version and the machines of the sites on the disk.
     saved: (String, BTreeSet<MachineId>),
     program: Option<Program>,
+    /// Which fields of a configuration the installed Caddy knows.
     edition: Option<Edition>,
     /// What this program has made of directives, by their text.
     adapted: BTreeMap<String, Value>,
@@ -143,6 +148,8 @@ impl Server {
         }
     }
 
+    /// Gives Caddy the sites if they or the program have changed, or if Caddy has ended. After a
+    /// failure, it tries the same sites again only every `INTERVAL`.
     async fn reconcile(&mut self, sites: &Sites, names: Option<&NameFiles>) {
         let program = Program::find().ok();
         let was_just_tried = self.checked.is_some_and(|time| time.elapsed() < INTERVAL);

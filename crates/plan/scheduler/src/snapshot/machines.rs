@@ -1,4 +1,8 @@
 //! The machines of a snapshot.
+//!
+//! A *subject* is something that a machine checks. One kind is a *need*: a program, file, user or
+//! group that a unit expects there. A *protocol* is a number that stands for the features of a
+//! release.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -23,7 +27,7 @@ pub(crate) struct Machine {
     pub(crate) id: MachineId,
     /// `None` if the machine is lost.
     pub(crate) member: Option<Member>,
-    /// Units that records or unassigned copies tie to the machine.
+    /// Units that the records assign to the machine, or that it has without an assignment.
     pub(crate) recorded_units: BTreeSet<UnitKey>,
     /// Units whose unit files the machine cannot write.
     pub(crate) unwritable_units: BTreeSet<UnitKey>,
@@ -63,7 +67,7 @@ pub(crate) struct Member {
     pub(crate) unusable_addresses: BTreeSet<IpAddr>,
     /// Why the cluster's network does not work on it.
     pub(crate) network_problem: Option<String>,
-    /// The protocol that its active network asks of all machines.
+    /// The protocol that all machines need for the private network, if that is active on this one.
     pub(crate) network_protocol: Option<u32>,
 }
 
@@ -84,7 +88,7 @@ impl Machine {
         self.member.as_ref().is_some_and(|member| member.leaving)
     }
 
-    /// Whether nothing but placements may still refer to the machine.
+    /// Whether the machine is no member, and no unit's records or states mention it.
     pub(crate) fn is_unrecorded(&self) -> bool {
         self.member.is_none()
             && self.recorded_units.is_empty()

@@ -1,6 +1,14 @@
 //! What machines report about units, reduced to what matters for placement.
 //!
-//! A unit's *target* is the machine that the scheduler has chosen for it.
+//! Three kinds of trouble on its target may move a unit, and each has a set in the snapshot:
+//!
+//! - `failing_units`: it has reached `RescheduleAfter=`, or the machine cannot fetch its files.
+//! - `failed_services`: it has failed, and the machine may lack a port or a *need*, such as a
+//!   program or a user.
+//! - `skipped_units`: systemd has not started it because of a `Condition...=`.
+//!
+//! A copy is *unassigned* if no record assigns it to its machine or orders its removal. It is
+//! *lingering* if the unit has another target.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,8 @@
 //! Brings a snapshot up to date with the records, one changed item at a time.
+//!
+//! A unit's *spec* is what it asks of its machines. It changes in two steps: `update_unit` only
+//! reports that it differs, and `apply_spec` replaces it. In between, the caller takes the unit off
+//! its machines, because the old spec says what to subtract from them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,6 +87,7 @@ impl Snapshot {
         machine.present.clear();
         machine.missing.clear();
         machine.listeners.clear();
+        // only the conditions of a registered machine count
         for (subject, found) in record.and(cluster.conditions.get(id)).into_iter().flatten() {
             match subject {
                 Subject::Path(port) if found.is_false() => {

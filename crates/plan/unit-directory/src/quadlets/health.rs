@@ -44,7 +44,8 @@ pub(super) fn imply(member: &mut Member) {
         return;
     }
     let check = if is_set("HealthOnFailure") || is_set("HealthStartupCmd") {
-        // machines with 1.2.0 replace `HealthInterval=`, and this option overrides it
+        // podman's timer must run here, but a machine with 1.2.0 sets `HealthInterval=disable`. An
+        // argument in `PodmanArgs=` overrides that.
         let interval = quadlet.value("HealthInterval").unwrap_or("30s");
         let option = format!("--health-interval={interval}");
         member.implied.add("Container", "PodmanArgs", option);
@@ -53,6 +54,7 @@ pub(super) fn imply(member: &mut Member) {
         run_by_fleetd(quadlet)
     };
     let timeout = seconds(quadlet, "HealthTimeout").unwrap_or(TIMEOUT);
+    // with `HealthOnFailure=`, podman decides what follows a failure, and fleetd only reports it
     let action = quadlet
         .value("HealthOnFailure")
         .map(|_| "report".to_owned());

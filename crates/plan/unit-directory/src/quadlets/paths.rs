@@ -153,6 +153,7 @@ fn classify_mounts(
                     );
                     member.refuse(path, message);
                 }
+                // both: the files travel, and an overlay keeps the container's writes as data
                 Found::Directory(_) if mount.can_be_layered() => {
                     keep_data(member, path, writers);
                     paths.push(format!("{path}/"));
@@ -201,6 +202,7 @@ fn warn_of_unseen_writes(member: &mut Member, writers: &BTreeMap<PathBuf, UnitNa
     }
 }
 
+/// Resolves a path relative to the directory of the Quadlet's file.
 fn beside(member: &Member, path: &str) -> PathBuf {
     member.path.parent().unwrap_or(Path::new("")).join(path)
 }

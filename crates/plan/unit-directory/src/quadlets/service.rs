@@ -15,6 +15,9 @@ use crate::{FileKind, SourceFile};
 /// this time after its machine's lease has ended.
 const FENCED_STOP_TIMEOUT: Duration = Duration::from_secs(8);
 
+/// Adds dependencies, credentials, ports and the defaults of its kind to each Quadlet of the
+/// directory (`members`). A Quadlet may refer to the others, and to the networks that the cluster
+/// already has.
 pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surroundings<'_>) {
     let known = members
         .iter()
@@ -44,7 +47,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
                 health::imply(member);
                 stop_timeout(member);
             }
-            // the members wait for their pod, which has no program that could crash
+            // settle briefly: a pod has no program that could crash, and its containers wait for it
             QuadletKind::Pod if !member.quadlet.has_fleet_option("UpdateSettleSec") => {
                 member.implied.add_fleet("UpdateSettleSec", 1);
             }
@@ -107,7 +110,7 @@ fn dependencies(member: &mut Member, known: &BTreeMap<QuadletName, Used>) {
             quadlet.value("StartWithPod"),
             Some("false" | "no" | "0" | "off")
         );
-        // systemd starts the members again when it has restarted their pod
+        // systemd starts the containers again when it has restarted their pod
         if is_pod && !is_held_back && !quadlet.is_job() {
             options.push(("Install", "WantedBy", used));
         }
@@ -189,6 +192,7 @@ fn ports(member: &mut Member) {
         let (port, address) = (fields.next().unwrap_or_default(), fields.next());
         let is_local =
             address.is_some_and(|address| address.starts_with("127.") || address == "[::1]");
+        // try a port such as `80%i` with the first instance
         let example = port.replace("%i", "1");
         if !is_local && example.parse::<u16>().is_ok_and(|number| number > 0) {
             member.implied.add_fleet("Port", port);
@@ -209,6 +213,7 @@ fn stop_timeout(member: &mut Member) {
     let own = quadlet
         .value("StopTimeout")
         .and_then(|value| value.parse::<u32>().ok());
+    // systemd must wait a little longer than podman's own `StopTimeout=`
     let seconds = own.map_or(FENCED_STOP_TIMEOUT.as_secs(), |timeout| {
         u64::from(timeout) + 2
     });

@@ -1,4 +1,8 @@
 //! Which backup a restore takes when the operator names none.
+//!
+//! The *target* is the destination of the backups, and `all` are the unit's backups that were found
+//! there. The *record* is what the registry remembers of them. It may be behind after a restore of
+//! the registry, and is empty in a new cluster.
 
 use model::deployment::{DataTask, Deployment};
 use model::volume::BackupRecord;
@@ -97,8 +101,9 @@ pub fn latest<'a>(
     {
         return Ok(newest);
     }
-    // let the operator choose: a new cluster may have saved an empty volume beside the backups of
-    // the lost one
+    // A target is settled once this cluster has restored from it, or has found only its own backups
+    // there. Until then, foreign backups make the operator choose: a new cluster may have saved an
+    // empty volume beside the backups of the lost one.
     if record.history.settled_target != target && !all.iter().all(|backup| backup.is_own(record)) {
         return Err(NoChoice::Ambiguous);
     }

@@ -154,7 +154,8 @@ impl MachineJournal {
         });
         let is_due = !self.has_answered || outage.since.elapsed() > REPORTED_OUTAGE;
         if !is_due || outage.is_reported {
-            // the other journals need not wait
+            // report that there are no entries for now, so that the merge does not wait for this
+            // one
             return Item::Idle;
         }
         outage.is_reported = true;
@@ -165,7 +166,8 @@ impl MachineJournal {
     fn continue_after(&mut self, item: &Item) {
         match item {
             Item::Entry(entry) => self.query.after = Some(entry.cursor.clone()),
-            // without a cursor, the journal had no entries: all that come are new
+            // All past entries have been read, so drop the limit on their number. If there were
+            // none, the next connection has no cursor, and the limit would cut off new entries.
             Item::Idle => self.query.lines = None,
             Item::Error(_) => {}
         }

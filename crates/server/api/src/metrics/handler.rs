@@ -24,10 +24,10 @@ const RECORDS_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
     let _turn = Arc::clone(&api.scrapes).acquire_owned().await;
-    let mut cluster = None;
+    let mut cluster_metrics = None;
     if (api.is_leader)() {
         let read = timeout(RECORDS_TIMEOUT, ClusterMetrics::read(&api)).await;
-        cluster = read.ok().and_then(Result::ok);
+        cluster_metrics = read.ok().and_then(Result::ok);
     }
     let usage = usage::measure(&api, Selection::default()).await;
     let text = worker::measure(move || {
@@ -41,8 +41,8 @@ pub(crate) async fn get(State(api): State<Arc<Api>>) -> Result<Response, ApiErro
         if let Some(cluster) = &api.cluster {
             write_store(&page, cluster);
         }
-        if let Some(cluster) = cluster {
-            cluster.write(&page);
+        if let Some(metrics) = cluster_metrics {
+            metrics.write(&page);
         }
         page.encode()
     });

@@ -1,6 +1,6 @@
 //! Generates `docs/reference/openapi.json`, which fleetd serves: `UPDATE=1 cargo test -p api openapi`.
 //!
-//! As a test, it keeps schemars out of the programs.
+//! The generator is a test, so that fleetd and fleetctl need not include schemars.
 
 pub(crate) mod parameter;
 pub(super) mod signature;
@@ -32,6 +32,7 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
         operation["responses"][status] = json!({"$ref": "#/components/responses/Error"});
     }
     (route.signature.response)(schemas, &mut operation["responses"]);
+    // the signature describes a request body in the form of a response, under the status 200
     let mut request = Value::Null;
     (route.signature.request)(schemas, &mut request);
     if let Some(body) = request.get("200") {

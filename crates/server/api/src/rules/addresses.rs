@@ -62,6 +62,8 @@ impl<'a> ChangedUnit<'a> {
     }
 
     /// Whether [`check_addresses`] may refuse the change. It never refuses to stop a unit.
+    ///
+    /// This covers domains too: all machines must support `Domain=`, so it is among the `releases`.
     pub(crate) fn needs_check(&self) -> bool {
         (self.takes_addresses && !self.requirements.addresses.is_empty())
             || !self.releases.is_empty()

@@ -99,7 +99,8 @@ impl UnitRequest {
         }
     }
 
-    /// What the request asks for, as far as it is valid.
+    /// Converts the request to the edits that the admission checks judge, and leaves out what is
+    /// invalid. The stored unit is not known yet, so any valid file counts as one to store.
     pub(crate) fn edits(&self) -> Vec<Edit> {
         let name = || self.name.clone();
         let edit = match self.to_change(None) {

@@ -1,4 +1,8 @@
 //! `/fleet/v1/units`: the units and their desired states.
+//!
+//! `fleetctl restart` of fleet 1.0 sets a unit to `loaded`, and then hangs unless a poll still
+//! shows it as `launched`. So `put` notes such a stop in `restart_compat`, and the next `get` of
+//! such a client reports the old state.
 
 use std::sync::Arc;
 
@@ -56,7 +60,8 @@ pub(crate) async fn list(
     }))
 }
 
-/// Whether containers of all namespaces can join a unit. fleetctl needs its file for that.
+/// Whether a unit is a `.network` Quadlet outside of all namespaces. Even users who are limited to
+/// a namespace see it, because fleetctl needs its file to let their containers join it.
 fn is_common_network(unit: &v1::Unit) -> bool {
     let mut options = unit.options.iter();
     model::Namespace::of_name(&unit.name).is_none()
@@ -132,7 +137,8 @@ pub(crate) async fn delete(
 ) -> Result<NoContent, ApiError> {
     let name = parse_name(&name)?;
     let change = Change::of([Edit::Destroy(name.clone())]);
-    // fleetctl sends a request for each unit, and may destroy the units that need this one next
+    // Give fleetctl no warnings here: it sends a request for each unit, and may destroy the units
+    // that need this one next.
     match judge.fleetctl {
         Some(_) => judge.admit_part(change).await?,
         None => judge.admit(change).await?,

@@ -48,6 +48,7 @@ pub(crate) async fn post(
     let (_, tools) = api.this_machine()?;
     let files = request.files.into_iter();
     let files = BTreeMap::from_iter(files.map(|file| (file.path, file.text)));
+    // skip the units that have passed an earlier check with the same files
     let unknown = api.flawless_units.unknown(units.to_check(), &files);
     if !unknown.is_empty() {
         // fails only if the semaphore is closed, which never happens

@@ -1,5 +1,8 @@
 //! `/fleet/v2/credentials`: configuration files and secrets that units read at their start. No
 //! request returns a value.
+//!
+//! A credential named `NAME.store-login` is a *login*. Its value is the password with which an
+//! application uses its own keys in the embedded store.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -276,7 +279,9 @@ impl Api {
         }
     }
 
-    /// Checks that the units which use new values can still get all their credentials.
+    /// Checks that the new values keep each unit's credentials within the total size that systemd
+    /// can pass. The caller has checked each value alone, so only units with several credentials
+    /// matter.
     async fn check_units(&self, values: &[(String, Vec<u8>)]) -> Result<(), ApiError> {
         let new: BTreeMap<&str, usize> = values
             .iter()

@@ -2,6 +2,10 @@
 //!
 //! An operation is the record of such work, such as a drain, with a step for each unit. Its subject
 //! is the unit, set or machine that it is about.
+//!
+//! `NAME` is an operation's number. The latest scale of a template and the latest rebalance are
+//! also *named by their subject*, such as `web@.service`, which is the only name that 1.3.0 knows.
+//! Without `all=1`, the list has only these.
 
 use std::ops::ControlFlow::{Break, Continue};
 use std::sync::Arc;

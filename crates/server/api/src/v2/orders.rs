@@ -1,4 +1,8 @@
 //! `POST /fleet/v2/orders`: restarts, reloads or stops units.
+//!
+//! An order goes either into the unit's record at once, or into a rollout that passes it on later.
+//! Each write fails if its record has changed since it was read. The units without a result are
+//! then planned again, with a new serial number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -79,7 +83,8 @@ struct OrderWriter<'a> {
     verb: Verb,
     author: Arc<str>,
     id: Arc<str>,
-    /// The lowest serial number of all attempts.
+    /// The lowest serial number of all attempts. The client waits until each unit reports at least
+    /// this number.
     serial: u64,
     /// The number of rollouts that were written.
     turns: u32,
@@ -165,7 +170,8 @@ impl OrderWriter<'_> {
         Ok(())
     }
 
-    /// Returns whether all records were written.
+    /// Writes the records, and accepts each unit whose record carries the order. The other units
+    /// get their results with their rollouts. Returns whether all records were written.
     async fn write_units(
         &mut self,
         writes: &[UnitWrite<'_>],

@@ -2,6 +2,9 @@
 //!
 //! A condition is the published result of a machine's check, such as whether a program exists or a
 //! port answers.
+//!
+//! The *needs* of a unit are the programs, files, users and groups that it expects on its machine.
+//! With `check=needs` the machines first check those again, and with `check=all` the rest too.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,8 +30,9 @@ use crate::selection::Selection;
 /// How many machines check for one request. The others contribute their latest results.
 const MAX_ASKED: usize = 32;
 
-/// How long a request waits for the machines. Finding a blocked port takes two seconds.
+/// How long a request waits for the machines to check needs.
 const NEEDS_PATIENCE: Duration = Duration::from_secs(1);
+/// How long it waits for all checks. Finding a blocked port takes two seconds.
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The units that a request is about.
@@ -193,6 +197,7 @@ fn lists(cluster: &Cluster, scope: &Scope, depth: Recheck) -> BTreeMap<MachineId
         if lists.len() < MAX_ASKED || lists.contains_key(id) {
             let subjects = &mut lists.entry(id.clone()).or_default().subjects;
             subjects.extend(needs.subjects.iter().cloned());
+            // a full check of all units also repeats the machine's checks of backups
             if depth == Recheck::All && scope.is_everything() {
                 let published = cluster
                     .conditions

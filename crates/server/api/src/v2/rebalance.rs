@@ -42,6 +42,7 @@ pub(crate) async fn post(
         RecordKind::Operations,
         RecordKind::Targets,
     ];
+    // start over if another request records an operation first
     loop {
         let cluster = api.read_records(&kinds).await?;
         operations::check_releases(&cluster)?;

@@ -1,4 +1,7 @@
 //! `/fleet/v2/reboot`: reboots machines one at a time. The leader carries it out.
+//!
+//! The cluster has one record, for the latest reboot. That is in progress while `Reboot::machine`
+//! names the machine whose turn it is.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -165,6 +168,8 @@ fn order(cluster: &Cluster, ids: &[String]) -> Result<Vec<MachineId>, ApiError> 
     Ok(machines)
 }
 
+/// Writes the record. Returns false if it has changed since `reboot.revision`; the caller then
+/// reads it again.
 async fn write(api: &Api, reboot: &Reboot) -> Result<bool, ApiError> {
     let written = api.registry.put_reboot(reboot).await;
     written.map_err(|error| ApiError::registry("requesting a reboot", &error))

@@ -102,6 +102,9 @@ fn check_machines(cluster: &Cluster, hypotheses: &[Hypothesis]) -> Result<(), St
     Ok(())
 }
 
+/// Describes the outcome of the hypotheses. It asks the scheduler about three states of the
+/// cluster: `present` is the real one, `supposed` has the hypotheses, and `settled` also has the
+/// moves that follow from them.
 fn simulate(
     cluster: &Cluster,
     mut store: ClusterStatus,
@@ -109,7 +112,7 @@ fn simulate(
     context: &PlanContext,
 ) -> Simulation {
     let (simulated, plan) = scheduler::simulate(cluster, hypotheses, context);
-    let explainer = Explainer::new(&simulated, context);
+    let supposed = Explainer::new(&simulated, context);
     // a unit may be pending because of where the others have gone
     let settled = LazyCell::new(|| {
         let mut settled = simulated.clone();
@@ -147,7 +150,7 @@ fn simulate(
                     format!("the drain would wait for {wait}; --deadline ends the wait"),
                 )
             });
-            stalled.chain(explainer.drain_blocked(id))
+            stalled.chain(supposed.drain_blocked(id))
         });
     let drain_blocked =
         BTreeMap::from_iter(drain_blocked.map(|(unit, reason)| (unit.to_string(), reason)));

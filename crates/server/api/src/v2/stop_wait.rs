@@ -1,5 +1,8 @@
 //! What the planned stop of a unit waits for, as the leader's planners learn it from the disruption
 //! budget.
+//!
+//! This file asks the budget the same questions as the leader, only to explain the wait. Each
+//! `of_*` function returns `None` if its cause is not about to stop the unit, or need not wait.
 
 use api_types::v2::StopWait;
 use disruption_budget::{Cause, DisruptionBudget, Wait};
@@ -48,6 +51,7 @@ pub(super) fn describe(cause: Cause<'_>, wait: &Wait) -> StopWait {
     }
 }
 
+/// Returns the wait of a unit that a rollout has yet to change, or to roll back.
 fn of_rollout(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let rollout = cluster.rollouts.get(&Rollout::service(unit))?;
     let mut due = rollout
@@ -60,6 +64,7 @@ fn of_rollout(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     Some(describe(Cause::Rollout(rollout), &wait))
 }
 
+/// Returns the wait of a unit that a deployment removes while a unit with a new name takes over.
 fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let set = cluster.units.get(unit)?.set.as_ref()?;
     let deployment = cluster.sets.get(set)?.active()?;
@@ -76,6 +81,7 @@ fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     Some(describe(Cause::Rename, &wait))
 }
 
+/// Returns the wait of a requested move, or else of the drain of the unit's machine.
 fn of_relocation(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> Option<StopWait> {
     if cluster.move_requests.contains_key(unit) {
         return Some(describe(Cause::Move, &of_move(cluster, explainer, unit)?));
@@ -86,6 +92,7 @@ fn of_relocation(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> O
     Some(describe(Cause::Drain, &wait))
 }
 
+/// Returns the wait of the machine that reboots next, if it is about this unit.
 fn of_reboot(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let reboot = cluster.reboot.as_ref()?;
     let (machine, turn) = (reboot.machine()?, reboot.turn.as_ref()?);
@@ -101,6 +108,7 @@ fn of_reboot(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     (wait.unit() == unit).then(|| describe(cause, &wait))
 }
 
+/// Returns the wait of an operation whose next step replaces the unit's data.
 fn of_restore(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let own = cluster
         .operations

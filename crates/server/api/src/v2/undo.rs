@@ -55,6 +55,8 @@ pub(crate) async fn post(
         error => ApiError::conflict(error),
     })?;
     let mut units = api.query(|snapshot| changing(snapshot, files)).await?;
+    // Write nothing if the latest change was refused or has been rolled back already. Otherwise
+    // `apply || undo` would also take back the last good version.
     if described.withdrawn {
         return Ok(Json::of(&UnitUndo { units, ..described }));
     }

@@ -211,6 +211,8 @@ pub(crate) async fn put_machine(
     let (checked_unit, checked_machine) = (unit.clone(), machine.clone());
     api.query(move |snapshot| check_move(snapshot, &checked_unit, &checked_machine, force))
         .await??;
+    // `--sticky` confirms that a sticky unit may leave its data behind. fleetctl 1.4 checks that
+    // flag itself and does not send it, so its requests count as confirmed.
     let sticky = sticky || crate::releases::guards_sticky_units(judge.fleetctl.as_deref());
     let change = Change::of([Edit::Move(unit.clone(), machine.clone())]);
     judge.admit(Change { sticky, ..change }).await?;

@@ -2,6 +2,9 @@
 //!
 //! The hashes of their secrets are in the record of the user. So they end with the user, and every member
 //! knows them from its access list, even while the store does not answer.
+//!
+//! A *link* is a URL with a secret that works once. The browser exchanges it for a *session*, whose
+//! secret it keeps in a cookie.
 
 use std::time::Duration;
 
@@ -114,6 +117,9 @@ pub(crate) async fn invite(
     add(cluster, user, SignInKind::Link, expires, None).await
 }
 
+/// Adds a link or a session, and returns its secret. The same write removes `replaced`, so two
+/// browsers cannot use one link. Writes nothing and returns `None` if `replaced` or the user is
+/// gone.
 async fn add(
     cluster: &ClusterHandle,
     user: &str,

@@ -40,6 +40,8 @@ pub(crate) fn router(page: Router, cluster: ClusterHandle, origin: String) -> Ro
         origin,
         clients: Clients::default(),
     });
+    // A layer applies only to the routes above it. So signing in and the assets need no session
+    // (`admit`), while every route passes `guard`.
     Router::new()
         .route("/sign-out", post(sign_out))
         .fallback_service(page)
@@ -53,8 +55,8 @@ pub(crate) fn router(page: Router, cluster: ClusterHandle, origin: String) -> Ro
 
 /// Refuses what another site has caused, and restricts what a response may do in the browser.
 async fn guard(State(site): State<Arc<Site>>, mut request: Request, next: Next) -> Response {
-    // remove both headers: the page refuses requests that have them, as they have bypassed this
-    // check
+    // Remove `Accept-Language` and `Origin`. The page takes either header as the sign of a browser
+    // that has bypassed this check, and refuses the request.
     request.headers_mut().remove(header::ACCEPT_LANGUAGE);
     let is_own = match request.headers_mut().remove(header::ORIGIN) {
         Some(origin) => origin == site.origin,

@@ -141,14 +141,14 @@ impl NetworkMember {
     /// end the trial. Returns when the network has been removed from this machine.
     async fn publish_state(&self) -> io::Result<()> {
         let (watch, list) = (self.files.watch()?, self.cluster.access_list.subscribe());
-        let mut has_ports = false;
+        let mut has_closed_ports = false;
         loop {
             let (network, mut state) = (list.borrow().network, self.files.state());
             if let Some(state) = &mut state {
-                if !has_ports || !self.files.ports().exists() {
+                if !has_closed_ports || !self.files.ports().exists() {
                     // the service reports its own failures
                     _ = self.agent.close_ports().await;
-                    has_ports = true;
+                    has_closed_ports = true;
                 }
                 if state.problem.is_empty() && self.is_cut_off(state).await {
                     state.problem = "no other machine answers; allow UDP on the cluster's port, and ICMP on fleet0".to_owned();
@@ -173,6 +173,8 @@ impl NetworkMember {
         }
     }
 
+    /// Whether this machine is the cause of its broken tunnels: it reaches no peer, while two other
+    /// machines reach each other. With fewer than two peers, that cannot be told.
     async fn is_cut_off(&self, state: &NetworkState) -> bool {
         // a few machines are evidence enough, in a cluster of any size
         const SAMPLE: usize = 16;

@@ -1,4 +1,8 @@
 //! Connects each component of the daemon with those that it needs, and starts its tasks.
+//!
+//! Each task joins one of four groups, which decides when it stops: `engine` first, then `agent`,
+//! `membership` and `api`. A supervised task is restarted when it fails. `Err::<(), _>` only gives
+//! a task that never returns the `Result` type that this requires.
 
 use std::sync::Arc;
 

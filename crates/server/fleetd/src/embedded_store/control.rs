@@ -151,13 +151,17 @@ impl StoreControl for Control {
                     }
                     other => other.into(),
                 })?;
+            // Edit the uploaded file twice before it replaces the store. First, an old backup must
+            // not bring back a CA that has since been replaced.
             let list = cluster.access_list.subscribe();
             if list.borrow().ca_replacement.is_some() {
                 let scratch = TempDir::with_prefix_in("upload-", directory)?;
                 let ca = cluster.identity.get().ca.clone();
                 keep_present_authority(&self.store, &ca, &path, scratch.path()).await?;
             }
-            // a backup may be too large to change in memory; the next start then issues the certificate
+            // Second, this machine must be a member in it, with a new certificate if the backup has
+            // another CA. That may fail for a backup that is too large to change in memory; the
+            // next start then issues the certificate.
             let new_identity = add_this_machine(cluster, &path)
                 .await
                 .unwrap_or_else(|error| {
@@ -172,7 +176,7 @@ impl StoreControl for Control {
                 .map_err(|status| refusal(status.message()))?;
             self.replace(async {
                 let previous = store::restore(&path, &self.dir).await?;
-                // only now: the members of the previous store would refuse the new certificate
+                // save the certificate only now: the members of the previous store would refuse it
                 if let Some(identity) = new_identity {
                     identity.save(cluster).await.context(
                         "the records are restored, but this machine's new certificate is not saved; \

@@ -1,4 +1,8 @@
 //! Starts `fleet:lease.service`, and tells it what it needs.
+//!
+//! That service renews the machine's lease while fleetd restarts. One file controls it: the service
+//! takes over when fleetd's lock on the file ends. It exits when the file is replaced (it is
+//! *relieved* by the next fleetd) or deleted (it is *dismissed*).
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -137,6 +141,7 @@ impl LeaseService {
         // it may have the password of etcd
         let mut file = os::file::create(new.as_ref(), 0o600)?;
         file.write_all(&serde_json::to_vec(handoff)?)?;
+        // lock before the rename, or the service could take this fleetd for ended
         file.lock()?;
         std::fs::rename(new, PATH)?;
         os::file::replace_link(PROGRAM.as_ref(), own_program())?;

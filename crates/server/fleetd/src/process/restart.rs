@@ -1,4 +1,9 @@
 //! Keeps a restart of fleetd from looking like a failure of the machine; see [`lease`].
+//!
+//! Three parties renew the machine's lease in turn, with overlaps. `fleet:lease.service` begins
+//! when the old fleetd ends. The new fleetd begins its *early renewal* as soon as it reaches the
+//! records. Its daemon takes over when the machine has registered, and a new lease service is then
+//! started for the next restart.
 
 use std::error::Error;
 use std::io::ErrorKind;
@@ -50,6 +55,7 @@ impl Restart {
     /// anything depends on a lease: none could be renewed while the only voter is down.
     pub(super) async fn begin(&mut self, store: Option<&EmbeddedStore>, registry: &Registry) {
         self.has_begun = true;
+        // wait for a lease service that is just being started
         let _ = timeout(CHANGEOVER_TIMEOUT, self.changeover.lock()).await;
         let Some(store) = store else { return };
         let claims = timeout(CLAIMS_TIMEOUT, registry.snapshot(&[RecordKind::Claims])).await;
@@ -142,6 +148,7 @@ impl Process {
         let handoff = (!config.systemd_user)
             .then(|| Handoff::new(&self.paths, config, machine, has_store, guard));
         let mut memberships = daemon.memberships();
+        // the agent's first list of the users of volumes shows that it has adopted the units
         let mut adopted = daemon.agent().volumes().users.subscribe();
         let end_early_renewal = async move {
             let _ = adopted.wait_for(Option::is_some).await;
@@ -157,6 +164,8 @@ impl Process {
                 let started = LeaseService::start(handoff).await;
                 drop(locked);
                 match started {
+                    // keep `_service` alive: dropping it tells the lease service that fleetd has
+                    // ended
                     Ok(_service) => std::future::pending().await,
                     Err(error) => {
                         let error: &dyn Error = &error;

@@ -2,6 +2,10 @@
 //! been replaced, because they may have leaked with it.
 //!
 //! Each step can be repeated, so the next leader continues where the previous one has stopped.
+//!
+//! The record passes through three states. `AwaitsAuthority` waits for the cluster's new CA, so
+//! that the leaked one gives no access to the new keys. `Retires` replaces the account and requests
+//! new certificates. `Closes` deactivates the old account at the ACME server.
 
 use std::io;
 use std::time::Duration;
@@ -46,7 +50,8 @@ async fn advance(vault: &Vault, front: &Front, ca_generation: u32) -> io::Result
     else {
         return Ok(());
     };
-    // the view may lack the previous step, and a repeated request would order certificates twice
+    // Read the stored state with an update that changes nothing. `front` may lack the previous
+    // step, and repeating that would order certificates twice.
     let name = Key::KeyReplacement.name();
     let is_current = |stored: &mut Option<KeyReplacement>| stored.as_ref() == Some(replacement);
     if !vault.update(&name, is_current).await? {
@@ -59,7 +64,8 @@ async fn advance(vault: &Vault, front: &Front, ca_generation: u32) -> io::Result
         KeyReplacement::Retires(_) if !front.is_up_to_date() => return Ok(()),
         KeyReplacement::Retires(old) => {
             request_orders(vault, front).await?;
-            // the authority learns of an account with its first order
+            // without an order, the ACME server has never seen the account, so there is none to
+            // close
             (!records.orders.is_empty()).then(|| KeyReplacement::Closes(old.clone()))
         }
         KeyReplacement::Closes(old) => {

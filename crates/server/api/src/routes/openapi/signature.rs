@@ -25,6 +25,7 @@ type Describe = fn(&mut SchemaGenerator, &mut Value);
 pub(crate) struct Signature {
     pub(crate) name: &'static str,
     pub(super) query: Vec<Value>,
+    /// Describes the request body as if it were a response: under 200, or as 204 if there is none.
     pub(super) request: Describe,
     pub(super) response: Describe,
     inputs: Vec<TypeId>,
@@ -105,7 +106,8 @@ impl Input for Body {
     }
 }
 
-/// The result of a handler. A bare `Response` or `StatusCode` is none: it could hold anything.
+/// The result of a handler. `Response` and `StatusCode` do not implement it, because their types
+/// say nothing about the content.
 pub(crate) trait Output {
     fn describe(schemas: &mut SchemaGenerator, to: &mut Value);
 }
@@ -122,7 +124,8 @@ impl<T: Output> Output for (ContentType, T) {
     }
 }
 
-/// The parameter `format` describes them. A second schema would give generated clients a union.
+/// Adds nothing for the answer in Prometheus' format, which the parameter `format` describes. A
+/// second schema would give generated clients a union.
 impl Output for TargetGroups {
     fn describe(_: &mut SchemaGenerator, _: &mut Value) {}
 }
@@ -155,7 +158,7 @@ impl<T: JsonSchema> Output for Json<T> {
     }
 }
 
-/// OpenAPI 3.2 has `itemSchema` for this.
+/// Describes one line with the extension `x-itemSchema`, because `itemSchema` needs OpenAPI 3.2.
 impl<T: JsonSchema> Output for Lines<T> {
     fn describe(schemas: &mut SchemaGenerator, to: &mut Value) {
         add(

@@ -33,6 +33,7 @@ pub(crate) async fn post(
     let cluster = api.cluster()?;
     let request = body.read_small().await?;
     let failed = |error| ApiError::registry("replacing the CA", &error);
+    // start over if the CA or the calling user changes between the read and the write
     loop {
         let list = cluster.records.read_access_list().await.map_err(failed)?;
         let latest = list.ca_replacement.as_ref();
@@ -42,6 +43,7 @@ pub(crate) async fn post(
             return Ok(Json::of(&ReplaceCaResponse { generation, user }));
         }
         check_releases(&api, &list).await?;
+        // the front's keys may have leaked too; this request waits until the CA has been replaced
         super::front::request_new_keys(&api, list.ca_generation()).await?;
         let old = read_authority_record(cluster).await?;
         let (authority, mut new) =
@@ -55,7 +57,7 @@ pub(crate) async fn post(
             let (role, expires) = (present.role, present.expires);
             let (mut record, identity) =
                 users::issue(cluster, authority, request, &name, role, expires).await?;
-            // the connection of this request stays open
+            // keep accepting the old certificate, so that the connection of this request stays open
             record.previous_fingerprint = Some(present.fingerprint.clone());
             new.user = Some((name.clone(), record));
             user = Some(RenewedUser { name, identity });
@@ -72,7 +74,7 @@ pub(crate) async fn post(
     }
 }
 
-/// Refuses while a machine runs an earlier release, which would lose the cluster with the old CA.
+/// Refuses while a machine runs an earlier release, which would be locked out with the old CA.
 async fn check_releases(api: &Api, list: &AccessList) -> Result<(), ApiError> {
     let mut records = api.read_records(&[RecordKind::Machines]).await?;
     records

@@ -1,4 +1,7 @@
 //! `GET /fleet/v2/cluster`: the members and their health. Works without a leader.
+//!
+//! With the embedded store, "leader" means that of the store here, not the scheduler. A `Diagnosis`
+//! adds the members' own reports, either new or recent ones.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,6 +51,8 @@ pub(crate) async fn describe(
         None => super::etcd_status::describe(api, cluster).await,
     };
     status.ca_replacement = describe_ca_replacement(&cluster.access_list.subscribe().borrow());
+    // Look for signs that the cluster has continued without this machine: a member with a later CA,
+    // or a machine that has a leader and is missing from this one's list of members.
     if !status.writable {
         status.new_ca_at = cluster.identity.later_authority().unwrap_or_default();
     }
@@ -91,7 +96,7 @@ async fn complete(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus
     if can_read_records(status) {
         add_registrations(api, status).await;
     } else if cluster.store.is_some() && !has_leader {
-        // only a leader hears from all members
+        // without a leader, which hears from all members, try to connect to each of them
         let members = status.members.iter_mut();
         let connections = join_all(members.map(|member| connect(cluster, member)));
         status.down = tokio::join!(lease_bound(api), connections).0;
@@ -114,13 +119,13 @@ async fn lease_bound(api: &Api) -> Option<LeaseBound> {
 /// Adds the machines that are kept out because they have the ID of a member.
 async fn add_clones(api: &Api, cluster: &ClusterHandle, status: &mut ClusterStatus) {
     let reported = cluster.connector.instances().copies().into_iter();
-    let mut copies: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
+    let mut clones: BTreeSet<_> = reported.map(|(id, ip)| (id, ip.to_string())).collect();
     if can_read_records(status) {
         let refused = api.registry.duplicates().await.unwrap_or_default();
-        copies.extend(refused.into_iter().map(|copy| (copy.id, copy.address)));
+        clones.extend(refused.into_iter().map(|clone| (clone.id, clone.address)));
     }
     for member in &mut status.members {
-        let of_member = copies
+        let of_member = clones
             .iter()
             .filter(|(id, ..)| id.as_str() == member.machine_id);
         member.copies = of_member.map(|(_, address)| address.clone()).collect();

@@ -25,8 +25,8 @@ pub(crate) async fn backup(State(api): State<Arc<Api>>) -> Result<Binary, ApiErr
     Ok(Binary(backup))
 }
 
-/// `POST /fleet/v2/cluster/inspect-backup` describes a backup. It is no parameter of `restore`, which
-/// earlier releases would ignore.
+/// `POST /fleet/v2/cluster/inspect-backup` describes a backup. It has its own route, because an
+/// earlier release would ignore a new parameter of `restore`, and restore the backup.
 pub(crate) async fn inspect(
     State(api): State<Arc<Api>>,
     body: Body,
@@ -127,7 +127,7 @@ async fn check_recovery(cluster: &ClusterHandle) -> Result<RecoverStatus, ApiErr
         .filter(|member| member.role == StoreRole::Voter)
         .count();
     let present = voters - missing.len();
-    // a machine that was removed does not vote any more
+    // refuse while a majority responds, unless this machine was removed and has no vote any more
     if voters > 1 && present > voters / 2 && status.removed_by.is_none() {
         return Err(ApiError::conflict(format!(
             "{present} of {voters} voters respond, and elect a leader by themselves. If this machine was \

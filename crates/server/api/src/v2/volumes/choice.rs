@@ -36,7 +36,7 @@ pub(super) fn choose(
             here.clone()
         }
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
-        // the holder writes the record about backups
+        // prefer the holder, which writes the record about backups, if its release can do this
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
             let holder = VolumeUser::find(cluster, unit)
                 .ok()
@@ -229,6 +229,8 @@ fn removal(
     if is_online {
         Ok(Choice::Ask(machine))
     } else if only_old && all.iter().any(|volume| volume.path.is_empty()) {
+        // Only old data has a `path`, so the machine also has a directory that must stay.
+        // Forgetting the volume would drop that from the records too.
         Err(ApiError::conflict(format!(
             "machine {} is offline",
             machine.short()

@@ -6,6 +6,10 @@
 //! | `command` | starts the service, follows it and removes it |
 //! | `streams` | the pipes or the terminal between fleetd and the command |
 //! | `relay` | passes the client's frames to the streams, and back |
+//!
+//! The service normally runs `fleetd run-task`, the *task*, which gets the command and its streams
+//! through a socket. If the unit's sandbox prevents that, a second service, called *confined*, runs
+//! the command through a shell instead.
 
 mod command;
 mod relay;
@@ -76,6 +80,7 @@ impl Executor for Agent {
                 UnitName::parse(&format!("{id}-{unit}")).map_err(|error| ExecError::of(&error))
             };
             let (task, confined) = (name(&id)?, name(&format!("{id}c"))?);
+            // a failure to bind is no error yet, because the confined service needs no socket
             let socket = TaskSocket::bind(&id, task.to_string(), Peer::AnyUser);
             let service = Service {
                 unit: &version.spec.names.systemd,

@@ -11,6 +11,9 @@
 //! | `pauses` | decides whether paused units continue |
 //! | `volumes` | what the keeper of a volume asks for |
 //! | `commands` | ends the commands of `fleetctl exec` before their unit or volume leaves |
+//!
+//! A unit is granted by a file with its fencing *token*, without which systemd cannot start it. A
+//! *revoked* resource is one that the guard must end, and has not finished ending.
 
 mod claims;
 mod commands;
@@ -115,7 +118,8 @@ impl Fence {
             || !(may_be_up || self.files.has_token(name))
     }
 
-    /// Whether a unit is down because the lease was not renewed.
+    /// Whether a unit that is down was stopped by the guard, because the lease was not renewed. The
+    /// machine then still has the claim, but the unit is revoked or has lost its token.
     pub(crate) fn is_stopped_by_guard(&self, name: &UnitName) -> bool {
         self.claims.holds(name) && self.is_barred(name, false)
     }

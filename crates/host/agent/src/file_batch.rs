@@ -1,4 +1,8 @@
 //! Changes unit files in batches, so that many changes need one daemon-reload at most.
+//!
+//! Each step notes its outcome for each unit in [`Results`]. `continues` is false once a step of
+//! the unit has failed, so later steps skip it. `revoke` records a failure after which the unit's
+//! files must be changed again.
 
 mod check;
 mod install;
@@ -29,13 +33,16 @@ use results::Results;
 pub(crate) struct FileBatch {
     pub(crate) removals: Vec<Removal>,
     pub(crate) writes: Vec<Arc<Version>>,
-    /// The written units that keep running, each with whether it must reload.
+    /// The written units that keep running, each with whether it must run its `ExecReload=`.
     pub(crate) running: BTreeMap<UnitName, bool>,
+    /// The units whose files are only checked for still being there.
     pub(crate) checks: Vec<Arc<Version>>,
     pub(crate) claims: Vec<(Claim, Assignment)>,
+    /// Whether the planner asks for a daemon-reload.
     pub(crate) must_reload: bool,
     pub(crate) restarts: BTreeSet<UnitName>,
-    /// Timers that must start without their stamp, the file with the time of their last run.
+    /// Timers that must start without their stamp, the file with the time of their last run. With
+    /// the stamp, they would skip their first run.
     pub(crate) harmful_stamps: Vec<UnitName>,
     /// Jobs and timers whose earlier runs are looked up before they start.
     pub(crate) resumes: Vec<(Arc<Version>, Assignment)>,
@@ -52,6 +59,9 @@ impl FileBatch {
     }
 
     /// Carries out all actions, and returns an event for each unit. A failure affects only its own unit.
+    ///
+    /// Files, ports and claims come before the daemon-reload, because each may change a drop-in.
+    /// Restarts come after it, so that the units start with their new files.
     pub(crate) async fn apply(mut self, agent: &Agent) -> Vec<(UnitName, UnitEvent)> {
         let mut results = Results::default();
         let mut reload = Reload {

@@ -2,6 +2,10 @@
 //!
 //! The crate `agent-plan` lists the checks and judges their results. A check that keeps passing is
 //! reported rarely, and costs no record and no line in the journal.
+//!
+//! A *run* is a number that tells one start of a unit from the next. Each check belongs to one run
+//! and one version. Its task also repeats the unit's `NameCheck=` options, which decide whether
+//! further DNS names lead to the unit.
 
 mod check_service;
 mod command;
@@ -139,7 +143,8 @@ struct CheckJob {
     agent: Arc<Agent>,
     version: Arc<Version>,
     options: HealthCheck,
-    /// The units that could take the port before this run began.
+    /// The other units that may have taken the port before this run began. An answer from one of
+    /// them does not pass the check.
     rivals: Vec<UnitNames>,
     run: u64,
     /// The time by which a starting unit must pass; none if the unit is not starting.
@@ -179,6 +184,8 @@ impl CheckJob {
         let mut connector = Connector::default();
         let (mut ready_by, mut failures, mut has_passed) = (self.ready_by, 0_u32, false);
         let (interval, mut is_redirected) = (self.options.interval, false);
+        // `unreported` counts repeated successes, which are reported when there are `series` of
+        // them
         let (mut unreported, mut series) = (0, 1);
         let began = Instant::now();
         let mut due = began + ready_by.map_or(self.offset(), |_| Duration::ZERO);

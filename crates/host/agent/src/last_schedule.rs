@@ -3,6 +3,9 @@
 //! The file holds the global and sticky units that were launched here, with their unit files: an orderly
 //! shutdown removes those. Only root can write it. Damaged entries are ignored, and nothing else depends
 //! on the file.
+//!
+//! A machine boots *alone* if it cannot reach the cluster's records. It can safely start only the
+//! units that no other machine takes over: global units, and those with `Sticky=yes`.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -119,8 +122,8 @@ impl LastSchedule {
         self.units.iter().filter_map(decode).collect()
     }
 
-    /// Returns the schedule with the present units. One whose new file is not in place yet keeps the
-    /// previous one.
+    /// Returns a schedule with exactly these `units`. A unit keeps its saved file if its new
+    /// version is not on the disk yet (`None`), or was edited by hand.
     fn updated(
         &self,
         machine: &MachineId,

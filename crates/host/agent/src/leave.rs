@@ -55,14 +55,19 @@ impl Agent {
         let release = Box::pin(self.release_units(machine, to_release, on_stopped));
         tokio::select! {
             (stopped, ()) = async { tokio::join!(stop, release) } => stopped?,
+            // keep the addresses of the units that still run from expiring
             () = self.addresses.renew_granted() => {}
         }
         let left = self.files.scan()?.into_keys();
         let left = BTreeSet::from_iter(left.filter(|name| !name.is_template()));
+        // a machine that has left gets no removal orders, so note these units for the next agent
         ProvisionalUnits::read(&self.files.directories).add(&left, self.registry.epoch());
         Ok(left)
     }
 
+    /// Runs the agent's planner with the intent to remove every unit, until it is done or its
+    /// deadline has passed. Sends a [`Release`] as soon as a unit no longer needs its addresses,
+    /// and another when it is down.
     #[boxed::future]
     async fn remove_all_units<'a>(
         self: &'a Arc<Self>,

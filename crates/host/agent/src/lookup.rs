@@ -71,12 +71,14 @@ impl Asker {
         units.into_iter().zip(answers).map(answered).collect()
     }
 
+    /// Whether only programs of the machine itself, and no units of the cluster, listen on a port.
     async fn foreign_server(&self, port: u16) -> Answer {
         let mut listeners = network::Listeners::default();
         let is_known = listeners.scan(&self.receipts).await.is_ok();
         Answer::ForeignServer(is_known && listeners.is_of_machine(port))
     }
 
+    /// For each unit, another machine on which it runs, starts or stops.
     async fn other_copies(&self, units: &[UnitName]) -> Answers {
         let states = self.registry.unit_states(units).await?;
         let answer = |unit| {
@@ -88,6 +90,7 @@ impl Asker {
         Ok(units.iter().map(answer).collect())
     }
 
+    /// For each unit, whether the records still send clients to this machine's copy.
     async fn listings(&self, units: &[UnitName]) -> Answers {
         let states = self.registry.unit_states(units).await?;
         let own = |unit| states.get(unit)?.get(self.machine.as_ref()?);
@@ -95,6 +98,9 @@ impl Asker {
         Ok(units.iter().map(is_listed).map(Answer::Listed).collect())
     }
 
+    /// For each unit that leaves this machine, whether its next machine has started it. While the
+    /// leader does not know that this machine leaves, it may yet reassign the unit, so "not
+    /// reassigned" is no final answer.
     async fn handovers(&self, units: &[UnitName]) -> Answers {
         let Some(machine) = &self.machine else {
             // no other machine takes over from one that is not a member
@@ -111,6 +117,7 @@ impl Asker {
         Ok(units.iter().map(answer).collect())
     }
 
+    /// For each unit, whether its next machine must still fetch its version.
     async fn fetches(&self, units: &[UnitName]) -> Answers {
         let Some(machine) = &self.machine else {
             return Ok(vec![Answer::AwaitsFetch(false); units.len()]);
@@ -129,6 +136,7 @@ impl Asker {
             && cluster.leader.is_some_and(|leader| leader != *machine))
     }
 
+    /// For each unit, whether the other instances of its service fail their health checks too.
     async fn peers(&self, units: &[UnitName]) -> Answers {
         let states = self.registry.service_states(units).await?;
         let answer = |unit| {
@@ -139,6 +147,7 @@ impl Asker {
         Ok(units.iter().map(answer).collect())
     }
 
+    /// For each unit, since when it has been ready on any machine.
     async fn ready_times(&self, units: &[UnitName]) -> Answers {
         let states = self.registry.unit_states(units).await?;
         let answer = |unit| {

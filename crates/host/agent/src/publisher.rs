@@ -3,6 +3,9 @@
 //!
 //! Only changes are written. Now and then the publisher compares the records with what it has
 //! written, and repairs those that were deleted or overwritten by hand.
+//!
+//! A *membership* is one registration of the machine. The states are tied to its lease, so a new
+//! membership must write all of them again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::pending;
@@ -40,7 +43,8 @@ const EPOCH_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The states of this machine's units, and the changes that are not published yet.
 #[derive(Debug)]
 pub(crate) struct Publisher {
-    /// Runs are written before the states that follow from them.
+    /// Writes the runs of jobs. They are written before the states, so that the next machine of a
+    /// job knows whether it has finished here.
     runs: Arc<RunWriter>,
     content: Mutex<Content>,
     changed: Notify,
@@ -57,6 +61,7 @@ struct Content {
     files: Arc<Vec<UnitFile>>,
     /// Completed removals, with the revisions of their orders.
     removals: BTreeMap<UnitName, i64>,
+    /// Those of `removals` whose completion is not written to the records yet.
     unconfirmed_removals: BTreeMap<UnitName, i64>,
     events: EventQueue,
     /// The starts that wait for systemd.

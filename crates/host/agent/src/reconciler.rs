@@ -98,7 +98,8 @@ impl Reconciler {
     /// Reconciles after each event. Never returns.
     pub(crate) async fn run(&mut self) {
         self.reconcile();
-        // the first plan has noted the requests that it found
+        // The first plan has marked the start requests and orders that it found. From now on, a
+        // unit without such a mark has had no request.
         if let Err(error) = self.agent.files.begin_marking_requests() {
             tracing::warn!(error = %with_causes(&error), "cannot write launch mark");
         }
@@ -116,6 +117,12 @@ impl Reconciler {
         }
     }
 
+    /// Makes one plan, starts its actions, and publishes the states.
+    ///
+    /// The *basis* tells the planner how far it can trust the schedule. It is outdated if the lease
+    /// may have ended or the store was rolled back. Otherwise it is unconfirmed until the leader
+    /// has decided the schedule for this registration. Only a confirmed schedule completes
+    /// removals, and is saved.
     fn reconcile(&mut self) {
         self.lease_overdue = self.memberships.borrow().is_overdue();
         let is_confirmed = self.is_schedule_confirmed();
@@ -149,6 +156,7 @@ impl Reconciler {
             let membership = self.memberships.borrow();
             (membership.exclusive_for(), membership.renewals())
         };
+        // a lease is overdue once its last renewal is older than `exclusive_for`
         let lease_renewed = async {
             let renewed = renewals.wait_for(|renewal| renewal.elapsed() < exclusive_for);
             renewed.await.is_ok()
@@ -179,7 +187,8 @@ impl Reconciler {
     }
 
     /// Has the planner remove the [`ProvisionalUnits`] that the confirmed schedule does not assign
-    /// here.
+    /// here. The machine has started these without the cluster, or could not remove them when it
+    /// left, so the leader sends no removal order for them.
     fn settle_provisional_units(&mut self) {
         let (machine, assignments) = (&self.driver.machine, &self.schedule.assignments);
         let is_unassigned = |name: &UnitName| machine.has(name) && !assignments.contains_key(name);

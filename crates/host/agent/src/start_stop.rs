@@ -1,6 +1,11 @@
 //! Starts, reloads and stops units, and keeps their launch marks.
 //!
 //! A launch mark is a file that tells the next agent that fleetd has started a unit.
+//!
+//! Batches run as concurrent tasks, and two things keep their jobs in order. A [`Turn`] lets a
+//! batch queue its jobs only after the previous batch of its kind, starts or stops, has queued its
+//! own. A [`Hold`] keeps systemd from running any job of a batch until all are queued. Both are
+//! dropped before the results are awaited.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -31,7 +36,7 @@ const NETWORK_TARGETS: [&str; 2] = ["network.target", "network-online.target"];
 /// A unit to stop.
 pub(crate) struct Stop {
     pub(crate) version: Arc<Version>,
-    /// Whether it may be up again right after its stop.
+    /// Whether its socket or path unit may start it again right after its stop.
     pub(crate) may_return: bool,
 }
 
@@ -202,6 +207,8 @@ impl StartStop {
                 .iter()
                 .map(|version| version.spec.names.systemd.clone()),
         );
+        // Only a unit in systemd's memory has a count of starts to reset, so the others save a
+        // call. In doubt, reset all.
         let in_memory = match self.agent.systemd.in_memory(&names).await {
             Ok(found) => BTreeSet::from_iter(found.into_keys()),
             Err(_) => BTreeSet::from_iter(names),

@@ -53,8 +53,9 @@ const LIFE_CYCLE: [&str; 36] = [
     "Watchdog",
 ];
 
-/// Returns the options that give another service the user, environment, credentials and sandbox of a
-/// unit. They continue `[Unit]`, and end in `[Service]`.
+/// Returns the options that give another service the user, environment, credentials and sandbox of
+/// a unit. `files` are the unit's file and its drop-ins. The text must be inserted into a section
+/// `[Unit]`, and ends within a section `[Service]`.
 pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Execution) -> String {
     let mut text = format!(
         "JoinsNamespaceOf={unit}\nDefaultDependencies=no\n\
@@ -101,7 +102,8 @@ pub(crate) fn context(unit: &UnitName, files: &[&UnitFile], execution: &Executio
         add("Environment", &format!("MAINPID={}", execution.main_pid));
     }
     let wanted = files.iter().flat_map(|file| file.values("Unit", "Wants"));
-    // the unit may not have run yet, and fleetd restores the resolv.conf of the services that want these
+    // Want the DNS services that the unit wants. This starts them if the unit has not run yet. It
+    // also makes fleetd mount this service's resolv.conf again when the machine's is replaced.
     for unit in wanted.filter(|unit| [RELAY_LINK_SERVICE, RESOLVER_SOCKET].contains(unit)) {
         text += &format!("[Unit]\nWants={unit}\nAfter={unit}\n[Service]\n");
     }

@@ -6,6 +6,9 @@
 //! that is interrupted, the file is written again.
 //!
 //! What a feature adds to a unit file is in `hooks`.
+//!
+//! A *mark* is a file that lasts until the next boot, and tells the next agent what has happened to
+//! a unit, such as that it was started.
 
 mod drop_in;
 mod error;
@@ -135,7 +138,8 @@ pub(crate) struct Generated {
 #[derive(Debug)]
 pub(crate) struct UnitFiles {
     pub(crate) directories: Directories,
-    /// The drop-ins that bind units to the lease and to their addresses. They survive a reboot if the unit files do.
+    /// The directory for drop-ins that must last as long as systemd knows the unit, such as those
+    /// that bind it to the lease and to its addresses.
     lasting_drop_ins: PathBuf,
     pub(crate) history: UnitHistory,
     pub(crate) trees: Trees,
@@ -143,7 +147,8 @@ pub(crate) struct UnitFiles {
     unit_file_lock: Mutex<()>,
     /// The ports in the drop-ins of units with `Port=NAME:auto`.
     ports: Mutex<BTreeMap<UnitName, model::requirements::AutoPorts>>,
-    /// For which version and when the machine's files were searched for the resolver, and the result.
+    /// The latest search of the machine's configuration for the address of the cluster's DNS
+    /// resolver: the version that asked, the time, and whether the address was found.
     resolver_search: Mutex<Option<(Hash, std::time::Instant, bool)>>,
 }
 
@@ -166,7 +171,8 @@ impl UnitFiles {
         let lasting_drop_ins = if in_unit_path {
             units.clone()
         } else {
-            // systemd forgets the units at a reboot, because links make them known to it
+            // systemd knows these unit files only through links that a reboot removes, so their
+            // drop-ins need not last longer
             runtime_units.clone()
         };
         let mut files = UnitFiles {
@@ -232,6 +238,7 @@ impl UnitFiles {
         let _lock = self.unit_file_lock.lock();
         let (name, Version { hash, file, .. }) = (contents.unit(), contents.version);
         let path = self.path(name);
+        // the name may be a former name of one of fleetd's DNS services; the unit takes precedence
         let mut is_changed = self.release_alias(name)?;
         let is_new = !self.is_managed(name);
         if is_new {
@@ -263,6 +270,7 @@ impl UnitFiles {
     /// Completes the files that an earlier agent has left. Returns whether systemd must reload them.
     pub(crate) fn adopt(&self) -> Result<bool, FileError> {
         let mut units = Vec::from_iter(self.scan()?.into_values());
+        // the hooks expect the started units first
         units.sort_by_key(|found| !found.phase.is_launched());
         let versions = units.iter().filter_map(|found| found.file.version());
         let versions = Vec::from_iter(versions.map(Arc::as_ref));
@@ -306,7 +314,8 @@ impl UnitFiles {
     /// Compares the file that is there with the hash of the one that fleetd has written.
     ///
     /// An edited file of a started unit counts as unchanged, because replacing it would stop the
-    /// unit. Otherwise an edited file is written again.
+    /// unit. Otherwise an edited file is written again. So is the intact file of a unit that is not
+    /// started, if a hook lacks something, such as credentials after a reboot.
     fn check_file(&self, name: &UnitName, hash: Hash, phase: Phase) -> FileState {
         let path = self.path(name);
         let text = read_stored_text(&path).ok();

@@ -6,6 +6,9 @@
 //!
 //! The relay is the name server of units: it answers for the cluster's names, and passes other
 //! queries to the machine's name servers.
+//!
+//! The *resolver* is the fallback: a name server on the loopback interface, which containers cannot
+//! reach. A *view* is the resolv.conf and the relay's settings for a group of units.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
@@ -30,9 +33,11 @@ const SOURCE: &str = "169.254.0.154/32";
 /// As long as the service of the link may take to start.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The options of the relay's socket that create the pair. Its commands run in the namespace.
+/// The options of the relay's socket unit that create the veth pair. Its commands run in the
+/// relay's namespace, and `netns 1` puts the other end into that of PID 1, the machine's.
 ///
-/// They are one line: after a daemon-reload, a socket that is starting repeats all but its first.
+/// All commands share one `ExecStartPre=`: after a daemon-reload, a socket that is starting repeats
+/// every such option except the first.
 pub(crate) fn socket_options() -> String {
     format!(
         "PrivateNetwork=yes\n\

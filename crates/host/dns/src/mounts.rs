@@ -2,6 +2,10 @@
 //!
 //! DHCP clients replace `/etc/resolv.conf` by renaming another file. Linux then detaches everything
 //! that is mounted on it, in all namespaces, and the services need their mounts again.
+//!
+//! A service that uses the cluster's names has a resolv.conf of fleetd mounted over the machine's.
+//! It names one of two local name servers: the *relay*, or the *resolver* on the loopback
+//! interface.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -55,19 +59,22 @@ pub async fn follow_resolv_conf(tools: Tools, files: NameFiles) -> io::Result<In
     }
 }
 
+/// Derives the resolver's two files from the machine's resolv.conf. `resolver_conf` always names
+/// the resolver. `resolv_conf` is what services get: the same while the resolver is in use, and
+/// otherwise a copy of the machine's. It is changed in place, because mounts refer to its inode.
 async fn update_resolver_files(tools: &Tools, files: &NameFiles) -> io::Result<()> {
-    let machines = fs::read(PATH).unwrap_or_default();
-    let own = resolv_conf::with_servers(&machines, &[LOOPBACK]).into_bytes();
-    if fs::read(files.resolver_conf()).ok().as_ref() != Some(&own) {
-        replace(&files.resolver_conf(), &own)?;
+    let machine_conf = fs::read(PATH).unwrap_or_default();
+    let with_resolver = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]).into_bytes();
+    if fs::read(files.resolver_conf()).ok().as_ref() != Some(&with_resolver) {
+        replace(&files.resolver_conf(), &with_resolver)?;
     }
     let Ok(present) = fs::read(files.resolv_conf()) else {
         return Ok(());
     };
-    let wanted = if present == own || tools.is_up(RESOLVER_SOCKET).await? {
-        own
+    let wanted = if present == with_resolver || tools.is_up(RESOLVER_SOCKET).await? {
+        with_resolver
     } else {
-        machines
+        machine_conf
     };
     overwrite(&files.resolv_conf(), &wanted)
 }
@@ -78,7 +85,7 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     let Ok(metadata) = fs::metadata(PATH) else {
         return Ok(());
     };
-    // file systems use the number of an inode again
+    // include the creation time, because file systems reuse inode numbers
     let identity = format!(
         "{} {} {:?}",
         metadata.dev(),
@@ -89,6 +96,7 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     if previous.as_ref() == Some(&identity) {
         return Ok(());
     }
+    // no mount can be lost at the first look, or before the machine has used the names
     if previous.is_some() && files.demand().exists() {
         let mount = |unit: String| async move {
             if let Err(error) = tools.bind_again(&unit, Path::new(PATH)).await
@@ -99,6 +107,7 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
         };
         let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
         services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
+        // drop-ins of release 1.3.0 want the service under its former name
         let former = crate::units::former_name(RELAY_LINK_SERVICE);
         services.extend(tools.wanted_by(&former).await?);
         stream::iter(services)

@@ -25,8 +25,11 @@ const MIN_PAUSE: Duration = Duration::from_millis(50);
 const PAUSE_FACTOR: u32 = 9;
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
-/// Waits until a name server has needed the zone since the boot, or a service needs one. The routes of the
-/// front are no part of the zone.
+/// Waits until the machine has needed the zone since its boot.
+///
+/// A name server may write no files, so it asks for the zone by opening `zone_request`. The local
+/// file `demand` remembers that across restarts of fleetd; the resolver's socket creates it too. It
+/// is unrelated to the demand for the table. Queries for the front's routes need no zone.
 ///
 /// # Errors
 /// The directory of the files cannot be watched.

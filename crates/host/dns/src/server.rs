@@ -2,6 +2,10 @@
 //!
 //! The same code runs in each [`Role`]. The relay has many addresses: the one that a client asks
 //! selects a [`View`] and one upstream name server.
+//!
+//! The *authority* answers only for the cluster's domain; the *resolver* and the *relay* forward
+//! other names. Answers come from two files that fleetd writes: the *zone* with the names of units
+//! and machines, and the *routes*, in which the front's Caddy looks up the instances of a domain.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -284,6 +288,8 @@ impl Server {
         view.filter.permits(server.ip()).then_some(server)
     }
 
+    /// Answers from the zone or the routes. `None` means that no reply is sent. `address` is the
+    /// relay's address that was asked, and none in the other roles.
     fn reply(&self, query: &Query<'_>, address: Option<RelayAddress>) -> Option<Vec<u8>> {
         let namespace = match address.map(|it| self.views.get().get(it.view).cloned()) {
             None => None,

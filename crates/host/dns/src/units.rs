@@ -1,4 +1,9 @@
 //! Installs the sockets and services that serve the names. They last until the next boot.
+//!
+//! There are three name servers, each a socket with a service. The *server* answers only for the
+//! cluster's domain, as to systemd-resolved. The *relay* gets all queries of the units that use the
+//! names. The *resolver* does the same on port 53 of a loopback address, for units that name this
+//! address, or if the relay is out of reach.
 
 use std::fs;
 use std::io;
@@ -22,7 +27,8 @@ const ROUTE_SERVICE: &str = table::ROUTE.name;
 const ROUTE_SCRIPT: &str = "resolved-route.sh";
 const RESOLVED: &str = "systemd-resolved.service";
 
-/// The services that also have their [former name](former_name), unless a user's unit has it.
+/// The services that also have their [former name](former_name), unless a user's unit has it. The
+/// drop-ins that release 1.3.0 has written for units still refer to a former name.
 const RENAMED: [&str; 3] = [RELAY_SERVICE, RELAY_LINK_SERVICE, ROUTE_SERVICE];
 
 const HEADER: &str = "# written by fleetd\n";
@@ -79,6 +85,7 @@ impl NameUnits {
         if self.add_aliases(systemd).await? {
             systemd.reload().await.map_err(io::Error::other)?;
         }
+        // a socket listens at its new addresses only after a stop
         if replaced.contains(&table::NAMES_SOCKET) {
             stop(systemd, &[SERVER_SOCKET, table::NAMES.name]).await?;
         }
@@ -122,7 +129,8 @@ impl NameUnits {
         fs::remove_dir_all(&self.files.directory)
     }
 
-    /// Replaces the services of 1.3.0 while their sockets stay open.
+    /// Removes the unit files that release 1.3.0 has written under the former names. If such a
+    /// service runs, its successor is started before it is stopped. The sockets stay open.
     async fn release_former_names(&self, systemd: &dyn Systemd) -> io::Result<()> {
         for name in RENAMED {
             let former = former_name(name);

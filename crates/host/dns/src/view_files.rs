@@ -36,7 +36,8 @@ pub struct UnitView {
     pub resolv_conf: PathBuf,
     /// An environment file with [`PODMAN_VARIABLE`].
     pub podman_environment: PathBuf,
-    /// The addresses to which the unit may come to send its queries.
+    /// All addresses of the relay for this view. The unit uses one for each upstream name server,
+    /// and the number of these may grow.
     pub addresses: Vec<IpAddr>,
 }
 
@@ -108,17 +109,22 @@ impl NameFiles {
     }
 
     /// Writes the resolv.conf and the podman options of a view. They name the relay while the link
-    /// is up. For a namespace they always do, even if nothing resolves then: any other server would
-    /// answer with the addresses of units outside the namespace.
+    /// is up. For units in a namespace, such as `staging`, they always do, even if nothing resolves
+    /// then: any other server would answer with the addresses of units outside the namespace.
     fn write_view(&self, number: usize, view: &View) -> io::Result<()> {
-        let machines = fs::read(resolv_conf::PATH).unwrap_or_default();
+        let machine_conf = fs::read(resolv_conf::PATH).unwrap_or_default();
         let (content, servers) = if self.link_mark().exists() || view.namespace.is_some() {
-            let count = view.servers(&resolv_conf::name_servers(&machines)).len();
+            let count = view
+                .servers(&resolv_conf::name_servers(&machine_conf))
+                .len();
             let servers = addresses(number, count);
-            let content = resolv_conf::with_servers(&machines, &servers);
+            let content = resolv_conf::with_servers(&machine_conf, &servers);
             (content.into_bytes(), servers)
         } else {
-            (fs::read(self.resolv_conf()).unwrap_or(machines), Vec::new())
+            (
+                fs::read(self.resolv_conf()).unwrap_or(machine_conf),
+                Vec::new(),
+            )
         };
         let options = Vec::from_iter(servers.iter().map(|ip| format!("--dns={ip}"))).join(" ");
         let environment = format!("{PODMAN_VARIABLE}={options}\n");

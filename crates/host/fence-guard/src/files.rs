@@ -13,6 +13,11 @@
 //!
 //! Apart from that list, the files in `.fleet-fence` are symbolic links, which can be written even
 //! when `/run` is full. Times are microseconds of [`uptime`](systemd::Systemd::uptime).
+//!
+//! fleetd *grants* a resource, and keeps renewing the lease. If the lease ends, the resource
+//! *expires*: a replicated volume and the units that list it in their drop-ins are paused, and any
+//! other unit is revoked. fleetd ends a pause by confirming or revoking the resource. The guard
+//! stops a revoked resource, and *finishes* by removing its grant and its marks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::symlink;
@@ -85,7 +90,9 @@ impl GuardFiles {
     }
 
     /// Sets the end of the lease. If the previous end has passed, all resources expire first: the
-    /// guard may not have noticed, as after a suspension of the machine.
+    /// guard may not have noticed, as after a suspension of the machine. Nothing expires while a
+    /// timer of a release before 1.5.0 exists, because such a fleetd has renewed the lease with
+    /// that timer instead of the file.
     pub fn renew_lease(&self, end: Duration, now: Duration) -> io::Result<()> {
         if let Some(ended) = self.lease_end().filter(|previous| *previous <= now)
             && self.earlier_timer().is_none()
@@ -238,7 +245,8 @@ impl GuardFiles {
         read_time(&self.reservation(resource)).is_some_and(|end| now < end)
     }
 
-    /// The file that must go before the machine releases a resource.
+    /// The path of the file `RESOURCE.reserved`. It must be removed before the machine releases its
+    /// claim, because other machines stop waiting then.
     pub fn reservation(&self, resource: &Resource) -> PathBuf {
         self.directory().join(format!("{resource}.reserved"))
     }

@@ -147,13 +147,16 @@ async fn hold(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause
 
 /// Stops and closes a revoked resource. Returns once it has no processes and no new process can
 /// use it.
+///
+/// The clean stop has `stop_time`, counted from `since`. When it is complete or late, the step is
+/// `Close`: new processes are locked out, and the present ones are killed until none is left.
 async fn end(resource: &Resource, since: Duration, stop_time: Duration, host: &dyn Host) {
     let (mut stop, mut lock_out) = (host.stop(resource), host.lock_out(resource));
     let (mut is_stopping, mut is_closed) = (true, false);
     loop {
         let elapsed = host.uptime().saturating_sub(since);
-        // do not search for processes between the deadline and the kill, because a search can take
-        // long
+        // A search can take long, and must not delay the kill. So search only to see whether a stop
+        // has succeeded in time, or whether a closed resource is empty. Otherwise assume processes.
         let is_worth_a_search = is_closed || (!is_stopping && elapsed < stop_time);
         let has_processes = !is_worth_a_search || host.has_processes(resource).await;
         let step = decide(Revoked {

@@ -10,6 +10,9 @@
 //! | `sites` | finds out whether the requests of the front reach an instance |
 //! | `listeners` | finds the ports on which units listen |
 //! | `helpers` | asks systemd about Flotilla's own services |
+//!
+//! A *subject* is one thing to check, such as a program, an account or a port. The leader keeps one
+//! list of subjects for all machines, and one for each machine.
 
 mod helpers;
 mod listeners;
@@ -72,8 +75,9 @@ impl Inspector {
         })
     }
 
-    /// Checks and publishes under one membership. It publishes only while the leader keeps a list for all
-    /// machines, which shows that all of them can read conditions.
+    /// Checks and publishes for as long as one registration of the machine lasts. Nothing is
+    /// published while the shared list is missing: its existence shows that the releases of all
+    /// machines can read conditions.
     #[boxed::future]
     pub async fn run(self: Arc<Self>, membership: Membership) -> Infallible {
         // find the listeners first: publishing would otherwise delete their records, on which a

@@ -64,6 +64,9 @@ enum Sight {
     Hidden(PathBuf),
 }
 
+/// Checks a subject from within fleetd's sandbox, or with a transient service if that hides its
+/// path. `turn` has one permit. The blocking thread keeps it even after a timeout, so that a
+/// hanging file system blocks only one thread for each subject.
 pub(crate) async fn check(subject: &Subject, turn: Arc<Semaphore>) -> Condition {
     let find = async {
         let (permit, owned) = (turn.acquire_owned().await, subject.clone());

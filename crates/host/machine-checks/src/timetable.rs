@@ -1,6 +1,9 @@
 //! When each subject is checked next.
 //!
 //! A subject is one thing to check, such as a program, an account or a port.
+//!
+//! A *need* is a subject that a unit expects on its machine, such as a program. A *site* is an
+//! instance to which the front sends requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -14,7 +17,8 @@ use tokio::time::Instant;
 pub(crate) const INTERVAL: Duration = Duration::from_secs(30);
 const TIME_PER_SUBJECT: Duration = Duration::from_secs(1);
 
-/// The same for a check that starts a service.
+/// The time between two checks that must start a transient service, because fleetd's sandbox hides
+/// their path.
 const LONG_INTERVAL: Duration = Duration::from_secs(600);
 
 /// A port that does not answer is tried again soon, as its program may be starting. Each pause doubles.

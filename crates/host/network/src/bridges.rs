@@ -17,7 +17,9 @@ use nix::sys::socket::SockProtocol;
 use crate::link::{destination, routes};
 use crate::sockets::attribute;
 
-/// Returns the bridges that have ports.
+/// Returns the bridges that have ports, which here are attached interfaces. A bridge is only for
+/// this machine's containers if all its ports are veth devices, and it has no default route.
+/// Otherwise it *leads elsewhere*.
 pub(crate) fn bridges() -> io::Result<Vec<Bridge>> {
     let query = RouteNetlinkMessage::GetLink(LinkMessage::default());
     let links: Vec<Link> = request(SockProtocol::NetlinkRoute, query, NLM_F_DUMP)?;

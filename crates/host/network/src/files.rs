@@ -1,4 +1,7 @@
 //! What fleetd and the service tell each other. Each file has one writer.
+//!
+//! The service is `fleet:network.service`, which sets up WireGuard and the table of nftables. It
+//! writes the report and the used range, and fleetd writes the other JSON files.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -88,6 +91,9 @@ impl NetworkFiles {
     #[boxed::future]
     pub async fn ports_closed(self) -> io::Result<()> {
         let (watch, deadline) = (self.watch()?, Instant::now() + CLOSE_TIMEOUT);
+        // A machine has an address only in an active network. The ports are closed when the report
+        // has the same ones that fleetd has written. A report without ports means that the filter
+        // has failed.
         while let Some(state) = self.state().filter(|it| it.address.is_some()) {
             match self.report().read()?.and_then(|it| it.ports) {
                 None => return Err(io::Error::other(state.problem)),

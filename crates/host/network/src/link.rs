@@ -1,4 +1,7 @@
 //! The interface, its address and the routes.
+//!
+//! The interface is WireGuard's, and the *range* is the addresses of the cluster's network. In this
+//! file, the *guard* is a route that rejects packets to the range while the interface is missing.
 
 use std::io;
 
@@ -30,7 +33,9 @@ pub(crate) fn index() -> Option<u32> {
     if_nametoindex(INTERFACE).ok()
 }
 
-/// Returns a route of the machine that collides with the range.
+/// Returns a route of the machine that collides with the range. The interface's own routes, and
+/// those that drop packets, do not count. Once the machine `has_used` the range, neither does a
+/// wider route.
 pub(crate) fn collision(mesh: &Mesh, has_used: bool) -> io::Result<Option<IpNetwork>> {
     // the interface may vanish in between, so its index is read first
     let own = index().map(RouteAttribute::Oif);

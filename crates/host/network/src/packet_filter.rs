@@ -1,4 +1,8 @@
 //! Collects what the filter depends on, and keeps the kernel's tables as they are planned.
+//!
+//! The filter closes the private ports that units declare. In a *closed* network, it also closes
+//! their undeclared ports. It then needs the *listeners*, the sockets with their owners, to keep
+//! the ports of the machine's own programs open.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -26,6 +30,8 @@ pub(crate) struct PacketFilter {
     pub(crate) tables: Tables,
     host: Host,
     ports: Exposure,
+    /// The directory with a file for each unit of the cluster, which tells these from other
+    /// services.
     receipts: Option<PathBuf>,
     listeners: Listeners,
     pub(crate) needs_listeners: bool,
@@ -46,6 +52,8 @@ impl PacketFilter {
         if let Ok(Some(receipts)) = files.receipts().read() {
             self.receipts = Some(receipts);
         }
+        // A unit may declare a port as private on which the front listens. The filter keeps such a
+        // port open, and needs the listeners to find it.
         let may_close_front = mesh.network.active
             && self.ports.private().next().is_some()
             && own_services::is_installed(FRONT);

@@ -104,6 +104,8 @@ impl Service {
         mesh: &Mesh,
         filter: &mut PacketFilter,
     ) -> io::Result<()> {
+        // The range is the addresses of the network. Another route of the machine that overlaps it
+        // is a collision.
         let has_used = files.used_range().read().ok().flatten() == Some(mesh.network.range);
         let collision = link::collision(mesh, has_used)?;
         // a route that appears later does not end a network that works
@@ -166,6 +168,8 @@ impl Service {
             // the handshake tells the others that their sessions with an earlier interface have ended
             self.probe(mesh, |path| is_new || path != PathState::Working);
         }
+        // Keep the last known peers while a new interface has none. They tell where the machines
+        // behind NAT were.
         if !present.is_empty() {
             self.tunnels = present;
         }

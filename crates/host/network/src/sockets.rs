@@ -1,6 +1,6 @@
 //! Lists the sockets that listen, with sock_diag(7).
 //!
-//! A closed network asks twice a second. ss(8) would read the whole tree of cgroups each time.
+//! The packet filter may ask twice a second. ss(8) would read the whole tree of cgroups each time.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -52,7 +52,8 @@ pub(crate) fn list() -> io::Result<Vec<(Protocol, Socket)>> {
     Ok(all)
 }
 
-/// `struct inet_diag_req_v2`
+/// `struct inet_diag_req_v2`. It has 56 bytes: the family at offset 0, the protocol at 1, and a
+/// mask of the wanted states at 4. The rest stays zero.
 struct Query {
     family: i32,
     protocol: Protocol,
@@ -86,7 +87,9 @@ impl NetlinkDeserializable for Socket {
     }
 }
 
-/// Reads `struct inet_diag_msg` and the attributes that follow it.
+/// Reads `struct inet_diag_msg` and the attributes that follow it. The struct has 72 bytes: the
+/// family at offset 0, the state at 1, the local port at 4, the local address at 8, and the cookie
+/// at 44.
 fn parse(payload: &[u8]) -> Option<Socket> {
     let (message, attributes) = payload.split_at_checked(72)?;
     let ip = if i32::from(message[0]) == AF_INET {

@@ -87,6 +87,7 @@ pub(crate) fn usage(
 ) -> BTreeMap<String, ResourceUsage> {
     let groups = of_units(root, containers, is_selected).into_iter();
     let mut parts = Vec::from_iter(groups.filter_map(|(name, it)| Some((name, read(&it)?))));
+    // add the largest group last, so that the sum keeps its path
     parts.sort_by_key(|(_, usage)| usage.memory_bytes);
     let mut sums = BTreeMap::<_, ResourceUsage>::new();
     for (name, mut usage) in parts {
@@ -111,7 +112,8 @@ fn of_units(
         let name = group.file_name().unwrap_or_default().to_string_lossy();
         // systemd escapes names that could be those of the kernel's files, such as `cpu.service`
         let name = name.strip_prefix('_').unwrap_or(&name);
-        // the groups below other units belong to their processes, which may give them any name
+        // Look for units only in slices. The processes of any other unit can create groups below
+        // their own, and name them like a unit.
         if name.ends_with(".slice") {
             groups.extend(children(&group));
         } else if !containers.is_empty() && is_engine_parent(name) {
@@ -127,7 +129,8 @@ fn of_units(
 }
 
 /// Whether a group is neither a unit nor a container. Without systemd's driver, an engine has its
-/// containers in such a group, by default `docker` or `libpod_parent`.
+/// containers in such a group, by default `docker` or `libpod_parent`. The name of a unit has a
+/// dot, and that of a container has an ID of 64 digits.
 fn is_engine_parent(name: &str) -> bool {
     !name.contains('.') && name.len() < 64
 }

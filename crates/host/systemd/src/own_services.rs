@@ -21,14 +21,14 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// The unit file that this release has for a service.
 #[derive(Debug)]
 pub struct Definition {
-    /// The row of the table.
+    /// The service's entry in [`model::own_service`], with its name and lifetime.
     pub service: &'static OwnService,
     /// The text. It names the release if each upgrade must restart the service.
     pub text: String,
 }
 
-/// Writes unit files, with at most one reload, and begins the restarts that the table asks for.
-/// Returns the services that had another text.
+/// Writes unit files, with at most one reload. Returns the services whose files were replaced, and
+/// begins to restart those of them that run and have `restarts_on_change`.
 #[boxed::future]
 pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnService>> {
     let (mut replaced, mut must_reload) = (Vec::new(), false);

@@ -183,14 +183,16 @@ impl Tools {
     }
 }
 
-/// The arguments that select the entries. A template stands for its instances. Each is a single word: names and cursors come from
-/// clients.
+/// Returns the arguments of journalctl that select the entries. A template stands for its
+/// instances. Each argument has the form `--option=value`, so that a value from a client cannot
+/// become an option.
 fn journal_arguments(bus: Bus, query: &JournalQuery) -> Vec<String> {
     let unit_option = match bus {
         Bus::System => "--unit",
         Bus::User => "--user-unit",
     };
-    // journalctl fails if nothing matches a pattern and no name is given
+    // pass a template's own name beside its pattern, because journalctl fails if it gets only
+    // patterns that match nothing
     let patterns = query.units.iter().filter(|unit| unit.is_template());
     let units = query.units.iter().map(UnitName::to_string);
     let mut arguments: Vec<String> = units

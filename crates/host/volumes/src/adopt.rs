@@ -20,6 +20,9 @@ use crate::task::{Task, Upkeep};
 impl Volumes {
     /// Makes the `wanted` data the valid data of a unit's volumes. Returns a description for
     /// people.
+    ///
+    /// The data of each volume is prepared first. The unit's backups are then exempted from expiry,
+    /// because they may have writes that the new data lacks. Only the claim replaces anything.
     pub(crate) async fn adopt(
         &self,
         subject: &Subject,
@@ -58,6 +61,8 @@ impl Volumes {
         volume: &Volume,
         wanted: WantedData<'_>,
     ) -> Result<Option<Found>> {
+        // The states come newest first. If this machine's newest is its directory, `own_directory`
+        // describes it instead, from the machine's own notes.
         let mut all = find_states(cluster, &volume.name).into_iter();
         let newest = all
             .find(|found| found.machine == self.machine)

@@ -10,6 +10,9 @@
 //! | `find` | asks this or another machine whether it finds the latest backup |
 //! | `restore` | restores, exports and verifies a backup |
 //! | `removal` | deletes backups, or keeps them |
+//!
+//! A *subject* is a unit with its managed volumes. Its backups go to a restic repository at the
+//! *target*, a place outside of the cluster, or else on a machine, which is then their *keeper*.
 
 mod catalog;
 mod check;
@@ -181,6 +184,11 @@ impl Volumes {
         Ok(())
     }
 
+    /// Chooses a repository, and stores the volumes or their dump in it.
+    ///
+    /// The backup is tagged with its *position*: a series that only this cluster continues, and a
+    /// number above all earlier ones. The record gets the series first, so that the cluster
+    /// recognizes the backup as its own even if fleetd ends halfway.
     async fn store(&self, subject: &Subject, progress: &ProgressSender) -> Result<NewBackup> {
         let (unit, target) = (&subject.unit, self.backup_target().await?);
         let repository = self.repository_for_backup(unit, &target).await?;

@@ -1,4 +1,7 @@
 //! Makes and restores the backups that deployments ask of the volumes which this machine holds.
+//!
+//! A deployment makes backups before it changes units, and an *undo* of it may restore them. That
+//! sets the replaced data aside. A step with `set_aside` returns to such data instead of a backup.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -54,6 +57,8 @@ impl Volumes {
         }
     }
 
+    /// Carries out a step, and records its outcome. A restore is repeated until it succeeds,
+    /// because the units of the set are already stopped. Other steps get one attempt.
     async fn complete_step(self, due: DueStep) {
         loop {
             let mut step = DataStep::from(due.task.clone());

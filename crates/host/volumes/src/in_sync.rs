@@ -1,6 +1,10 @@
 //! Records which replicas keep up with this machine, and which have returned. [`LagMeter`] decides.
 //!
 //! This is not the keeper's work, because a step of the keeper may take long while units write.
+//!
+//! The *keeper* is the task that changes the volume's files. The holder *vouches* for a replica by
+//! listing it in the record as lacking at most `max_loss` of writes. A replica that has shut down
+//! is *departed*, and may not take the volume over until the holder has taken it off that list.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -101,6 +105,8 @@ impl Volumes {
             && let departed = still_departed(record, &cluster)
             && (&record.in_sync, &record.departed) != (&in_sync, &departed)
         {
+            // Note the attempt before the write. From now on, this machine must assume that the
+            // replica can take over, even if it never learns whether the write has succeeded.
             if departed != record.departed {
                 self.readmitted_at
                     .lock()

@@ -2,6 +2,10 @@
 //!
 //! A new unit may use data that is older than the cluster, so the inventory also lists the
 //! directories that a unit could name. inotify reports new directories.
+//!
+//! The *ledger* is the machine's own notes about its volumes, and an entry's *custody* says which
+//! generation the machine holds. *Old* directories have data that was set aside when other data
+//! replaced it. A *keeper* is the task that manages one volume.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -154,6 +158,8 @@ impl Volumes {
             .filter_map(|name| Some((name.clone(), images::size(name)?)))
             .collect();
         let is_known = |name: &VolumeName| volumes.contains_key(name) || images::may_exist(name);
+        // drop the ledger's entries of unused, unmanaged volumes of which nothing is left on the
+        // disks
         let forget = |all: &mut Entries| {
             all.retain(|name, entry| entry.is_in_use || entry.is_managed() || is_known(name))
         };

@@ -2,6 +2,9 @@
 //!
 //! The *holder* is the machine with the valid data, and a *pull* copies from it. The *custody* is
 //! this machine's own note, in its ledger on disk, of which data it holds or is claiming.
+//!
+//! Each plan has an *access*, which says whether the volume's units may run, and at most one step.
+//! A volume is *packed* if it is in an image; its custody then has a `size`.
 
 pub(crate) mod events;
 mod peers;
@@ -55,9 +58,9 @@ pub(crate) struct Keeper {
     is_broken: bool,
     /// Whether the latest change of the files was [`Step::Open`].
     has_opened: bool,
-    /// Whether a process has kept appending to the directory since it was closed.
+    /// Whether a process that only appends was left running when the directory was closed.
     has_spared_writers: bool,
-    /// When a unit on another machine was last seen to name the mode, which no unit here does.
+    /// When the cluster was last seen to have a unit that manages the volume; see `demand`.
     mode_seen_elsewhere: Option<Instant>,
 }
 
@@ -209,6 +212,7 @@ impl Keeper {
             custody: &custody,
             directory: self.directory(custody.size.is_some()),
             is_open: self.is_open(),
+            // if fleetd's sandbox hides the images, assume that this one exists and is large enough
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
             demand,
             copied: self.pulling.copied,
@@ -232,7 +236,8 @@ impl Keeper {
         }
     }
 
-    /// Whether systemd would move the directory for each unit whose `StateDirectory=` it is.
+    /// Whether the volume must move between `/var/lib` and `/var/lib/private`, because all units
+    /// with this `StateDirectory=` have changed `DynamicUser=`. systemd cannot move a mount.
     fn is_misplaced(&self, place: &Place) -> bool {
         let users = self.volumes.users_of(&self.name);
         let options = users
@@ -368,6 +373,8 @@ impl Keeper {
         self.await_record_after(next).await
     }
 
+    /// Waits until the watch shows a later record than the one from which `next` was derived, whose
+    /// revision `next` still has.
     async fn await_record_after(&self, next: &VolumeRecord) -> Result<()> {
         let mut records = self.volumes.records.subscribe();
         let changed = records.wait_for(|records| {

@@ -29,16 +29,19 @@ pub(crate) struct Running {
 }
 
 impl Task {
+    /// Starts `fleetd volume task`, and sends it the task as one line of JSON.
     pub(crate) async fn start(&self) -> Result<Running> {
         let program = own_program().display().to_string();
         let mut task = program::Task::new("fleet: work on a volume", &[&program, "volume", "task"])
             .named("fleet-volume")
             .properties(PROPERTIES)
             .with_input();
+        // a backup freezes units, which must continue even if the task is killed
         if matches!(self, Task::Restic(..)) {
             let program = unitfile::quote_argument(&program);
             task = task.properties([format!("ExecStopPost={program} volume thaw")]);
         }
+        // a backup mounts a snapshot or a copy over the volume's path, which only restic may see
         if matches!(self, Task::Restic(_, ResticTask::Store(..))) {
             task = task.properties(["PrivateMounts=yes"]);
         }
@@ -59,7 +62,8 @@ impl Task {
         self.start().await?.reports().await
     }
 
-    /// Starts a task that serves a session, and waits until it has accepted it.
+    /// Starts a task that serves a session, which is a connection from a task on another machine.
+    /// Waits for the one byte with which the task accepts it.
     pub(crate) async fn serve(&self) -> Result<Running> {
         let mut running = self.start().await?;
         if running.output.read_u8().await.is_err() {

@@ -1,4 +1,8 @@
 //! The volumes of one machine: what all parts share, and the loop that runs them.
+//!
+//! Each managed volume has a *keeper*, the task that carries out its plan. The *ledger* is the
+//! machine's own notes on its disk, and a volume's *custody* in it says which generation the
+//! machine holds or claims. The *users* of a volume are the local units that name it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -66,8 +70,9 @@ pub struct Shared {
     /// Asks for another look at the disks.
     pub(crate) disks_changed: tokio::sync::Notify,
     pub(crate) backup_checks: CheckRequests,
-    /// For each volume, the revision of the record from which this machine has last tried to remove a
-    /// departed replica. The write may have succeeded although the watch does not show it.
+    /// For each volume, the revision of the record at this machine's last attempt to take a replica
+    /// off the list of those that have shut down. That replica may be able to take over again,
+    /// although the watch does not show the write yet.
     pub(crate) readmitted_at: Mutex<BTreeMap<VolumeName, i64>>,
     locks: Mutex<BTreeMap<Lock, Arc<tokio::sync::Mutex<()>>>>,
 }
@@ -146,6 +151,7 @@ impl Volumes {
         fs::create_dir_all(Path::new(crate::RUNTIME_DIRECTORY).join("volumes"))?;
         let mut watch = self.registry.watch_volumes(&self.machine).await;
         self.records.send_replace(watch.records().clone());
+        // hold new requests back, or their operations would be mistaken for interrupted ones
         let interrupted = self.lock([Lock::Interrupted]).await;
         let end_interrupted = async {
             let resumed =
@@ -340,7 +346,8 @@ impl Shared {
         })
     }
 
-    /// Waits for locks, which all callers take in the same order.
+    /// Waits for locks. Those of one call are taken in sorted order, so that two calls with the
+    /// same locks cannot deadlock.
     pub(crate) async fn lock(
         &self,
         locks: impl IntoIterator<Item = Lock>,

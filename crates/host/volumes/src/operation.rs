@@ -1,4 +1,9 @@
 //! Records backups, restores and adoptions as operations, and carries out this machine's steps of them.
+//!
+//! An *operation* is a record with steps, which `fleetctl operations` shows. A restore has three.
+//! This machine fetches the backup (`Fetch`). The leader begins `Replace` when the unit may stop,
+//! and this machine replaces the data. The leader then waits for the unit to run (`AwaitReady`).
+//! Once `Replace` has begun, a cancellation no longer interrupts the work.
 
 use std::time::Duration;
 
@@ -30,7 +35,9 @@ pub(crate) struct OwnOperation<'a> {
 }
 
 impl<'a> OwnOperation<'a> {
-    /// Records the operation of a request. None for other requests, and while a machine runs 1.3.0.
+    /// Records the operation of a request. Returns none for other requests, and while a machine
+    /// runs 1.3.0, which lacks numbered operations. Only a restore stores its request, so only a
+    /// restore can be resumed after a restart of fleetd.
     pub(crate) async fn begin(
         registry: &'a Registry,
         machine: &'a MachineId,
@@ -101,6 +108,7 @@ impl<'a> OwnOperation<'a> {
     /// machine's clock in microseconds.
     pub(crate) fn replacing(&self) -> Option<(&str, u128)> {
         let unit = self.record.begun_replacement()?.unit.as_str();
+        // the ID of an operation is the time of its request, as nanoseconds in hexadecimal
         Some((unit, u128::from_str_radix(&self.record.id, 16).ok()? / 1000))
     }
 

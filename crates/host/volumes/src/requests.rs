@@ -3,6 +3,9 @@
 //! To replace the data of a volume, a request prepares a directory and notes a *claim* on it in the
 //! machine's ledger. The volume's [keeper](crate::keeper) then updates the record and installs the
 //! data.
+//!
+//! The *ledger* is the machine's own notes on its disk. A volume's *custody* in it has the
+//! generation that the machine holds, and the claim.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -101,6 +104,7 @@ impl Volumes {
             "machine {} has not loaded the state of its volumes yet",
             self.machine.short()
         );
+        // wait until the operations of an earlier fleetd have been sorted out
         drop(self.lock([Lock::Interrupted]).await);
         match OwnOperation::begin(&self.registry, &self.machine, &action, author).await? {
             Some(operation) => {
@@ -136,8 +140,9 @@ impl Volumes {
             self.changes()
                 .until(|| self.ledger.get(&name).custody.claim.is_none())
                 .await;
-            // check that the claim is newer than the request; its branch number is the time of the
-            // claim
+            // The restore has taken place if the held data was claimed after the request, and
+            // descends from no earlier state. `branch` is the time of the claim, in microseconds
+            // like `since`.
             let is_claimed = u128::from(self.ledger.get(&name).custody.branch) >= since;
             ensure!(
                 is_claimed

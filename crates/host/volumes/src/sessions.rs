@@ -1,4 +1,8 @@
 //! Both ends of a session in fleetd: it carries bytes between a task on one machine and a task on another.
+//!
+//! A *task* is a short service that works on volumes as root. It connects to fleetd's socket, and
+//! names the machine and the session in one line of JSON. fleetd answers with one line, and then
+//! passes raw bytes in both directions.
 
 use std::convert::Infallible;
 use std::fs;
@@ -47,9 +51,12 @@ impl Volumes {
         }
     }
 
-    /// Whether this machine may send a generation of a volume. It must hold that generation. If
-    /// other data is about to replace it (a claim), a live pass may continue until the record
-    /// changes. A final pass needs a released volume without a claim.
+    /// Whether this machine may send a generation of a volume. Its own notes (the ledger) must say
+    /// that it holds that generation.
+    ///
+    /// A *live* pass copies while the units run. If this machine has claimed other data, as in a
+    /// restore, that pass may continue until the record changes. The *final* pass must be complete,
+    /// so it needs a volume that the machine has stopped using (`released`), and no claim.
     fn may_send(&self, name: &VolumeName, generation: u64, pass: Pass) -> bool {
         let custody = self.ledger.get(name).custody;
         let is_valid = || {

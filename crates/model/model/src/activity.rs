@@ -244,7 +244,9 @@ impl UnitState {
     }
 
     fn has_failed_before(&self) -> bool {
-        // a job keeps the `crash` of its first run through all later ones
+        // `crash` alone does not count, because a job keeps that of its first run through all later
+        // ones. It counts during `ExecStartPost=`, which continues after the main process has
+        // crashed.
         let has_crashed_in_this_start = self.sub == START_POST && !self.crash.is_empty();
         let was_unhealthy = self.health.as_ref().is_some_and(|it| it.restarts > 0);
         self.restarts > 0 || self.failures > 0 || was_unhealthy || has_crashed_in_this_start
@@ -292,8 +294,10 @@ impl UnitState {
     pub fn has_run(&self) -> bool {
         match self.active_state() {
             ActiveState::Active | ActiveState::Restarting | ActiveState::Failed => true,
-            // `ExecCondition=` runs in this sub state, and `ExecStopPost=` follows it in any case
+            // `ExecCondition=` is still running in the sub state `condition`
             ActiveState::Activating => self.sub != "condition",
+            // this proves nothing, because `ExecStopPost=` runs even after `ExecCondition=` has
+            // failed
             ActiveState::Deactivating => false,
             ActiveState::Inactive => matches!(self.ending, Some(Ending::Finished | Ending::Exited)),
         }

@@ -141,7 +141,7 @@ impl Cluster {
         let drains = self.operations.values().filter(|operation| {
             operation.kind == operation::Kind::Drain && operation.subject == machine.as_str()
         });
-        // a reboot drains without an operation of this kind, and announces a grace
+        // exclude the temporary drain of a reboot, which is recognized by its grace period
         let is_for_good = cordon.drain.is_some() && cordon.grace.is_zero();
         let latest = drains.max_by_key(|operation| operation.number)?;
         (is_for_good && latest.state == Phase::Succeeded).then_some(latest)

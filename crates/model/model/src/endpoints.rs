@@ -40,7 +40,7 @@ pub enum Availability {
     Withdrawn,
     /// It is ready, but the other version of a blue-green update takes its requests.
     PassedOver,
-    /// It is about to stop, but no copy of its service is ready. It takes requests until it stops.
+    /// It is withdrawn or passed over, but takes requests because no copy of its service is ready.
     LastResort,
     /// It is not ready.
     Down,
@@ -72,6 +72,7 @@ impl Cluster {
     }
 
     /// Returns the copies of some units. The instances of a template must be selected together.
+    /// Whether one is a last resort depends on the others.
     pub fn copies_of(&self, is_selected: &dyn Fn(&UnitName) -> bool) -> Vec<UnitCopy<'_>> {
         let mut copies = Vec::new();
         for (unit, states) in self

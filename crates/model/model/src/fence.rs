@@ -29,8 +29,9 @@ use crate::{Machine, MachineId};
 /// stop timeout, in case the machine is configured otherwise.
 pub const DEFAULT_STOP_TIMEOUT: Duration = Duration::from_secs(90);
 
-/// The time that the guard may need to notice and kill a late unit. With the drift of a
-/// short lease, it stays below two seconds: claims count whole seconds.
+/// The time that the guard may need to notice and kill a late unit. It is a little less than two
+/// seconds, because claims round up to whole seconds: adding the clock drift of a short lease must
+/// not cost a third second.
 const STOP_OVERHEAD: Duration = Duration::from_millis(1900);
 
 /// How long the guard may take to pause a unit with `VolumeMode=replicate` when the lease has ended.
@@ -131,6 +132,7 @@ pub fn max_stop_time(name: &UnitName, file: &UnitFile) -> Result<Duration, Fence
             "TimeoutStopFailureMode=abort",
         ));
     }
+    // the guard pauses or kills such a unit within this time, whatever its stop timeout is
     if crate::requirements::is_replicated(file) {
         return Ok(REPLICATED_STOP_TIME);
     }

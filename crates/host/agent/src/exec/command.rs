@@ -59,13 +59,15 @@ enum End {
 }
 
 impl Agent {
-    /// Waits until the machine holds the volumes of a unit, and registers a command in it.
+    /// Waits until the machine holds the volumes of a unit, and registers a command in it. The
+    /// returned *admission* changes when the command must end, because the unit is losing its claim
+    /// or a volume. That release waits until the admission is dropped.
     async fn admit(&self, unit: &Arc<Version>) -> Result<watch::Receiver<()>, String> {
         let mut access = self.volumes.access.subscribe();
         let granted = access.wait_for(|all| volume_wait(all, &unit.spec).is_none());
         let _ = timeout(VOLUME_TIMEOUT, granted).await;
-        // register the command before checking the access: a keeper withdraws the access before it
-        // ends the commands, so none can slip through
+        // Register the command before checking the access. When a volume leaves, the access ends
+        // first and the registered commands afterwards, so this command is either refused or ended.
         let admission = self.fence.commands.add(unit);
         let wait = volume_wait(&access.borrow(), &unit.spec);
         wait.map_or(Ok(admission), |wait| {
@@ -93,6 +95,7 @@ impl Agent {
             }
         });
         let mut handed_over = Err(io::Error::other("its task has not connected to fleetd"));
+        // pass the command to the task while its service runs; only the service's end ends the wait
         let hand_over = async {
             let attempt = async {
                 command

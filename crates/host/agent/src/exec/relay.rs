@@ -18,6 +18,9 @@ use super::streams::{Streams, resize};
 pub(super) type Killed = oneshot::Receiver<()>;
 
 /// Runs a command until it has ended and its client has left. `run` returns the last frame.
+///
+/// The input has flow control: `unread` counts the bytes that were received but not yet written to
+/// the command, and each `Frame::Read` lets the client send that many more.
 pub(super) async fn relay<F: Future<Output = Frame>>(
     streams: Streams,
     from_client: Receiver<Frame>,
@@ -49,6 +52,7 @@ pub(super) async fn relay<F: Future<Output = Frame>>(
         () = &mut input => {}
         () = &mut output => {}
     }
+    // the client has left or broken the protocol: dropping `kill` ends the command
     drop((kill, output));
     command.await;
 }

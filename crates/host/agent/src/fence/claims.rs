@@ -2,6 +2,10 @@
 //!
 //! The *claim* is the record that reserves a unit for this machine. Writing it yields a fencing
 //! *token*, which goes into a local file. Without that file, systemd cannot start the unit.
+//!
+//! A machine's *tenure* is the time in which it can trust its claims. It ends when the machine
+//! registers again, or the records are rolled back. The claims must then be acquired again, even
+//! for running units.
 
 use agent_plan::{Claim, Failure, Subject, Wait};
 use fence_guard::Resource;
@@ -48,6 +52,10 @@ impl Fence {
                 self.revoke(&resource);
             }
             new_token = Some(written?);
+            // A rollback may have erased the claim of another machine that still runs the unit, so
+            // a first start must wait until that copy has stopped. No such copy exists if this
+            // machine still has the token, or lost it so recently that the others are still
+            // waiting.
             let is_already_held =
                 has_token || self.guard.is_reserved(&resource, self.systemd.uptime());
             if !is_already_held {
@@ -70,7 +78,8 @@ impl Fence {
         Ok(())
     }
 
-    /// Fails if the guard has closed the replicated volume of a unit. Its keeper may not have noticed yet.
+    /// Fails if the guard has closed a replicated volume of the unit. The crate `volumes` may not
+    /// have noticed that yet, and still permit the start.
     fn require_open_volume(&self, requirements: &Requirements) -> Result<(), Failure> {
         let mut names = requirements.replicated_volumes().iter();
         match names.find(|name| !self.guards_volume(name)) {

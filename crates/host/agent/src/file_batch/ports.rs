@@ -1,5 +1,9 @@
 //! Prepares the ports of units: replaces automatic ones that other programs have taken, and closes
 //! private ones.
+//!
+//! An *automatic* port is one that the machine has chosen for `Port=NAME:auto`. A *private* port
+//! must not be reachable from outside of the cluster's network. A *closed* network also closes the
+//! ports that units have not declared.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -70,7 +74,9 @@ async fn replace_taken(
                 continue;
             }
         };
-        // a unit that is up listens on its ports itself; one that waits for `RestartSec=` does not
+        // A unit that is up listens on its ports itself, so they would all seem taken. A unit that
+        // waits for `RestartSec=` does not listen, but counts as down only if this batch restarts
+        // it.
         let is_down = status.is_some_and(|status| match status.active_state() {
             ActiveState::Restarting => restarts.contains(name),
             _ => !status.is_up(),

@@ -11,6 +11,10 @@
 //!
 //! A tree is complete before a link leads to it, and one rename switches the link. A tree is deleted
 //! when it has no link and no [`Reservation`], unless it may have data.
+//!
+//! Where `/opt/fleet` and `/var/opt/fleet` are one directory, they are *joined*. A Quadlet's data
+//! then needs the *usual* path of the link, so the link is kept *apart*, in `.files`. Before
+//! release 1.6.0, such a Quadlet wrote its data into the tree: see `recovery`.
 
 mod places;
 mod recovery;
@@ -130,6 +134,7 @@ impl Trees {
             return Err(FileError::NotFetched(tree.path));
         }
         self.check_place(spec)?;
+        // refuse to leave a tree that still has the unit's data, or the unit would start without it
         let (is_apart, present) = (self.has_link_apart(spec), self.tree_of(unit));
         if let Some(present) = present
             .as_ref()

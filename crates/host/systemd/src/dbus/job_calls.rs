@@ -1,4 +1,7 @@
 //! The calls that queue a job in systemd: start, stop, restart and reload.
+//!
+//! A start also takes a *reference* to the unit, and a stop releases it. Without one, systemd would
+//! forget how the run has ended as soon as the unit is inactive.
 
 use std::time::SystemTime;
 
@@ -116,7 +119,9 @@ impl DbusSystemd {
     }
 }
 
-/// A pending call whose reply names a job. Dropping it counts as a failure.
+/// A pending call whose reply names a job. It must be opened before the call is sent: the signal
+/// that the job has ended may arrive before the reply, and is kept only while a call is open.
+/// Dropping it counts as a failure.
 struct JobCall<'a> {
     connection: &'a BusConnection,
     open: Option<OpenCall>,

@@ -18,6 +18,9 @@ const WARNING: u8 = 4;
 /// Returns the messages that explain the failure, from old to new. `run` is sorted in the same way.
 ///
 /// `has_stop_commands` tells whether the unit has `ExecStop=` or `ExecStopPost=`.
+///
+/// The result is the first of these that exists: the telling lines among the program's output and
+/// systemd's warnings, systemd's message that it could not start the process, or the exit status.
 pub(super) fn explain(name: &UnitName, run: &[&Entry], has_stop_commands: bool) -> Vec<String> {
     let exit_index = run.iter().position(|entry| is_failed_exit(entry));
     let mut texts = Vec::new();

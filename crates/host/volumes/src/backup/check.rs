@@ -60,7 +60,9 @@ struct Inputs {
 /// The latest check of a unit's backup.
 struct Checked {
     inputs: Inputs,
+    /// When the latest search has ended.
     searched: Instant,
+    /// When the next search is due, even if the inputs stay the same.
     expires: Instant,
     inspection: Option<Inspection>,
     /// The repository of the next inspection, if one is due.
@@ -102,6 +104,7 @@ impl Volumes {
         let (mut changes, mut asked) = (self.changes(), requests.asked.subscribe());
         let mut known: BTreeMap<UnitName, Option<Checked>> = BTreeMap::new();
         loop {
+            // requests are counted, and this round serves all that were made before it
             let serving = *asked.borrow_and_update();
             let is_forced = requests.is_forced.swap(false, SeqCst);
             let units = self.units_with_data();
@@ -278,7 +281,9 @@ impl Volumes {
         Ok((inputs, online))
     }
 
-    /// Whether the latest search still answers the request of an operator.
+    /// Whether the latest search still answers the request of an operator. For a target on a
+    /// server, it does for a few seconds. In a directory, looking for the backup's file is cheap,
+    /// so the search stands if it has succeeded and the file is still found.
     async fn is_unchanged(&self, unit: &UnitName, record: &BackupRecord, last: &Checked) -> bool {
         let is_on_server =
             record.keeper().is_none() && !last.inputs.target.repository.starts_with('/');

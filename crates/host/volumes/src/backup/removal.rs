@@ -1,4 +1,8 @@
 //! Deletes backups that have expired or that an operator names, and keeps those of abandoned data.
+//!
+//! restic may take several *passes* for one backup. Each leaves a snapshot, and only the last is
+//! complete. All have the same *position*: a number, and the *series* by which a cluster recognizes
+//! its own backups. To *forget* deletes snapshots, and to *prune* frees their space.
 
 use anyhow::{Result, ensure};
 use futures_util::FutureExt;
@@ -120,7 +124,9 @@ impl Volumes {
         Ok(String::new())
     }
 
-    /// Exempts the present backups of a unit from expiry, before the unit gets other data.
+    /// Exempts the present backups of a unit from expiry, before the unit gets other data. A
+    /// machine that is not the holder also begins a new series: it may belong to a rehearsal with a
+    /// copy of the records, while the real holder continues the present series.
     pub(crate) async fn keep_backups(&self, unit: &UnitName, is_holder: bool) -> Result<()> {
         let new_series = (!is_holder).then(|| crate::random_text(4)).transpose()?;
         let note = |record: &mut BackupRecord| {

@@ -79,6 +79,8 @@ impl Volumes {
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
         let sources = Vec::from_iter(prepared(task.run().await?).map(|source| (source, None)));
         is_wanted.await?;
+        // Step 3. If the holder restores one of the unit's own backups, `restored` alone decides:
+        // it exempts the backups from expiry unless the latest one was restored.
         let is_holder = self.holds(&subject);
         if !is_holder || unit != from {
             self.keep_backups(unit, is_holder).await?;

@@ -59,7 +59,7 @@ enum Question {
     Replicas,
     /// Whether the holder is there, or which machine takes its place.
     Succession,
-    /// Whether its copy is spare.
+    /// Whether the valid directory still exists, so that this machine's copy is spare.
     ValidDirectory,
 }
 
@@ -189,7 +189,10 @@ impl Peers {
         Ok(Some(self.findings.succession != Succession::HolderOnline))
     }
 
-    /// Postpones a failover until the holder's absence is final.
+    /// Postpones a failover until the holder's absence is final, by setting the succession to
+    /// `Unknown`. That takes `HolderAbsence::MIN`, and longer if the holder's machine still
+    /// answers, because it is probably about to register again. It is not asked if it has lost its
+    /// data (`lost`), or has shut down (`last_snapshot`).
     async fn wait_for_holder(&mut self, volumes: &Volumes, record: &VolumeRecord) {
         let (succession, generation) = (&mut self.findings.succession, record.generation);
         if *succession == Succession::HolderOnline {
@@ -231,7 +234,8 @@ impl Peers {
             name,
             specs.map(|spec| (&spec.names.record, &spec.requirements)),
         );
-        // tied volumes follow the choice for the first of them
+        // volumes whose units must share a machine need their replicas on the same machines, so
+        // they follow the choice for the first of them
         let first = ties.replicated().pop_first().filter(|first| *first != name);
         let failed = self
             .failing_since

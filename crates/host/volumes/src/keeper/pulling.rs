@@ -2,6 +2,10 @@
 //!
 //! The *holder* is the machine with the valid data of a volume. A *pull* copies that data to this
 //! machine: in passes of rsync, or for a replicated volume as a stream of snapshots.
+//!
+//! Only the pull of a replicated volume has a `size`. A replica is *current* while the holder keeps
+//! confirming that it has all writes. A pull is *obstructed* if the next snapshot does not fit
+//! beside the present one.
 
 use std::time::Duration;
 
@@ -29,6 +33,7 @@ pub(super) struct Pulling {
     receiving: Option<Attempt>,
     /// Whether a snapshot has begun to arrive, and has not arrived.
     is_incomplete: bool,
+    /// Estimates the period of writes that a failover to this replica would lose.
     loss: LossMeter,
     /// The instant from which the times in `loss` are measured.
     epoch: Instant,
@@ -101,7 +106,8 @@ impl Pulling {
         self.replica.as_ref()
     }
 
-    /// Whether the machine has a replica, and no further snapshot has begun to arrive.
+    /// After a failed pull, whether the cause seems to be the connection and not the data: the
+    /// machine has a replica, and no further snapshot had begun to arrive.
     pub(super) fn has_lost_holder(&self) -> bool {
         !self.is_incomplete && self.replica().and_then(Replica::state).is_some()
     }
@@ -110,7 +116,8 @@ impl Pulling {
         self.task.as_ref()?.progress.as_deref()
     }
 
-    /// Finds the replica in an image that no pull has reported. An operator may need it.
+    /// Reads from the image which replica the machine has, if no pull has reported that. It is then
+    /// published, so that an operator can continue with it.
     pub(super) async fn inspect(&mut self, volume: Volume) {
         if self.replica.is_some() || self.task.is_some() || !crate::images::may_exist(&volume.name)
         {

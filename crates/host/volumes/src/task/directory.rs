@@ -3,6 +3,9 @@
 //! A volume is either a *plain* directory or, if it is replicated, the subvolume `live` in a btrfs
 //! image (a [`Pool`]). New data is first prepared beside it, as `incoming`, `restored` or the
 //! subvolume `next`. Data that is *set aside* is kept under another name.
+//!
+//! Such data counts as *moved* if all of it was copied, and as *replaced* if it may have writes
+//! that the valid data lacks. Any step may be interrupted and repeated.
 
 use std::fs;
 use std::path::Path;
@@ -34,6 +37,8 @@ const PACKED: &str = "packed";
 pub(crate) struct History {
     /// The lineage of the valid directory.
     pub(crate) lineage: Lineage,
+    /// The machine's own note of the generation that it holds. It has a `size` if that data is in
+    /// the image.
     pub(crate) custody: Custody,
 }
 
@@ -67,6 +72,7 @@ pub(super) fn install(place: &Place, claim: Claim, history: &History) -> Result<
         Source::InPlace if place.directory.exists() || claim.base.is_some() => {}
         Source::InPlace => create(place).and_then(|()| sync(&place.directory))?,
         Source::Incoming => replace(place, INCOMING, OldKind::Replaced, history)?,
+        // the volume is leaving its image, and `restored` is a complete copy of it
         Source::Restored if claim.reason == Reason::Copy => {
             replace(place, RESTORED, OldKind::Moved, history)?
         }
@@ -172,6 +178,7 @@ pub(super) fn pack(place: &Place, size: u64, history: &History) -> Result<()> {
     Ok(fs::write(create_work(place)?.join(PACKED), "")?)
 }
 
+/// Mounts `live` at the volume's path. A plain directory that is still there is set aside first.
 pub(super) fn mount(place: &Place, history: &History) -> Result<()> {
     release_failed_image(place)?;
     let pool = Pool::require(&place.name)?;

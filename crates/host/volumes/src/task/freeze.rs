@@ -45,6 +45,8 @@ fn is_frozen(group: &Path) -> bool {
 }
 
 impl Frozen {
+    /// Freezes the units, and waits until their processes stand still. The list for [`thaw`] is
+    /// written first, so that nothing stays frozen if the task is killed halfway.
     pub(super) fn new(writers: &[Writer]) -> Result<Frozen> {
         let mark =
             |writer: &Writer| Path::new(crate::RUNTIME_DIRECTORY).join(frozen_path(&writer.unit));
@@ -115,6 +117,7 @@ impl Frozen {
 }
 
 /// Keeps health checks, and the watchdogs of these processes, from taking the freeze for a failure.
+/// `marks` are files that tell the agent that a unit is frozen.
 fn suppress_failure_detection(marks: &[PathBuf], watched: &[i32]) {
     marks
         .iter()

@@ -51,6 +51,9 @@ fn label_of(directory: &Path, state: Option<State>) -> Label {
     }
 }
 
+/// Sets a subvolume aside. It stays in the image (the [`Pool`]) under a new name, and the work
+/// directory gets a link to it. The link is written first, so that a crash leaves at worst a
+/// dangling link, and never unlisted data.
 fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) -> Result<()> {
     let link = label_next(place, OldKind::Replaced, label_of(&pool.path(name), state))?;
     let kept = pool.path(&link.file_name().unwrap_or_default().to_string_lossy());
@@ -64,7 +67,7 @@ fn keep_subvolume(place: &Place, pool: &Pool, name: &str, state: Option<State>) 
     renamed
 }
 
-/// Sets `live` aside, if it exists.
+/// Sets `live`, the subvolume that units write to, aside if it exists.
 pub(super) fn keep_live(place: &Place, pool: &Pool, state: Option<State>) -> Result<()> {
     if !pool.path(LIVE).exists() {
         return Ok(());
@@ -115,6 +118,7 @@ pub(super) fn keep_plain(
     if matches!(place.name, VolumeName::Podman(_)) {
         create_directory(&place.directory, 0o755)?;
     }
+    // after a move, delete the directories of earlier moves from which this state descends
     let lineage = state
         .filter(|_| kind == OldKind::Moved)
         .map(|state| lineage.of(state));

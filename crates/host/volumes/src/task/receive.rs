@@ -1,4 +1,9 @@
 //! Receives the snapshots of a replicated volume; [`send`](super::send) describes the exchange.
+//!
+//! The snapshots are in the volume's image, the [`Pool`]. A snapshot has *diverged* if it may have
+//! writes that the holder's data lacks, as after a failover to an older replica. It is then set
+//! aside before it is replaced. A *final* pass is the last copy of a move, after the units have
+//! stopped.
 
 use std::io::{BufRead, Read, Write};
 use std::process::Stdio;
@@ -51,7 +56,8 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
     let is_full =
         |error: &anyhow::Error| error.is::<Rejected>() && format!("{error:#}").contains("No space");
     let result = match receiver.follow(&parents) {
-        // ask for a full copy, because the same incremental stream would fail again
+        // Ask for a full copy, because the same incremental stream would fail again. In a full
+        // image, that helps only if this machine may delete its snapshots first (`may_drop`).
         Err(error) if error.is::<Rejected>() && (pull.may_drop || !is_full(&error)) => {
             receiver.follow(&[])
         }
@@ -106,6 +112,8 @@ impl Receiver<'_> {
                         ..Note::default()
                     };
                     self.pool.accept(snapshot, &note, time).context(Rejected)?;
+                    // keep this snapshot as the base for a difference, in case the two machines
+                    // swap roles
                     self.pool.pin_only(self.pull.from.as_str(), snapshot)?;
                     write_line(sender.get_mut(), &[snapshot])?;
                     (snapshot, time, false)

@@ -3,6 +3,8 @@
 //! rsync skips a file whose size and time are equal, and a write through `mmap` to a page that is dirty
 //! changes neither. So each pass begins when the holder has no dirty pages, and the next pass compares the
 //! content of all files whose inodes have changed since then.
+//!
+//! *Live* passes run while the units still write. The *final* pass follows when they have stopped.
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -149,6 +151,7 @@ pub(super) fn make_rsync_compare(path: &Path) -> Result<()> {
         // to all of them
         fs::remove_file(path)
     } else {
+        // any time will do that differs from the present one
         let other =
             SystemTime::UNIX_EPOCH + Duration::from_secs(if metadata.mtime() == 0 { 2 } else { 0 });
         File::open(path).and_then(|file| file.set_modified(other))

@@ -3,6 +3,10 @@
 //! The replica names the snapshots that it has. The holder then begins a round every second: if the volume
 //! has changed, it sends the difference to a new snapshot, and waits for the replica's answer. A slow
 //! replica gets fewer snapshots; the unit never waits for it.
+//!
+//! The snapshots are taken of `live`, the writable subvolume in the volume's image (the [`Pool`]).
+//! A *pin* keeps the snapshots that a replica needs as the base of the next difference. A *final*
+//! pass is a single round after the units have stopped.
 
 use std::io::{self, Read, Write};
 use std::os::unix::fs::MetadataExt;
@@ -69,8 +73,9 @@ pub(super) enum Message {
     Failed(String),
 }
 
-/// Serves [`Session::Replica`](crate::Session::Replica). It takes no lock: this machine's own pull
-/// has that.
+/// Serves [`Session::Replica`](crate::Session::Replica): sends this replica's newest snapshot to
+/// another machine, because the holder is lost. It does not lock the volume, because the task that
+/// receives this machine's own snapshots has the lock.
 pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
     let pool = Pool::require(volume)?;
     let newest = pool.snapshots()?.pop();
@@ -262,7 +267,8 @@ impl Sender<'_> {
         self.pool.take_snapshot(self.held, owners, &self.theirs)
     }
 
-    /// Returns the snapshot for this round. The sessions of a volume share their snapshots.
+    /// Returns the snapshot for this round. That is the newest existing one if it was just taken
+    /// for another replica, or if the volume has not changed since. Otherwise a new one is taken.
     fn latest(&mut self) -> Result<Latest> {
         let last = self
             .pool
@@ -333,6 +339,7 @@ fn send_snapshot(
     }: Form,
     output: &mut impl Write,
 ) -> Result<()> {
+    // the copies of nested subvolumes can make a snapshot unfit as a base; see `Nested`
     let parent = parent.filter(|parent| !pool.note(*parent).nested.shares_inodes);
     let is_incremental = parent.is_some();
     if !is_incremental {

@@ -1,7 +1,9 @@
 //! Takes snapshots of `live` together with the subvolumes that a program has created in it.
 //!
 //! A snapshot of btrfs has an empty placeholder for each of those. Here they become plain directories
-//! that share their blocks, as they do in a volume that follows its unit.
+//! that share their blocks, just as `VolumeMode=follow` copies them as plain directories.
+//!
+//! `live` is the subvolume with the data of a replicated volume.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -25,8 +27,10 @@ const PLACEHOLDER_INODE: u64 = 2;
 pub(super) struct Nested {
     /// For the ID of each, the transaction of btrfs in which it was captured.
     captured: BTreeMap<u64, u64>,
-    /// Whether `live` has handed out inode numbers while their copies got the same ones. `btrfs send`
-    /// would take such a pair for one file, so no difference to this snapshot may be sent.
+    /// Whether a copied file in the snapshot may have the same inode number as another file in
+    /// `live`. Both continue from the same number: if that is 300, the first copy gets 300, and so
+    /// does a file that the unit creates meanwhile. `btrfs send` would take such a pair for one
+    /// file, so no difference to this snapshot may be sent.
     pub(super) shares_inodes: bool,
 }
 
@@ -115,6 +119,8 @@ impl Pool {
         captured
     }
 
+    /// Replaces each placeholder in the snapshot `target` with a copy of its subvolume. The copy is
+    /// made from a temporary snapshot named `part`, so that its files are of one moment.
     fn fill_placeholders(&self, target: &Path, part: &str) -> Result<Nested> {
         run!("btrfs", "property", "set", "-ts", target, "ro", "false")?;
         let (mut open, mut nested) = (

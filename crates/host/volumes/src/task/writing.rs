@@ -1,5 +1,10 @@
 //! Opens the directory of a volume for writing, and closes it in a planned change. When the lease ends,
 //! the [`fence_guard`] pauses its writers.
+//!
+//! The units have stopped by then, so the remaining writers are other processes, such as an
+//! operator's shell. A writer is *spared* if it only appends, and the volume is a plain directory
+//! (`Closing::Directory`): that cannot damage the copy, and the directory is kept. All others get
+//! time to finish, then SIGTERM, then SIGKILL.
 
 use std::time::{Duration, Instant};
 

@@ -110,6 +110,8 @@ fn selected_machines<'m>(
         .iter()
         .any(|unit| !(unit.selector.metadata.is_empty() && unit.selector.constraints.is_empty()));
     let has_id = all.iter().any(|unit| unit.machine_id.is_some());
+    // a `MachineID=` of an unknown machine gives `None`, or two units with different unknown IDs
+    // would have equal lists, and seem to share a machine
     (has_selector || (has_id && !selected.is_empty())).then_some(selected)
 }
 

@@ -98,7 +98,8 @@ enum Installed {
     Anything,
 }
 
-/// Returns the needs of a unit. `requirements` has its other options.
+/// Returns the needs of a unit. `requirements` has its other options. Of more than `MAX_NEEDS`, the
+/// certain ones are kept first.
 pub fn needs(unit: &UnitName, file: &UnitFile, requirements: &Requirements) -> Vec<Need> {
     let mut reader = Reader {
         unit,
@@ -158,6 +159,7 @@ impl Reader<'_> {
                     .chain(&OF_THE_SYSTEM)
                     .any(|known| name.starts_with(known))
         };
+        // `After=` brings no unit to the machine, so it counts only together with `MachineOf=`
         let has_peers = !self.requirements.peers.is_empty();
         ["Requires", "Wants", "BindsTo"]
             .into_iter()
@@ -320,6 +322,7 @@ impl Reader<'_> {
             _ => return,
         };
         let is_certain = is_required && !may_be_installed;
+        // collect more than `MAX_NEEDS`, so that a late certain need can displace an uncertain one
         if let Some(known) = self.needs.iter_mut().find(|need| need.subject == subject) {
             known.is_certain |= is_certain;
         } else if is_checkable && self.needs.len() < 4 * MAX_NEEDS {

@@ -1,4 +1,7 @@
 //! How a front finds out whether it reaches an instance of a site.
+//!
+//! A *site* is a service with `Domain=`. The check is part of the key of its condition, so its text
+//! has all that a front needs to carry it out.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -36,7 +39,8 @@ pub enum SiteRequest {
 }
 
 impl SiteCheck {
-    /// Returns the check of a copy that serves its domains at `address`.
+    /// Returns the check of a copy that serves its domains at `address`. It repeats the request of
+    /// the unit's health check only if that is plain HTTP to the same port.
     pub fn new(copy: &UnitCopy<'_>, address: SocketAddr) -> SiteCheck {
         let check = copy.requirements.health_check.as_ref();
         let check = check.map(|check| check.with_ports(&copy.state.ports));

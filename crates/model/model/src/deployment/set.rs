@@ -145,7 +145,8 @@ pub struct Deployment {
     /// the two latest deployments.
     #[serde(with = "letters", default, skip_serializing_if = "is_default")]
     pub groups: Vec<GroupState>,
-    /// Pruned services that were stopped for the second attempt of a group, with its index.
+    /// Services that the deployment is going to remove, and has stopped early because they may be
+    /// in the way of a failed group. Each has the index of that group, which gets a second attempt.
     #[serde(default, skip_serializing_if = "is_default")]
     pub displaced: BTreeMap<UnitName, usize>,
     /// What a later release has added to the record.
@@ -158,7 +159,7 @@ pub struct Deployment {
 pub enum GroupState {
     /// An earlier group has not succeeded yet.
     Waiting,
-    /// Its predecessors are being stopped.
+    /// The removed services whose place it takes, as after a rename, are being stopped.
     TakingOver,
     /// Its records and rollouts are being written.
     Starting,

@@ -71,7 +71,9 @@ impl UnitEventRecorder {
         self.finished_earlier.insert(unit.clone());
     }
 
-    /// Whether this state is the one that [`Self::set_finished`] has announced.
+    /// Whether this state only shows the earlier end of a job, as [`Self::set_finished`] has
+    /// announced. The first settled state beyond `Loaded` uses the announcement up, even if it is
+    /// another one.
     fn take_finished(&mut self, unit: &UnitName, state: Option<&UnitState>) -> bool {
         let phase = Phase::of(state).filter(|it| !matches!(it, Phase::Absent | Phase::Loaded));
         phase.is_some() && self.finished_earlier.remove(unit) && phase == Some(Phase::Exited)
@@ -220,7 +222,8 @@ impl RecordedUnit {
         }
     }
 
-    /// The kind of event that the transition to a new phase is.
+    /// The kind of event that the transition to a new phase is. A unit that fleetd stops ceases to
+    /// be launched, which tells a requested stop from an exit or a failure.
     fn transition(&self, phase: Phase, state: Option<&UnitState>) -> Option<EventKind> {
         if phase == self.phase {
             return None;

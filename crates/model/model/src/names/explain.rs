@@ -36,6 +36,7 @@ pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) 
         None => cluster_name(namespace, &without_domain(text)),
     };
     let zone = Zone::of(cluster);
+    // in `_http._tcp.web`, the selector is the port `http`, and the node is `web`
     let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
     // for `any.web`, which includes the copies that are not ready, this is `web`; otherwise none
     let ready_name = node.split_once('.').map(|(_, rest)| rest);
@@ -107,6 +108,7 @@ fn named_units(
         !unit.is_template() && names.any(|own| own.as_deref() == Ok(name))
     };
     let mut copies = cluster.copies();
+    // a name of `NameCheck=` takes the place of a unit's own name with the same label
     let checked = Vec::from_iter(copies.iter().filter_map(|copy| describe_check(copy, name)));
     if !checked.is_empty() && !lists_unready {
         return checked;
@@ -130,7 +132,7 @@ fn named_units(
     units
 }
 
-/// Describes a copy that can get `name` by a check.
+/// Describes a copy whose `NameCheck=` can give it `name`; none for other copies.
 fn describe_check(copy: &UnitCopy<'_>, name: &str) -> Option<NamedUnit> {
     let (_, listed) = copy.further_names().find(|(further, _)| further == name)?;
     let verb = if listed { "passes" } else { "does not pass" };

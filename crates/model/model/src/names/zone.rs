@@ -45,6 +45,11 @@ pub struct Records<'a> {
 
 impl Zone {
     /// Returns the names of a cluster.
+    ///
+    /// A copy of db@1.service can appear under three kinds of names: `db` and `1.db` while it takes
+    /// requests, `any.db` and `any.1.db` while it is up, and the *further* names of `NameCheck=`
+    /// while it passes their checks. If a further name is `db` itself, only its check decides about
+    /// `db`.
     pub fn of(cluster: &Cluster) -> Zone {
         let (naming, mut zone) = (UnitNaming::of(cluster), Zone::default());
         for name in naming.names().map(String::as_str).chain([MEMBER]) {
@@ -53,6 +58,7 @@ impl Zone {
         for name in naming.names().filter_map(|name| naming.any(name)) {
             zone.node(&name);
         }
+        // the machines come before the copies, which take their addresses from them
         for machine in cluster.machines.values() {
             let addresses = machine_addresses(cluster, machine);
             let shared = (!machine.leaving).then(|| MEMBER.to_owned());
@@ -97,6 +103,7 @@ impl Zone {
             return Some(Records::default());
         }
         let node = self.nodes.get(name);
+        // `default--web` is another name of `web`
         let node = node.or_else(|| self.nodes.get(&super::cluster_name(None, name)))?;
         let mut records = Records::default();
         match selector {

@@ -61,7 +61,8 @@ impl Hook for NamesHook {
 }
 
 impl UnitFiles {
-    /// Frees a name that is an alias of a name service. Returns whether it was one.
+    /// Frees `name` for a unit if one of fleetd's DNS services has it as an alias, which is its
+    /// name from release 1.3.0. Returns whether there was such an alias.
     pub(crate) fn release_alias(&self, name: &UnitName) -> Result<bool, FileError> {
         let path = self.directories.runtime_units.join(name.as_str());
         let is_alias = dns::is_alias(&path);
@@ -72,6 +73,10 @@ impl UnitFiles {
     }
 
     /// Gives a unit the names if it uses them. Returns whether its drop-in has changed.
+    ///
+    /// The drop-in has three parts: dependencies on the DNS services, exceptions from the unit's
+    /// sandbox so that it reaches the relay, and the options that name the relay as its name
+    /// server.
     pub(crate) fn write_names(
         &self,
         version: &Version,
@@ -83,6 +88,8 @@ impl UnitFiles {
             return self.remove_names(name);
         };
         let quadlet = Quadlet::of(&version.file);
+        // The filter is the unit's `IPAddressAllow=` and `IPAddressDeny=`. The relay applies it to
+        // the name servers that it asks for the unit.
         let filter = filter::of_service(version, &self.directories);
         let is_filtered = filter.denies_any();
         let namespace = version.spec.requirements.namespace.as_ref();

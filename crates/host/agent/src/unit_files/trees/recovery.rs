@@ -4,6 +4,10 @@
 //! data. The container then wrote into the tree, and each new version began without the data.
 //!
 //! Each step can be repeated, and a container keeps running: its mount follows the directory.
+//!
+//! For db.container, the recovery has three steps. The service switches from the link
+//! `/opt/fleet/db` to `/opt/fleet/.files/db`. The first link is removed. The data moves from the
+//! *tree*, which is the directory with the shipped files of one version, to the freed path.
 
 use std::fs;
 use std::io;
@@ -74,7 +78,9 @@ impl UnitFiles {
 }
 
 impl Trees {
-    /// Replaces a unit's usual link with the data from its present and its previous tree.
+    /// Replaces a unit's usual link with the data from its present and its previous tree. The
+    /// present tree comes first, so its data gets the path that the container mounts. Data whose
+    /// path is taken is kept in `.recovered-DIGEST`.
     async fn move_data(&self, version: &Version) -> Result<(), FileError> {
         let unit = &version.spec.names.record;
         let data = self.places.usual_link(unit);

@@ -25,6 +25,9 @@ use crate::task::{Report, connect, prepare, report};
 /// The smallest hole that is worth searching for.
 const MIN_HOLE: u64 = 1 << 20;
 
+/// Puts the data of a backup beside each volume, and reports where it is. The volumes themselves do
+/// not change. A replicated volume keeps its latest backup as a subvolume in its image (the
+/// [`Pool`]), which saves the download.
 pub(super) fn restore(
     repository: &Repository,
     snapshot: &Snapshot,
@@ -162,7 +165,9 @@ fn file_bytes(repository: &Repository, snapshot: &Snapshot, cache: &str) -> Resu
         .context("restic has not measured the backup")
 }
 
-/// The least space that the restore of some paths needs.
+/// The least space that the restore of some paths needs. That is usually the space which they took
+/// at the backup. A dump has no such figure, and an old restic fills the holes of sparse files. The
+/// length of all files counts then, which is only measured for a whole backup.
 fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Result<u64> {
     let contents = snapshot
         .contents
@@ -236,6 +241,7 @@ fn literal(path: &str) -> String {
 
 /// Makes files sparse again, if a directory takes more than the `bytes` that it once took.
 fn dig_holes(directory: &Path, bytes: u64) -> Result<()> {
+    // every file has changed since time zero, so `found.changed` lists all of them
     let found = survey(directory, Duration::ZERO)?;
     let tolerated_growth = MIN_HOLE.max(bytes / 50);
     if found.bytes < bytes + tolerated_growth {

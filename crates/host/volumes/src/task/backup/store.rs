@@ -5,6 +5,10 @@
 //! | a snapshot of btrfs | a replicated volume | never |
 //! | a temporary copy | a small volume, or a slow upload | while the last changes are copied |
 //! | the volume itself | others, and if a copy does not fit | while the last changes are uploaded |
+//!
+//! A *pass* is one run of `restic backup`. Each reads only the files that have changed since the
+//! previous one, so passes while the units run shorten the frozen pass. Only the snapshot of the
+//! last pass is tagged as complete, which gives it a new ID.
 
 use std::fs::{self, FileTimes, OpenOptions};
 use std::os::unix::fs::OpenOptionsExt;
@@ -212,7 +216,9 @@ impl Upload<'_> {
         self.repository.tag_complete(&id).map(|()| id)
     }
 
-    /// Stores directories under the paths of the volumes. The task has mounts of its own.
+    /// Backs up snapshots or copies of the volumes. Each is mounted over its volume, so that restic
+    /// records the volume's path. The units do not notice, because the task has its own mount
+    /// namespace.
     fn store_unchanging(&mut self, sources: &[PathBuf]) -> Result<String> {
         for (place, source) in self.places.iter().zip(sources) {
             run!("mount", "--bind", source, &place.directory)?;

@@ -14,8 +14,8 @@ impl Etcd {
             async move { kv.compact(revision, None).await }
         });
         match compacted.await {
-            // another client was faster
             Err(error) if !error.is_compacted() => Err(error),
+            // it is also a success if another client has already compacted this revision
             _ => Ok(()),
         }
     }

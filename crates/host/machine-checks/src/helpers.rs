@@ -18,7 +18,8 @@ use crate::Inspector;
 /// Where fleetd installs its units, and where an administrator masks them.
 const DIRECTORIES: [&str; 2] = [LASTING_DIRECTORY, RUNTIME_DIRECTORY];
 
-/// A unit that was just installed is inactive for a moment. A new failure counts if it lasts this long.
+/// How long to wait before a second check confirms a new failure. A unit that was just installed is
+/// inactive for a moment.
 const CONFIRMATION: Duration = Duration::from_secs(1);
 
 /// How long a web server may take to answer.

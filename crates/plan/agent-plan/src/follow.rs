@@ -1,12 +1,15 @@
-//! Applies what follows from the intents and from the time, and needs no action.
+//! Updates the agent's state of each unit from the intents and the time. This may make a start due
+//! or end an order, but `need` chooses the step that acts on the machine.
 //!
 //! An *intent* says what must become of a unit here: run, load, remove or keep. An *order* is a
 //! request to restart, reload or stop it once. A *note* is written to the disk, so that the agent
 //! still knows it after a restart of fleetd.
 //!
 //! The *basis* says where the intents come from; see [`Basis`]. A *departure* is the time in which
-//! the machine stops its units to leave the cluster. `unit.order` has the intent, while
-//! `unit.orders` has the orders.
+//! the machine stops its units to leave the cluster.
+//!
+//! Two fields have similar names. `unit.order` has the intent and the handled start request, while
+//! `unit.orders` tracks the orders to restart, reload or stop.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -152,6 +155,9 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
 
 /// Makes another start due if the unit is down and a client has asked for it. Returns whether there
 /// was a new request.
+///
+/// `start_request` is the time at which a client last asked to start the unit although it was
+/// launched already, or 0 if no client has. A request is new if it is later than the handled one.
 fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
     let Intent::Run { start_request, .. } = unit.order.intent else {
         return false;
@@ -177,7 +183,8 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
     true
 }
 
-/// Makes another start due if a service has failed on data that is being replaced. Returns whether it has.
+/// Gives a failed service another start if its volume is being replaced, because it may work with
+/// the new data. Returns whether a start has become due.
 fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
     if unit.attempt.is_changing() || !std::mem::take(&mut unit.order.gets_other_data) {
         return false;
@@ -238,6 +245,10 @@ fn follow_order(
 
 /// Notes when a unit no longer needs a reload to read its new files. Returns whether it has gone
 /// down while it still needed one.
+///
+/// `read_version` is set while the processes use another version than the files in place, and
+/// `is_marked` while a note on the disk says so. A unit that is down needs no reload, because its
+/// next start reads the new files.
 fn follow_reload(unit: &mut Unit, note: &mut impl FnMut(Note)) -> bool {
     let is_down = !unit.may_be_up();
     let has_ended = unit.reload.read_version.take_if(|_| is_down).is_some();
@@ -277,7 +288,9 @@ fn follow_health(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) ->
     if unit.health.take_unnoted() {
         note(Note::Health);
     }
-    let may_restart = need(unit, false).is_none() && !unit.phase.is_stopping();
+    // restart an unhealthy unit only if it needs no other step
+    let is_triggered = false;
+    let may_restart = need(unit, is_triggered).is_none() && !unit.phase.is_stopping();
     unit.health.follow(may_restart, now)
 }
 

@@ -18,22 +18,27 @@ impl View<'_> {
     /// present machine, as with `SO_REUSEPORT`, may share it on the next one.
     ///
     /// Instances of one template may be designed to share the port, and only a start shows that. So
-    /// a drain may move `web@1` beside `web@2` once. It does not try that if `web@1` could not
-    /// return after a failure, or can wait for its machine, as in a reboot.
+    /// a drain may move `web@1` beside `web@2` if all of these hold:
+    ///
+    /// - The drain has no grace period. With a grace period, as in a reboot, `web@1` can wait for
+    ///   its machine.
+    /// - `web@1` has no failed attempt on any machine since its latest start request.
+    /// - `web@1` may move away again if it fails there.
     pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
         let (units, from) = (&self.snapshot.units, self.placements.machine_of(unit)?);
         let cordon = self.snapshot.machines[from].cordon();
         let must_leave =
             cordon.is_some_and(|cordon| cordon.drain.is_some() && cordon.grace.is_zero());
-        let mut tried = units[unit].failed_attempts.keys();
-        // whether the unit may try to share the port with other instances of its template
-        let may_try = must_leave
+        let mut failed_on = units[unit].failed_attempts.keys();
+        let may_try_sharing = must_leave
             && self.is_port_taken(unit, to)
-            && tried.all(|id| units[unit].attempt_since_start(id).is_none())
+            && failed_on.all(|id| units[unit].attempt_since_start(id).is_none())
             && self
                 .snapshot
                 .may_leave_after_failure(unit, &self.affinity_group_of(unit, from));
-        let exempt_template = may_try.then(|| units[unit].name.template()).flatten();
+        let exempt_template = may_try_sharing
+            .then(|| units[unit].name.template())
+            .flatten();
         let holders = self.port_holders(unit, to).filter(|&other| {
             exempt_template.is_none() || units[other].name.template() != exempt_template
         });
@@ -42,8 +47,9 @@ impl View<'_> {
         (!already_shares_port).then_some(holder)
     }
 
-    /// For a service that keeps failing beside another unit with its port: the machine from which a drain
-    /// has taken it.
+    /// Finds a way back for a service that keeps failing on `from` beside another unit with its
+    /// port. Returns a machine on which it ran before and its ports are free, and the reason for
+    /// the move. That machine may be cordoned, but not drained.
     pub(crate) fn former_machine_with_free_port(
         self,
         unit: UnitKey,

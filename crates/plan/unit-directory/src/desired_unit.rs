@@ -10,7 +10,8 @@ pub struct DesiredUnit {
     pub name: UnitName,
     /// The unit file, with its drop-ins.
     pub file: UnitFile,
-    /// The desired state. A loaded unit may also be launched.
+    /// The desired state. `Loaded` means that `apply` does not start the unit. If an operator has
+    /// started it and its file is unchanged, it keeps running.
     pub state: DesiredState,
     /// The timer, socket or path unit that starts it.
     pub started_by: Option<UnitName>,

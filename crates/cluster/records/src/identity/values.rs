@@ -100,7 +100,7 @@ pub struct MemberRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "stage", rename_all = "lowercase")]
 pub enum Renewal {
-    /// It has a second certificate, which counts as well.
+    /// It has a second certificate, from the new CA. Either certificate identifies the member.
     Prepared {
         /// The fingerprint of that certificate.
         fingerprint: String,

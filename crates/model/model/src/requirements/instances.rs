@@ -28,7 +28,7 @@ pub fn with_instances(template: &UnitFile, count: Option<u32>) -> UnitFile {
         name: INSTANCES.to_owned(),
         value: count.to_string(),
     }));
-    // the other options were printed before
+    // no error is expected: the other options come from a unit file, and the new one is a number
     UnitFile::from_options(options).unwrap_or_else(|_| template.clone())
 }
 

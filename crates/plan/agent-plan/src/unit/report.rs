@@ -113,8 +113,8 @@ impl Unit {
         }
     }
 
-    /// Returns why the start is postponed, once nothing else is missing for it. A fetch counts if
-    /// the unit has no other version.
+    /// Returns why the start is postponed, once nothing else is missing for it. A fetch is given
+    /// as the reason if the unit has no other version on this machine.
     fn start_wait(&self) -> Option<&Wait> {
         if self.is_arriving() && self.effective_file().is_none() {
             return Some(&Wait::Fetching);

@@ -5,7 +5,8 @@ use api_types::v2::LeaseBound;
 /// The number of addresses, and of fenced units, that an outage names.
 const MAX_LISTED: usize = 10;
 
-/// What becomes of units while no lease can be renewed.
+/// What becomes of units while no lease can be renewed. `down` is `None` if the addresses and
+/// fenced units are unknown.
 pub(super) fn consequences(down: Option<&LeaseBound>) -> String {
     let Some(down) = down else {
         return "Any addresses and fenced units are down; other running units continue.".to_owned();

@@ -14,7 +14,7 @@ const INTERPRETERS: [&str; 5] = ["python", "perl", "ruby", "node", "php"];
 /// These programs often precede a service, and put no program on the machine.
 const INSTALL_NOTHING: [&str; 7] = ["chown", "echo", "mkdir", "rm", "sleep", "test", "true"];
 
-/// A path in an argument counts if it is where software is installed.
+/// The directories in which software is installed. `mentioned_paths` returns only paths in them.
 const SOFTWARE: [&str; 6] = ["/usr", "/bin", "/sbin", "/opt", "/srv", "/home"];
 
 /// The value of an option such as `ExecStart=`.

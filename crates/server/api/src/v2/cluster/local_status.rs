@@ -24,11 +24,13 @@ pub(crate) fn describe_store(cluster: &ClusterHandle, store: &dyn StoreControl) 
                 ..Member::default()
             }),
     );
-    let has_clients = members.len() > status.max_copies;
+    // Only `max_copies` members need a copy of the records. In a larger cluster, the members
+    // without a copy are clients of the store.
+    let has_store_clients = members.len() > status.max_copies;
     for member in &mut members {
         let in_store = status.members.get(member.machine_id.as_str());
         member.store_role = in_store.map(|in_store| in_store.role);
-        member.store_client = has_clients && in_store.is_none();
+        member.store_client = has_store_clients && in_store.is_none();
         member.online = in_store.and_then(|in_store| in_store.online);
         member.behind = in_store.is_some_and(|in_store| in_store.is_behind);
         member.lag = in_store.map_or(0, |in_store| in_store.lag);
@@ -70,16 +72,21 @@ pub(crate) fn known_members(cluster: &ClusterHandle) -> Vec<Member> {
     list.members.iter().map(describe).collect()
 }
 
-/// Whether the store stays writable while any one machine reboots. Of two machines, the one that shuts
-/// down hands its vote over. An external etcd counts if it runs on members.
+/// Whether the state of the store allows any one machine to reboot.
+///
+/// - With an external etcd, no member may host one of the `needed_servers`, which etcd needs for
+///   its majority while another server is down.
+/// - With one or two members, each must be online and up to date. Of two, the member that shuts
+///   down hands its vote over. A single member may reboot although the store stops with it.
+/// - With more members, the store must tolerate a failure.
 pub fn can_lose_machine(cluster: &ClusterHandle, etcd: &EtcdProblems) -> bool {
     let Some(store) = &cluster.store else {
-        let is_needed = |member: &Member| {
+        let hosts_needed_server = |member: &Member| {
             etcd.needed_servers
                 .iter()
                 .any(|server| member.hosts(server))
         };
-        return !known_members(cluster).iter().any(is_needed);
+        return !known_members(cluster).iter().any(hosts_needed_server);
     };
     let status = describe_store(cluster, store.as_ref());
     match &status.members[..] {

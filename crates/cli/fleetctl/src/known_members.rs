@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use api_types::v2::ClusterStatus;
 use client::Client;
-use identity::{Fingerprint, UserFile, write_private_file};
+use identity::{Fingerprint, UserFile, replace_private_file};
 use tokio::time::timeout;
 
 use crate::args::tilde;
@@ -53,7 +53,7 @@ impl KnownMembers {
             std::fs::create_dir_all(directory)?;
         }
         let text: String = members.iter().map(|member| format!("{member}\n")).collect();
-        Ok(write_private_file(&self.0, text.as_bytes(), true)?)
+        Ok(replace_private_file(&self.0, text.as_bytes())?)
     }
 }
 

@@ -91,7 +91,7 @@ impl Machines {
         let Some(lost) = lost.and_then(|machine| self.loss_of(&machine.id)) else {
             bail!("no live machine matches {text:?}; see \"fleetctl list-machines\"");
         };
-        let name = format::machine_id(&lost.machine_id, false);
+        let name = format::short_machine(&lost.machine_id);
         bail!(
             "machine {name} is lost; {}",
             how_to_forget(lost, "its units")

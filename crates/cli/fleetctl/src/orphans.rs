@@ -17,7 +17,7 @@ pub(crate) async fn find(client: &Client, is_selected: impl Fn(&str) -> bool) ->
     let mut machines_by_unit: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for orphan in orphans.iter().filter(|orphan| is_selected(&orphan.name)) {
         let machines = machines_by_unit.entry(&orphan.name).or_default();
-        machines.push(format::machine_id(&orphan.machine_id, false));
+        machines.push(format::short_machine(&orphan.machine_id));
     }
     if machines_by_unit.is_empty() {
         return None;

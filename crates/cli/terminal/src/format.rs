@@ -56,6 +56,11 @@ pub fn machine_id(id: &str, full: bool) -> String {
     }
 }
 
+/// Formats a machine for a message: by its name, or as `1f8dd964...`.
+pub fn short_machine(id: &str) -> String {
+    machine_id(id, false)
+}
+
 /// Formats a machine by its name or as `1f8dd964.../10.99.0.11`. An empty address is left out.
 pub fn machine(id: &str, address: &str, full: bool) -> String {
     let is_named = !full && machine_name(id).is_some();

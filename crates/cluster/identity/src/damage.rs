@@ -37,7 +37,7 @@ impl MachineIdentity {
         certificate: &str,
     ) -> Result<(), Error> {
         for (name, text) in [(CA_FILE, ca), (CERTIFICATE_FILE, certificate)] {
-            crate::write_private_file(&directory.join(name), text.as_bytes(), true)?;
+            crate::replace_private_file(&directory.join(name), text.as_bytes())?;
         }
         MachineIdentity::check(directory)
     }

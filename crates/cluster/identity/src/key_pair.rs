@@ -5,7 +5,7 @@ use std::path::Path;
 
 use rcgen::CertificateParams;
 
-use crate::{Error, write_private_file};
+use crate::{Error, replace_private_file};
 
 /// The first line of a certificate signing request.
 const REQUEST_HEADER: &str = "-----BEGIN CERTIFICATE REQUEST-----";
@@ -51,7 +51,7 @@ impl KeyPair {
         }
         let generated = KeyPair::generate()?;
         let text = format!("{}{}", generated.key, generated.certificate_request);
-        write_private_file(path, text.as_bytes(), true)?;
+        replace_private_file(path, text.as_bytes())?;
         Ok(generated)
     }
 }

@@ -56,7 +56,7 @@ pub use lineage::Lineage;
 pub use machine_identity::MachineIdentity;
 pub use network_key::NetworkKey;
 pub use next_identity::NextIdentity;
-pub use private_file::write_private_file;
+pub use private_file::replace_private_file;
 pub use signature::{SIGNATURE_LENGTH, Signer, is_signed_by};
 pub use subject::{CertificateOwner, MEMBER_NAME, Subject, check_user_name, machine_name};
 pub use user_file::UserFile;

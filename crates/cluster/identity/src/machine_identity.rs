@@ -138,7 +138,7 @@ impl MachineIdentity {
         let empty = String::new();
         files.extend(self.is_new_member.then_some((NEW_MEMBER_FILE, &empty)));
         for (name, text) in files {
-            crate::write_private_file(&new.join(name), text.as_bytes(), true)?;
+            crate::replace_private_file(&new.join(name), text.as_bytes())?;
         }
         sync_directory(&new)?;
         replace_directory(directory, &new)
@@ -150,7 +150,7 @@ impl MachineIdentity {
     /// If the file cannot be written.
     pub fn save_members(directory: &Path, members: &[String]) -> Result<(), Error> {
         let path = directory.join(MEMBERS_FILE);
-        crate::write_private_file(&path, lines(members).as_bytes(), true)
+        crate::replace_private_file(&path, lines(members).as_bytes())
     }
 
     /// Deletes the CA's private key from a saved identity.
@@ -174,7 +174,7 @@ impl MachineIdentity {
     /// # Errors
     /// If the file cannot be written.
     pub fn mark_as_copy(directory: &Path, original: &str) -> Result<(), Error> {
-        crate::write_private_file(&directory.join(COPY_FILE), original.as_bytes(), true)
+        crate::replace_private_file(&directory.join(COPY_FILE), original.as_bytes())
     }
 
     /// The address of the member of which this machine is [marked](Self::mark_as_copy) as a copy.

@@ -6,7 +6,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use ring::hmac;
 use x25519_dalek::{X25519_BASEPOINT_BYTES, x25519};
 
-use crate::{Error, write_private_file};
+use crate::{Error, replace_private_file};
 
 /// A private key on Curve25519.
 pub struct NetworkKey([u8; 32]);
@@ -31,7 +31,7 @@ impl NetworkKey {
             return Ok(NetworkKey(saved));
         }
         let key = NetworkKey::derive(certificate_key);
-        write_private_file(path, BASE64_STANDARD.encode(key.0).as_bytes(), true)?;
+        replace_private_file(path, BASE64_STANDARD.encode(key.0).as_bytes())?;
         Ok(key)
     }
 

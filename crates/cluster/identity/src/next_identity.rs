@@ -12,7 +12,7 @@ use model::MachineId;
 use serde::{Deserialize, Serialize};
 
 use crate::directory::{CA_FILE, CERTIFICATE_FILE, KEY_FILE, remove_file, sync_directory};
-use crate::{Authority, Error, KeyPair, Subject, write_private_file};
+use crate::{Authority, Error, KeyPair, Subject, replace_private_file};
 
 /// The file in the directory of the machine's identity.
 const FILE: &str = "next.json";
@@ -96,7 +96,7 @@ impl NextIdentity {
             (CERTIFICATE_FILE, &next.certificate),
             (CA_FILE, &next.ca),
         ] {
-            write_private_file(&directory.join(name), text.as_bytes(), true)?;
+            replace_private_file(&directory.join(name), text.as_bytes())?;
         }
         sync_directory(directory)?;
         remove_file(directory, FILE)
@@ -105,7 +105,7 @@ impl NextIdentity {
     fn save(&self, directory: &Path) -> Result<(), Error> {
         // encoding texts cannot fail
         let json = serde_json::to_vec(self).unwrap_or_default();
-        write_private_file(&directory.join(FILE), &json, true)?;
+        replace_private_file(&directory.join(FILE), &json)?;
         sync_directory(directory)
     }
 }

@@ -7,11 +7,19 @@ use tempfile::NamedTempFile;
 
 use crate::Error;
 
+/// Creates or replaces a file with mode 0600, as a whole.
+///
+/// # Errors
+/// If the file cannot be written.
+pub fn replace_private_file(path: &Path, content: &[u8]) -> Result<(), Error> {
+    write_private_file(path, content, true)
+}
+
 /// Writes a file with mode 0600. An interruption leaves either no file or the whole file.
 ///
 /// # Errors
 /// If the file cannot be written, or exists and `replace` is false.
-pub fn write_private_file(path: &Path, content: &[u8], replace: bool) -> Result<(), Error> {
+pub(crate) fn write_private_file(path: &Path, content: &[u8], replace: bool) -> Result<(), Error> {
     let directory = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent,
         _ => Path::new("."),

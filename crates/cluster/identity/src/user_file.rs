@@ -5,7 +5,8 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Error, write_private_file};
+use crate::Error;
+use crate::private_file::write_private_file;
 
 /// All that fleetctl needs to reach a cluster as one user. It contains the user's private key.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -106,5 +106,5 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
         }
         Action::Ask(_) | Action::Acquire(..) | Action::Release | Action::Note(_) => return,
     };
-    unit.attempt.begin(operation, unit.order.intent);
+    unit.attempt.begin(operation, unit.goal.intent);
 }

@@ -145,7 +145,7 @@ fn stop_units<'a>(draft: &mut Draft<'a>, due: &[&Step<'a>]) -> Stopping<'a> {
         }
     }
     for (name, unit) in units.iter().filter(|(_, unit)| unit.may_be_up()) {
-        if unit.order.intent == Intent::Remove {
+        if unit.goal.intent == Intent::Remove {
             stopping
                 .removed
                 .extend(unit.spec().map(|spec| (name, spec)));
@@ -209,7 +209,7 @@ fn change_files(
     let mut coming = coming
         .filter(is_unhindered)
         .chain(in_lookup.iter().copied());
-    let has_next_batch = coming.any(|unit| unit.order.intent.is_run());
+    let has_next_batch = coming.any(|unit| unit.goal.intent.is_run());
     // Begin the next batch only when the present one has ended.
     if draft.state.units.values().any(is_in_batch) {
         return has_next_batch;
@@ -218,9 +218,9 @@ fn change_files(
         let is_referenced = name.is_template() && is_referenced(draft.state, name, &removals);
         draft.act(name, Action::RemoveFile { is_referenced });
     }
-    let oldest_lookup = in_lookup.iter().map(|unit| unit.order.due_since).min();
+    let oldest_lookup = in_lookup.iter().map(|unit| unit.goal.due_since).min();
     for (name, unit, change, may_start) in changes {
-        if oldest_lookup.is_none_or(|oldest| unit.order.due_since < oldest) {
+        if oldest_lookup.is_none_or(|oldest| unit.goal.due_since < oldest) {
             change_unit(draft, name, unit, change, may_start);
         }
     }
@@ -249,7 +249,7 @@ fn change_unit(
 ) {
     let start = unit
         .starting_version()
-        .zip(unit.order.intent.to_run(unit.orders.latest));
+        .zip(unit.goal.intent.to_run(unit.orders.latest));
     let start = start.filter(|_| may_start);
     match &change.write {
         Some(version) => draft.act(name, Action::WriteFile(version.clone())),

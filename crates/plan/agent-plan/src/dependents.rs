@@ -55,7 +55,7 @@ pub(crate) fn start_again(state: &mut State, now: Duration) {
         let dependency = unit.awaited_dependency();
         awaited.extend(dependency);
         let is_back = |dependency| is_back(state, &triggered, dependency, unit, now);
-        if unit.order.intent.is_run()
+        if unit.goal.intent.is_run()
             && unit.is_settled()
             && unit.launch.next_try().is_none_or(|time| time <= now)
             && (unit.is_down_for_address() || dependency.is_some_and(is_back))

@@ -8,7 +8,7 @@
 //! The *basis* says where the intents come from; see [`Basis`]. A *departure* is the time in which
 //! the machine stops its units to leave the cluster.
 //!
-//! Two fields have similar names. `unit.order` has the intent and the handled start request, while
+//! `unit.goal` has the intent and the handled start request, while
 //! `unit.orders` tracks the orders to restart, reload or stop.
 
 use std::collections::BTreeSet;
@@ -66,14 +66,14 @@ pub(crate) fn follow(state: &mut State, intents: &Intents, now: Duration) {
             note(Note::NotLaunched);
             has_changed = true;
         }
-        if unit.restart_backoff.take_due(now) && unit.order.intent.is_run() {
+        if unit.restart_backoff.take_due(now) && unit.goal.intent.is_run() {
             unit.advance(Transition::RestartDue);
-            unit.order.due_since = now;
+            unit.goal.due_since = now;
         }
         has_changed |= unit.notice_failure(now);
         has_changed |= follow_health(unit, now, &mut note);
         let is_needed = unit.file.version().is_some()
-            || unit.order.intent.hash().is_some()
+            || unit.goal.intent.hash().is_some()
             || unit.attempt.operation.is_some();
         if has_changed || !is_needed {
             state.changed.insert(name.clone());
@@ -122,12 +122,12 @@ fn abandoned_templates(units: &Units, intents: &Intents) -> BTreeSet<UnitName> {
 
 /// Takes the present intent. Returns whether the unit's state has changed with it.
 fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -> bool {
-    let previous = std::mem::replace(&mut unit.order.intent, intent);
+    let previous = std::mem::replace(&mut unit.goal.intent, intent);
     let mut has_changed = false;
     if intent != previous {
         let is_stop = |hash| previous.is_run() && previous.hash() == Some(hash);
-        unit.order.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
-        unit.order.due_since = now;
+        unit.goal.is_operator_stop = matches!(intent, Intent::Load(hash) if is_stop(hash));
+        unit.goal.due_since = now;
         let is_obsolete_wait = |wait: &mut Wait| wait.delays_start() && !intent.is_run();
         // the intent changes the published state only if it ends a wait, or if the unit's files are
         // not in place
@@ -159,17 +159,17 @@ fn follow_intent(unit: &mut Unit, intent: Intent, basis: Basis, now: Duration) -
 /// `start_request` is the time at which a client last asked to start the unit although it was
 /// launched already, or 0 if no client has. A request is new if it is later than the handled one.
 fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
-    let Intent::Run { start_request, .. } = unit.order.intent else {
+    let Intent::Run { start_request, .. } = unit.goal.intent else {
         return false;
     };
-    let handled = unit.order.start_request;
+    let handled = unit.goal.start_request;
     // write no note for a unit without files: the note is one of them, and is removed with them
     if unit.file.version().is_none()
         || handled.is_some_and(|handled| start_request <= handled || unit.attempt.is_changing())
     {
         return false;
     }
-    unit.order.start_request = Some(start_request);
+    unit.goal.start_request = Some(start_request);
     let is_down = (!unit.may_be_up() || unit.is_restarting()) && unit.phase.is_launched();
     // start only if an earlier request is known: otherwise this one may be old
     if is_down && handled.is_some() {
@@ -186,12 +186,12 @@ fn follow_start_request(unit: &mut Unit, now: Duration, note: &mut impl FnMut(No
 /// Gives a failed service another start if its volume is being replaced, because it may work with
 /// the new data. Returns whether a start has become due.
 fn follow_other_data(unit: &mut Unit, now: Duration, note: &mut impl FnMut(Note)) -> bool {
-    if unit.attempt.is_changing() || !std::mem::take(&mut unit.order.gets_other_data) {
+    if unit.attempt.is_changing() || !std::mem::take(&mut unit.goal.gets_other_data) {
         return false;
     }
     let is_service = unit.spec().is_some_and(|spec| !spec.requirements.is_job);
     let has_failed = unit.phase.is_launched() && !unit.may_be_up() && unit.launch.ending.is_none();
-    let starts = is_service && has_failed && unit.order.intent.is_run();
+    let starts = is_service && has_failed && unit.goal.intent.is_run();
     if starts {
         unit.restart_backoff = RestartBackoff::default();
         unit.start_again(now);
@@ -209,7 +209,7 @@ fn follow_order(
     note: &mut impl FnMut(Note),
 ) -> bool {
     let is_new = std::mem::replace(&mut unit.orders.latest, order) != order;
-    let intent = unit.order.intent;
+    let intent = unit.goal.intent;
     // write no note for a unit without files: the note is one of them, and is removed with them
     if unit.file.version().is_none() {
         return is_new;
@@ -269,7 +269,7 @@ fn follow_stop(unit: &mut Unit, basis: Basis, note: &mut impl FnMut(Note)) -> bo
         unit.advance(Transition::Stopped);
         unit.attempt.failure = None;
         note(Note::NotLaunched);
-    } else if basis == Basis::Confirmed && unit.order.intent.is_run() && unit.has_intended_file() {
+    } else if basis == Basis::Confirmed && unit.goal.intent.is_run() && unit.has_intended_file() {
         // The unit is to run after all, so forget the stop. If it stayed pending and the records
         // lost the unit, `need` would complete it.
         unit.advance(Transition::StopObsolete);

@@ -70,7 +70,7 @@ fn needs(state: &State) -> BTreeMap<UnitName, Need> {
         for claim in fenced.into_iter().chain(addresses.into_iter().flatten()) {
             needs.entry(claim.name.clone()).or_insert_with(|| Need {
                 claim,
-                assignment: unit.order.intent.assignment(unit.orders.latest),
+                assignment: unit.goal.intent.assignment(unit.orders.latest),
                 is_before_handover: unit.is_before_handover(),
             });
         }
@@ -82,7 +82,7 @@ fn needs(state: &State) -> BTreeMap<UnitName, Need> {
 /// none, because an administrator could then start it by hand.
 fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
     let is_entitled = unit.phase.is_launched()
-        || unit.order.intent.is_run()
+        || unit.goal.intent.is_run()
         || state.claims.held.contains_key(name);
     is_entitled && unit.may_be_up() && !unit.attempt.is_changing() && !unit.origin.has_lost_claim
 }
@@ -91,7 +91,7 @@ fn runs_fenced(state: &State, name: &UnitName, unit: &Unit) -> bool {
 /// kept while the unit may run or start here, and while the leader has not confirmed the schedule.
 fn may_release(state: &State, name: &UnitName) -> bool {
     let is_in_use =
-        |unit: &Unit| unit.order.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
+        |unit: &Unit| unit.goal.intent.is_run() || unit.attempt.is_changing() || unit.may_be_up();
     let is_free = address_of_service(name).is_some()
         || (state.basis == Basis::Confirmed && !state.units.get(name).is_some_and(is_in_use));
     is_free && !state.claims.is_changing(name)

@@ -18,7 +18,7 @@ pub(crate) fn awaited(unit: &Unit, basis: Basis, now: Duration) -> impl Iterator
     // count only this agent's starts, because the time of a start by an earlier agent is unknown
     let is_own_start = unit.launch.at.is_some_and(|at| !at.unix.is_zero());
     let has_failed_early = is_own_start && unit.launch.is_recent(now) && unit.has_failed();
-    let may_start = basis == Basis::Confirmed && unit.order.intent.is_run();
+    let may_start = basis == Basis::Confirmed && unit.goal.intent.is_run();
     let spec = unit.spec();
     let spec = spec.filter(|spec| has_failed_early && may_start && !spec.kind.is_job());
     let after = spec.into_iter().flat_map(|spec| &spec.after);

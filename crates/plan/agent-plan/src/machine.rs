@@ -134,7 +134,7 @@ impl Machine {
     /// Whether a timer has no next time, and gets none from a run of its job (`OnUnitInactiveSec=`).
     fn will_not_elapse(&self, timer: &Unit) -> bool {
         let is_about_to_run = |job: &Unit| {
-            job.may_be_up() || (job.order.intent.is_run() && job.phase != Phase::Launched)
+            job.may_be_up() || (job.goal.intent.is_run() && job.phase != Phase::Launched)
         };
         timer.seen.has_elapsed()
             && timer.is_settled()
@@ -239,7 +239,7 @@ impl Machine {
     /// has fetched earlier.
     pub fn knows_all_versions(&self) -> bool {
         let is_known = |unit: &Unit| {
-            unit.order.intent.hash().is_none()
+            unit.goal.intent.hash().is_none()
                 || unit.has_intended_file()
                 || unit.next_version.is_some()
         };
@@ -255,7 +255,7 @@ impl Machine {
     /// Returns the units that keep running although the schedule does not mention them.
     pub fn orphans(&self) -> impl Iterator<Item = &UnitName> {
         let is_orphan = |unit: &Unit| {
-            unit.order.intent == Intent::Keep
+            unit.goal.intent == Intent::Keep
                 && !unit.phase.is_stopping()
                 && !unit.attempt.is_changing()
         };
@@ -300,7 +300,7 @@ impl Machine {
             .state
             .units
             .iter()
-            .filter(|(_, unit)| unit.order.intent.is_run())
+            .filter(|(_, unit)| unit.goal.intent.is_run())
         {
             let version = present(unit);
             if version

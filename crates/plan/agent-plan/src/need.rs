@@ -73,7 +73,7 @@ impl Need {
 /// Returns the next step of a unit; none if it is as intended. `is_triggered`: it is among the
 /// [`triggered_units`].
 pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
-    match unit.order.intent {
+    match unit.goal.intent {
         _ if unit.attempt.operation == Some(Operation::ReadyToStart) => Some(Need::Start),
         _ if unit.origin.has_lost_claim && unit.may_be_up() => {
             Some(Need::Stop(StopReason::LostClaim))
@@ -96,13 +96,13 @@ pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
 fn with_its_version(unit: &Unit) -> Option<Need> {
     let is_launched = unit.phase.is_launched();
     // a loaded unit that a socket or timer has started is left alone
-    if is_launched && matches!(unit.order.intent, Intent::Load(_)) {
+    if is_launched && matches!(unit.goal.intent, Intent::Load(_)) {
         return Some(Need::Stop(StopReason::Stopped));
     }
-    if unit.order.intent.is_run() && unit.orders.ask_for(Verb::Restart) && unit.may_be_up() {
+    if unit.goal.intent.is_run() && unit.orders.ask_for(Verb::Restart) && unit.may_be_up() {
         return Some(Need::Stop(StopReason::Restarted));
     }
-    let start = unit.order.intent.is_run() && !is_launched;
+    let start = unit.goal.intent.is_run() && !is_launched;
     // restart a unit that is waiting for `RestartSec=`, because a plain start would wait too
     let restart = unit.origin.is_outdated || (start && unit.is_restarting());
     if !start && !restart {
@@ -122,7 +122,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         return Need::Prepare(hash);
     };
     if unit.needs_fetch() {
-        let must_stop = !unit.order.intent.is_run() && unit.phase.is_launched();
+        let must_stop = !unit.goal.intent.is_run() && unit.phase.is_launched();
         return if must_stop && unit.may_be_up() {
             Need::Stop(StopReason::Stopped)
         } else {
@@ -149,7 +149,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     if has_other_version && may_have_processes(unit) && !is_triggered {
         return Need::Stop(StopReason::Replaced);
     }
-    let start = unit.order.intent.is_run();
+    let start = unit.goal.intent.is_run();
     // Without a start, systemd would keep the failure of the replaced version, such as a migration
     // that was rolled back. A restart resets a unit that is down.
     let has_obsolete_failure = has_other_version && !start && unit.has_failed();

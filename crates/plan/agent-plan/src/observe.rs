@@ -1,7 +1,7 @@
 //! Takes an observation into the state.
 //!
 //! A *trigger* is a socket or path unit that starts a service. A *note* is written to the disk, so
-//! that it outlasts a restart of fleetd. `unit.order` has what the schedule wants of a unit, while
+//! that it outlasts a restart of fleetd. `unit.goal` has what the schedule wants of a unit, while
 //! `unit.orders` has the requests to restart, reload or stop it.
 
 use std::time::Duration;
@@ -80,7 +80,7 @@ fn adopt(found: Found, now: Time) -> Unit {
     };
     unit.launch.ending = found.ending;
     unit.origin.is_outdated = found.is_outdated;
-    unit.order.start_request = found.start_request;
+    unit.goal.start_request = found.start_request;
     unit
 }
 
@@ -130,7 +130,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         UnitEvent::Stopped(status) => result = stop_ended(unit, status, now),
         UnitEvent::Changed(change, outcome) => {
             result = changed(unit, change, outcome, now);
-            if has_trigger && matches!(unit.order.intent, Intent::Load(_)) {
+            if has_trigger && matches!(unit.goal.intent, Intent::Load(_)) {
                 unit.watch_activation(now);
             }
         }
@@ -188,7 +188,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         unit.attempt.fail(failure, now.monotonic);
         // drop the failure of an earlier intent, or a client would take it for the outcome of its
         // own request
-        let is_obsolete = unit.attempt.intent != unit.order.intent;
+        let is_obsolete = unit.attempt.intent != unit.goal.intent;
         unit.attempt.failure.take_if(|_| is_obsolete);
     }
     unit.notice_failure(now.monotonic);
@@ -259,8 +259,7 @@ fn renew_init_containers(state: &mut State, pod: &UnitName, now: Time) {
             && spec.requirements.stops_with.contains(pod)
     };
     for (name, unit) in &mut state.units {
-        if unit.order.intent.is_run() && unit.has_failed() && unit.spec().is_some_and(prepares_pod)
-        {
+        if unit.goal.intent.is_run() && unit.has_failed() && unit.spec().is_some_and(prepares_pod) {
             unit.start_again(now.monotonic);
             state.notes.push((name.clone(), Note::NotLaunched));
             state.changed.insert(name.clone());
@@ -311,7 +310,7 @@ fn stop_ended(unit: &mut Unit, result: Result<Status, Failure>, now: Time) -> Re
             }
         }
         // a restart is tried once: the units that depend on this one stay down while it is being stopped
-        (Err(failure), Some(order)) if unit.order.intent.is_run() && unit.has_intended_file() => {
+        (Err(failure), Some(order)) if unit.goal.intent.is_run() && unit.has_intended_file() => {
             unit.orders.finish(order, &failure.problem);
             unit.attempt.succeed();
         }
@@ -328,7 +327,7 @@ fn stopped(unit: &mut Unit, reading: Reading, now: Time) {
     (unit.reload.read_version, unit.launch.activation) = (None, Activation::Unwatched);
     read(unit, reading, now);
     unit.launch.problem = None;
-    unit.order.due_since = now.monotonic;
+    unit.goal.due_since = now.monotonic;
     unit.attempt.succeed();
 }
 
@@ -346,10 +345,10 @@ fn changed(
     match (change, write) {
         (FileChange::Removed, _) => {
             *unit = Unit {
-                order: std::mem::take(&mut unit.order),
+                goal: std::mem::take(&mut unit.goal),
                 ..Unit::default()
             };
-            unit.order.start_request = None;
+            unit.goal.start_request = None;
         }
         (FileChange::Written { install_problem }, Some(version)) => {
             // until its reload, the unit keeps reporting the version that its processes have read

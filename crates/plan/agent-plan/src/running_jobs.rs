@@ -50,7 +50,7 @@ pub(crate) fn running_jobs(units: &Units) -> BTreeMap<&UnitName, RunningJob<'_>>
 /// elsewhere before the job has ended, so they serve here meanwhile.
 fn leaving_with_volume<'a>(units: &'a Units, job: &Unit) -> Vec<&'a UnitName> {
     fn volumes(unit: &Unit) -> &[VolumeName] {
-        let leaving = unit.spec().filter(|_| unit.order.intent == Intent::Remove);
+        let leaving = unit.spec().filter(|_| unit.goal.intent == Intent::Remove);
         leaving.map_or(&[], |spec| spec.requirements.volume_names())
     }
     let is_managed = |name: &&VolumeName| {

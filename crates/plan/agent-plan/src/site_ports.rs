@@ -77,7 +77,7 @@ impl SitePorts {
                     return Some(&other.file.version()?.spec);
                 }
                 let is_first =
-                    other.order.intent.is_run() && next.names.record < starting.names.record;
+                    other.goal.intent.is_run() && next.names.record < starting.names.record;
                 (is_first && self.reserved_against(next).is_none()).then_some(next)
             });
             others.find_map(|other| contest(other, starting, None))

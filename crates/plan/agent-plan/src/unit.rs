@@ -41,7 +41,7 @@ pub(crate) type Units = BTreeMap<UnitName, Unit>;
 #[derive(Debug, Default)]
 pub(crate) struct Unit {
     /// What the schedule wants of the unit.
-    pub(crate) order: Order,
+    pub(crate) goal: Goal,
     /// The one-time requests to restart, reload or stop it.
     pub(crate) orders: Orders,
     pub(crate) file: FileState,
@@ -82,10 +82,9 @@ pub(crate) struct FetchProgress {
     pub(crate) text: String,
 }
 
-/// The intent for a unit, and how it came about. Despite the name, this is not a request to
-/// restart, reload or stop the unit: those are in [`Orders`].
+/// The intent for a unit, and how it came about.
 #[derive(Debug, Default)]
-pub(crate) struct Order {
+pub(crate) struct Goal {
     pub(crate) intent: Intent,
     /// Since when the next step has been due. Units with the same time start together.
     pub(crate) due_since: Duration,
@@ -157,7 +156,7 @@ impl Unit {
 
     /// Whether the version of the intent is in place.
     pub(crate) fn has_intended_file(&self) -> bool {
-        let hash = self.order.intent.hash();
+        let hash = self.goal.intent.hash();
         hash.is_some() && hash == self.file.present_hash()
     }
 
@@ -171,7 +170,7 @@ impl Unit {
     /// Returns the unit that a socket or path unit starts, if that is to run; none for other units.
     pub(crate) fn triggered_unit(&self) -> Option<&UnitName> {
         let activated = self.spec()?.kind.activated_unit()?;
-        (self.order.intent.is_run() && self.timer_job().is_none()).then_some(activated)
+        (self.goal.intent.is_run() && self.timer_job().is_none()).then_some(activated)
     }
 
     pub(crate) fn health_check(&self) -> Option<&HealthCheck> {
@@ -268,7 +267,7 @@ impl Unit {
     /// Makes another start due for a unit that is down.
     pub(crate) fn start_again(&mut self, now: Duration) {
         self.advance(Transition::RestartDue);
-        self.order.due_since = now;
+        self.goal.due_since = now;
         self.launch.forget_crash();
     }
 

@@ -25,7 +25,7 @@ pub struct VolumeUser {
 pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
     let mut users = Vec::new();
     for (_, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
-        let intent = unit.order.intent;
+        let intent = unit.goal.intent;
         let next = unit
             .next_version
             .iter()
@@ -59,7 +59,7 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
         let spec = unit.file.version().map(|version| &version.spec);
         if spec.is_some_and(|spec| spec.requirements.volume_names().iter().any(is_revoked)) {
             unit.origin.has_lost_claim |= unit.may_be_up();
-            unit.order.gets_other_data = !unit.may_be_up();
+            unit.goal.gets_other_data = !unit.may_be_up();
         }
     }
     state.volumes = volumes;
@@ -75,7 +75,7 @@ pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
     let is_managed = |name: &VolumeName| {
         let may_manage = |unit: &Unit| match unit.starting_version() {
             Some(version) => version.spec.requirements.manages(name),
-            None => unit.order.intent.hash().is_some() && unit.attempt.failure.is_none(),
+            None => unit.goal.intent.hash().is_some() && unit.attempt.failure.is_none(),
         };
         !spec.requirements.global && state.units.values().any(may_manage)
     };

@@ -36,7 +36,7 @@ pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
     let returned = returned_machines(cluster);
     let mut recovery = Recovery::default();
     for unit in cluster.units.values() {
-        let reporter = find_holder(cluster, unit, &returned);
+        let reporter = find_reporter(cluster, unit, &returned);
         if let Some((_, state)) = reporter {
             let record = corrected_record(cluster, unit, state);
             if (record.hash, record.desired) != (unit.hash, unit.desired) {
@@ -84,7 +84,7 @@ fn returned_machines(cluster: &Cluster) -> BTreeSet<&MachineId> {
 
 /// The machine that reports a unit (unrelated to the holder of a volume): its target if possible,
 /// else one that runs it, else one that has the recorded unit file.
-fn find_holder<'a>(
+fn find_reporter<'a>(
     cluster: &'a Cluster,
     unit: &Unit,
     returned: &BTreeSet<&MachineId>,

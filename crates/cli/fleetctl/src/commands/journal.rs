@@ -205,7 +205,7 @@ async fn print(
         let is_open = match item {
             JournalItem::Entry(line) => printer.add(line),
             JournalItem::Missing { machine_id, error } => {
-                let machine = format::machine_id(&machine_id, false);
+                let machine = format::short_machine(&machine_id);
                 output::eprint(&format!("No journal from machine {machine}: {error}"));
                 is_complete = false;
                 true

@@ -13,7 +13,7 @@ use client::{Client, ClientError, Wording};
 use model::escape;
 use model::format_time_span;
 use terminal::color::Color;
-use terminal::format::{machine_id, or_dash, unit_count};
+use terminal::format::{machine_id, or_dash, short_machine, unit_count};
 use terminal::{format, output};
 
 use crate::args::{Ignored, OutputFormat, TableOptions};
@@ -63,9 +63,7 @@ const COLUMNS: [Column<Row>; 5] = [
 
 /// The columns for people.
 const OVERVIEW: [Column<Row>; 7] = [
-    ("machine", |row, _| {
-        machine_id(&row.machine.machine_id, false)
-    }),
+    ("machine", |row, _| short_machine(&row.machine.machine_id)),
     ("id", |row, full| {
         row.machine
             .machine_id
@@ -156,7 +154,7 @@ async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyh
         }
     });
     for lost in rows.iter().filter_map(Row::retaining) {
-        let name = machine_id(&lost.machine_id, false);
+        let name = short_machine(&lost.machine_id);
         let units = format!("the units that wait for machine {name}");
         output::eprint(&how_to_forget(lost, &units));
     }

@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use api_types::v2::{NamedUnit, Resolution};
 use clap::Args;
 use client::Client;
-use terminal::format::machine_id;
+use terminal::format::short_machine;
 use terminal::{output, table};
 
 use crate::args::OutputFormat;
@@ -73,7 +73,7 @@ fn describe(resolution: &Resolution) -> String {
 }
 
 fn row(unit: &NamedUnit) -> [String; 4] {
-    let machine = machine_id(&unit.machine_id, false);
+    let machine = short_machine(&unit.machine_id);
     let listed = if unit.listed { "yes" } else { "no" };
     [
         unit.unit.clone(),

@@ -120,7 +120,7 @@ async fn build_request(client: &Client, options: &Options) -> anyhow::Result<Sim
             if machines.loss_of(&machine.id).is_some() && machines.live(&machine.id).is_err() {
                 output::eprint(&format!(
                     "Machine {} is already lost: simulating \"fleetctl forget\"",
-                    format::machine_id(&machine.id, false)
+                    format::short_machine(&machine.id)
                 ));
             }
             request.lose.push(machine.id);

@@ -42,7 +42,7 @@ pub(crate) async fn warn_of_proposal(client: &Client, changes: &Proposal) {
         && leaving.status.machine_id != *to
         && let Some(data) = StickyUnit::describe_data(&leaving.sticky_units)
     {
-        let machine = format::machine_id(&leaving.status.machine_id, false);
+        let machine = format::short_machine(&leaving.status.machine_id);
         warn(&Warning {
             line: format!("This leaves {data} behind on {machine} (Sticky=yes)"),
             kind: (!changes.sticky).then_some(WarningKind::DataLeftBehind),

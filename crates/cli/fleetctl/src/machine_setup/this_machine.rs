@@ -103,7 +103,7 @@ impl ThisMachine {
             hostname: hostname.trim().to_owned(),
             ..MachineSummary::default()
         }]);
-        format::machine_id(self.id.as_str(), false)
+        format::short_machine(self.id.as_str())
     }
 
     /// The directory with the machine's certificate and key.
@@ -151,7 +151,7 @@ impl ThisMachine {
         let file = self.identity_directory().join("access-list.json");
         let saved = std::fs::read(&file).unwrap_or_default();
         if revision(list) > revision(&saved) {
-            identity::write_private_file(&file, list, true)?;
+            identity::replace_private_file(&file, list)?;
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl ThisMachine {
                 Instant::now() < deadline,
                 "fleetd runs, but machine {} has not become a member within {}s: {problem}; see \
                  \"journalctl -u fleet\"",
-                format::machine_id(self.id.as_str(), false),
+                format::short_machine(self.id.as_str()),
                 MEMBER_TIMEOUT.as_secs()
             );
             sleep(CHECK_INTERVAL).await;

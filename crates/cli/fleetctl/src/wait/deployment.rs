@@ -275,7 +275,7 @@ impl<'a> FollowedDeployment<'a> {
                 (Some(machines), Some(status)) if !success.is_skipped() => {
                     let place = match status.machine_id.as_str() {
                         "" => machine_count(status.states.len()),
-                        id => format::machine_id(id, false),
+                        id => format::short_machine(id),
                     };
                     machines.insert(&unit.name, place);
                 }

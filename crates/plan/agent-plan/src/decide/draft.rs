@@ -30,7 +30,7 @@ impl<'a> Draft<'a> {
     pub(super) fn new(state: &'a State, now: Duration) -> Self {
         let interval_timers = state.units.iter().filter_map(|(name, timer)| {
             let spec = &timer.starting_version()?.spec;
-            let is_waiting_for_run = spec.needs_first_run && timer.order.intent.is_run();
+            let is_waiting_for_run = spec.needs_first_run && timer.goal.intent.is_run();
             Some((
                 spec.kind.activated_unit().filter(|_| is_waiting_for_run)?,
                 name,

@@ -86,7 +86,7 @@ fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'
             unit.wait,
             None | Some(Wait::DependencyStopping(_) | Wait::Clients(_))
         );
-        unit.order.intent.is_run()
+        unit.goal.intent.is_run()
             && unit.attempt.failure.is_none()
             && (unit.phase.is_stopping() || (is_under_way && (is_replaced || is_about_to_start)))
     };
@@ -142,7 +142,7 @@ fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<W
     let unit = units.get(fenced)?;
     let is_due = starting_spec(units, fenced)?.requirements.fence
         && draft.state.basis.is_schedule()
-        && unit.order.intent.is_run()
+        && unit.goal.intent.is_run()
         && !unit.phase.is_launched()
         && !draft.state.claims.held.contains_key(fenced)
         // do not wait for a unit that starts this one in turn, or neither would ever begin
@@ -190,7 +190,7 @@ fn starting_spec<'a>(units: &'a Units, name: &UnitName) -> Option<&'a UnitSpec> 
 /// Returns the units that are down and that systemd starts together with a unit.
 fn started_together<'a>(units: &'a Units, name: &UnitName) -> BTreeSet<&'a UnitName> {
     let is_idle = |other: &&UnitName| {
-        let is_idle = |unit: &Unit| !unit.seen.is_up() && unit.order.intent != Intent::Remove;
+        let is_idle = |unit: &Unit| !unit.seen.is_up() && unit.goal.intent != Intent::Remove;
         *other != name && units.get(*other).is_some_and(is_idle)
     };
     let mut found = BTreeSet::new();
@@ -247,7 +247,7 @@ pub(super) fn socket_service<'a>(
     };
     // A running service that must stay counts as clear. systemd then refuses to start the socket,
     // and that failure tells the reason.
-    let must_stay = service.order.intent == Intent::Keep
+    let must_stay = service.goal.intent == Intent::Keep
         || draft.state.basis == Basis::Alone
         || service.attempt.failure.is_some();
     let is_busy = service.attempt.operation.is_some() || draft.changes(name);

@@ -122,8 +122,8 @@ fn job_wait(
 /// Whether an operator has stopped, unloaded or destroyed the unit. In the schedule, such a removal
 /// looks like a move, so this asks the records for the desired state.
 pub(super) fn is_stopped_by_operator(draft: &mut Draft<'_>, name: &UnitName, unit: &Unit) -> bool {
-    if unit.order.intent != Intent::Remove {
-        return unit.order.is_operator_stop;
+    if unit.goal.intent != Intent::Remove {
+        return unit.goal.is_operator_stop;
     }
     let present = if unit.phase.is_launched() {
         DesiredState::Launched
@@ -147,7 +147,7 @@ pub(super) fn keeps_file(draft: &mut Draft<'_>, name: &UnitName) -> bool {
         }
         None => {
             let is_leaving = |(name, unit): (&UnitName, &Unit)| {
-                unit.order.intent == Intent::Remove && unit.spec().is_some() && !name.is_template()
+                unit.goal.intent == Intent::Remove && unit.spec().is_some() && !name.is_template()
             };
             name.is_template() && units.any(is_leaving)
         }

@@ -61,7 +61,7 @@ impl<'a> Servers<'a> {
             let mut needed = with_stop_dependencies(units, name);
             // hold the companions back only without start-first: a unit that starts elsewhere first
             // may need them there
-            if unit.order.intent == Intent::Remove && !spec.requirements.start_first {
+            if unit.goal.intent == Intent::Remove && !spec.requirements.start_first {
                 needed.extend(leaving_companions(units, spec));
             }
             for other in needed {
@@ -125,7 +125,7 @@ fn leaving_companions<'a>(units: &'a Units, spec: &UnitSpec) -> Vec<&'a UnitName
     };
     let leaving = units
         .iter()
-        .filter(|(_, unit)| unit.order.intent == Intent::Remove);
+        .filter(|(_, unit)| unit.goal.intent == Intent::Remove);
     let companions = leaving.filter(|(_, unit)| unit.spec().is_some_and(is_companion));
     companions.map(|(name, _)| name).collect()
 }

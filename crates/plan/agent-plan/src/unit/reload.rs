@@ -36,7 +36,7 @@ pub(crate) struct Reload {
 impl Unit {
     /// Returns what the unit needs to get another version.
     pub(crate) fn update_action(&self, next: &Version) -> UpdateAction {
-        let stays_up = self.order.intent.is_run() || !self.phase.is_launched();
+        let stays_up = self.goal.intent.is_run() || !self.phase.is_launched();
         // restart an unhealthy unit: after a reload it would keep its verdict, and fail the version
         // that is to repair it
         let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;

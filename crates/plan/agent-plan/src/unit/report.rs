@@ -44,7 +44,7 @@ impl Unit {
                 if self.attempt.failure.is_none() && !self.is_arriving() {
                     return None;
                 }
-                let hash = self.order.intent.hash()?;
+                let hash = self.goal.intent.hash()?;
                 (
                     ["not-found", "inactive", "dead"],
                     hash,
@@ -77,7 +77,7 @@ impl Unit {
             since: self.seen.since.map_or(0, |time| time.as_secs()),
             ending: self.launch.ending.clone(),
             restarts: self.launch.restarts,
-            start_request: self.order.start_request.unwrap_or_default(),
+            start_request: self.goal.start_request.unwrap_or_default(),
             wait: other_wait
                 .map(|wait| self.describe(wait))
                 .unwrap_or_default(),
@@ -106,7 +106,7 @@ impl Unit {
         match &self.file {
             FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),
             FileState::Uncertain(version) => {
-                let counts = self.seen.is_up() || self.order.intent.hash().is_none();
+                let counts = self.seen.is_up() || self.goal.intent.hash().is_none();
                 counts.then_some(version.hash)
             }
             FileState::Absent => None,
@@ -136,7 +136,7 @@ impl Unit {
     fn describe(&self, wait: &Wait) -> String {
         match (wait, &self.fetch_progress) {
             (Wait::Fetching, Some(progress))
-                if self.order.intent.hash() == Some(progress.version) =>
+                if self.goal.intent.hash() == Some(progress.version) =>
             {
                 progress.text.clone()
             }

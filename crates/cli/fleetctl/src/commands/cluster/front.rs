@@ -271,7 +271,7 @@ fn describe(front: &FrontStatus) -> String {
             _ => "serving",
         };
         [
-            format::machine_id(&machine.machine_id, false),
+            format::short_machine(&machine.machine_id),
             machine.address.clone(),
             state.to_owned(),
         ]

@@ -250,7 +250,7 @@ fn describe(status: &NetworkStatus) -> String {
     };
     let row = |machine: &NetworkMachine| {
         [
-            format::machine_id(&machine.machine_id, false),
+            format::short_machine(&machine.machine_id),
             machine
                 .address
                 .map_or_else(|| "-".to_owned(), |address| address.to_string()),

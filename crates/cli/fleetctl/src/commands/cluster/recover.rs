@@ -53,7 +53,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
             "When they return, they join this machine and give up their own copy of the cluster's store.",
         );
     }
-    let id = format::machine_id(&status.machine_id, false);
+    let id = format::short_machine(&status.machine_id);
     let question =
         format!("Continue with machine {id}'s copy of the cluster's store as a new cluster?");
     if !options.yes {

@@ -46,7 +46,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     };
     crate::proposal::warn(client, &changes).await?;
     for machine_id in changes.forget {
-        let id = format::machine_id(&machine_id, false);
+        let id = format::short_machine(&machine_id);
         client
             .remove_member(&machine_id, options.force)
             .await

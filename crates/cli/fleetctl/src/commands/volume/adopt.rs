@@ -188,7 +188,7 @@ fn describe(state: &VolumeCandidate) -> String {
     let place = state.path.as_deref().unwrap_or("the replica");
     format!(
         "{place} on {} ({age})",
-        format::machine_id(&state.machine_id, false)
+        format::short_machine(&state.machine_id)
     )
 }
 
@@ -200,7 +200,7 @@ fn print_candidates(unit: &str, all: Vec<VolumeCandidate>) {
         let time = candidate.time.map(crate::timestamp::format_seconds);
         [
             candidate.volume,
-            format::machine_id(&candidate.machine_id, false),
+            format::short_machine(&candidate.machine_id),
             format::or_dash(&time.unwrap_or_default()),
             candidate.path.unwrap_or_else(|| "replica".to_owned()),
         ]

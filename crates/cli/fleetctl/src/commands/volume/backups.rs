@@ -211,7 +211,7 @@ pub(super) fn table(backups: &[VolumeBackup]) -> String {
 fn row(backup: &VolumeBackup) -> [String; 5] {
     let place = match &*backup.machine_id {
         "" => "target".to_owned(),
-        machine => format::machine_id(machine, false),
+        machine => format::short_machine(machine),
     };
     let cluster = if backup.foreign { "other" } else { "this" };
     [

@@ -77,7 +77,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         };
         output::print(&format!(
             "{what} {volume} removed from {}",
-            format::machine_id(machine, false)
+            format::short_machine(machine)
         ));
         output::eprint(&note);
     }

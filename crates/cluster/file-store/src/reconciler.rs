@@ -2,6 +2,10 @@
 //!
 //! A *manifest* lists the shipped files of a unit. A *copy* is a manifest with all those files on
 //! one machine.
+//!
+//! A manifest is *named* while a unit file refers to it. An upload comes before its unit file, so
+//! it makes a *reservation*, which keeps the manifest for a limited time. The reservation is
+//! *fulfilled* once the manifest is named.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
@@ -43,6 +47,7 @@ struct Reconciler {
 /// What the reconciler remembers about a manifest.
 struct Tracked {
     last_needed: Instant,
+    /// Whether the reconciler has seen a unit file refer to the manifest.
     was_named: bool,
     /// The size of the store in bytes when the running fetch began; `None` if no fetch runs.
     fetching: Option<u64>,

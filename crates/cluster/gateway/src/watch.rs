@@ -1,7 +1,7 @@
 //! Streams the changes of a login's keys, one line of JSON for each message of the store.
 //!
-//! The stream ends when the client reads too slowly, the store has no leader, or the password no
-//! longer counts. Clients then read their keys again, and begin a new watch.
+//! The stream ends when the client reads too slowly, the store has no leader, or the password is no
+//! longer valid. Clients then read their keys again, and begin a new watch.
 
 use std::convert::Infallible;
 use std::sync::Arc;

@@ -1,11 +1,11 @@
 //! Certificates of the cluster's machines and users, and the TLS configuration that uses them.
 //!
 //! `fleetctl cluster init` creates the cluster's CA, an [`Authority`]. It signs a certificate for
-//! each machine and each user. Those of machines never expire: a machine that was off for years, or that
-//! boots with its clock in 1970, is still a member. A certificate counts only while a record of the
-//! cluster lists its [`Fingerprint`]; removing the record revokes it. The code that accepts
-//! connections must check this with [`CertificateOwner`], because TLS verifies only the CA's
-//! signature.
+//! each machine and each user. Those of machines never expire: a machine that was off for years, or
+//! that boots with its clock in 1970, is still a member. A certificate is accepted only while a
+//! record of the cluster lists its [`Fingerprint`]; removing the record revokes it. The code that
+//! accepts connections must check this with [`CertificateOwner`], because TLS verifies only the
+//! CA's signature.
 //!
 //! A certificate names its machine by ID, not by address, so that addresses may change. Clients
 //! connect to [`MEMBER_NAME`] if any member will do, and to [`machine_name`] if they need a

@@ -101,7 +101,7 @@ impl AddressExchange<'_> {
         Message {
             port: self.port,
             leader: leader.map(|leader| leader.to_string()),
-            // where a member was seen counts more than what it has published
+            // the address at which a member was seen overrides its published address
             members: published
                 .chain(seen)
                 .map(|(id, address)| (id.to_string(), address))

@@ -1,7 +1,7 @@
 //! Carries out the replacement of the cluster's CA, whose steps [`model::ca_replacement`] decides.
 //!
-//! Nothing is written for a machine or user that misses the replacement: the old certificate stays in
-//! the record, and no longer counts.
+//! Nothing is written for a machine or user that misses the replacement: the old certificate stays
+//! in the record, and members no longer accept it.
 
 mod own_part;
 mod phases;
@@ -50,7 +50,7 @@ pub fn describe_ca_replacement(list: &AccessList) -> Option<CaReplacement> {
     })
 }
 
-/// Whether a member has missed a replacement, so that none of its certificates counts.
+/// Whether a member has missed a replacement, so that none of its certificates is accepted.
 pub fn is_left_out(member: &MemberRecord, replacement: &CaReplacementRecord) -> bool {
     replacement.has_revoked() && reported_stage(member, replacement) == Stage::Old
 }

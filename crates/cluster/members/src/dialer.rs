@@ -16,7 +16,7 @@ use tokio::time::Instant;
 const DESTINATION_UNREACHABLE: u8 = 3;
 const PROHIBITED: [u8; 3] = [9, 10, 13];
 
-/// How long a rejection counts.
+/// How long an address is reported as rejected after a firewall has prohibited a connection to it.
 const REJECTION_LIFETIME: Duration = Duration::from_secs(2);
 
 /// Opens the TCP connections of this member. Linux sends one rejection per second to each machine, so a

@@ -1,8 +1,8 @@
 //! The port for the other members and the cluster's users. It accepts only TLS.
 //!
-//! The *access list* has the certificates that *count*. After the handshake, two members exchange a
-//! *greeting* with the random IDs of their fleetd processes, the *instances*. That tells a member
-//! from a clone of its machine.
+//! The *access list* has the certificates that *count*, which means that members accept them. After
+//! the handshake, two members exchange a *greeting* with the random IDs of their fleetd processes,
+//! the *instances*. That tells a member from a clone of its machine.
 
 use std::collections::BTreeSet;
 use std::io;

@@ -1,8 +1,8 @@
 //! Finds out whether a member's machine is on the network, from here or from another member.
 //!
 //! A probe opens a TCP connection to the cluster's port. The kernel accepts or rejects it, so a
-//! machine also answers while its fleetd is busy, frozen or restarting. But another machine may have
-//! the address by now, so an answer does not count everywhere:
+//! machine also answers while its fleetd is busy, frozen or restarting. But another machine may
+//! have the address by now, so not every answer counts as a sign that the probed machine is alive:
 //!
 //! | answer | at the machine's own address | at a unit's address, or one that was only announced |
 //! |---|---|---|

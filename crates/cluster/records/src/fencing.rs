@@ -160,6 +160,7 @@ impl Registry {
             writes.push(TxnOp::txn(delete));
         }
         // fill each transaction only half, because the operations of nested transactions also count
+        // toward `MAX_TXN_OPS`
         for writes in writes.chunks(MAX_TXN_OPS / 2) {
             let txn = Txn::new()
                 .when([self.is_unregistered(machine)])

@@ -1,9 +1,9 @@
 //! Follows and writes what the leader derives from all records, so that other machines need not read them:
 //! the tables of the [front](front_plan::table) and of the [names](model::names::table).
 //!
-//! A table counts only while it has its *seal*, an entry on a short lease. The leader renews that
-//! lease only while the table is current. The table of a leader that hangs therefore stops counting
-//! long before another leader is elected.
+//! A table is valid only while it has its *seal*, an entry on a short lease. The leader renews that
+//! lease only while the table is current. The table of a leader that hangs therefore becomes
+//! invalid long before another leader is elected.
 
 #![expect(private_bounds, reason = "only this crate defines kinds of records")]
 
@@ -29,7 +29,7 @@ const SEAL_SECONDS: i64 = (PORT_RESERVATION.as_secs() - ROUTE_LIFETIME.as_secs()
 
 /// A record of a table.
 pub(crate) trait TableEntry: Record<Id = String> + PartialEq + Send + Sync {
-    /// The name of the entry without which the table does not count.
+    /// The name of the entry without which the table is invalid.
     const SEAL: &str;
 }
 
@@ -164,7 +164,7 @@ impl<E: TableEntry> TableWriter<E> {
             .filter(|(name, entry)| *name != E::SEAL && stored.get(*name) != Some(entry));
         let mut writes = Vec::from_iter(changed.map(|(name, entry)| keyspace.put(name, entry)));
         let mut obsolete = Vec::from_iter(stored.keys().filter(|name| !table.contains_key(*name)));
-        // delete an obsolete seal first, so that a partly deleted table does not count
+        // delete an obsolete seal first, so that a partly deleted table is never taken as valid
         obsolete.sort_by_key(|name| *name != E::SEAL);
         writes.extend(obsolete.into_iter().map(|name| keyspace.delete::<E>(name)));
         if !self.commit(&writes).await? {

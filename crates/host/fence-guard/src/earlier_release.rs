@@ -1,4 +1,5 @@
-//! The lease of a fleetd before 1.5.0, which counts during an upgrade and after a downgrade.
+//! The lease of a fleetd before 1.5.0, which the guard honors during an upgrade and after a
+//! downgrade.
 //!
 //! Those releases start a timer at each renewal. Its name has the end of the lease, in microseconds since
 //! the start of systemd.

@@ -144,9 +144,9 @@ pub trait Systemd: Debug + Send + Sync + 'static {
         Ok(None)
     }
 
-    /// Returns how the latest runs of units ended, or why systemd did not start them. Each unit has the
-    /// time from which on a run counts. Units that are up, have failed, or are about to start are
-    /// left out.
+    /// Returns how the latest runs of units ended, or why systemd did not start them. Each unit
+    /// comes with a time, and its earlier runs are ignored. Units that are up, have failed, or are
+    /// about to start are left out.
     ///
     /// systemd remembers the run of a unit that was [started](Systemd::start) over the present
     /// connection, until this method has returned it.

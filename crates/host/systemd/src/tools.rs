@@ -62,8 +62,8 @@ pub struct JournalQuery {
 }
 
 impl JournalQuery {
-    /// Whether `lines` counts. With a cursor or `--until`, journalctl prints the first lines, not the
-    /// last ones.
+    /// Whether `lines` limits the output. With a cursor or `--until`, journalctl prints the first
+    /// lines, not the last ones.
     pub fn selects_last_lines(&self) -> bool {
         self.lines.is_some() && self.after.is_none() && self.until.is_none() && !self.follow
     }

@@ -23,7 +23,7 @@ pub struct Losses {
 impl Losses {
     /// The number of losses that make a machine unstable.
     pub const UNSTABLE: u32 = 3;
-    /// The time without a loss after which the earlier ones no longer count.
+    /// The time without a loss after which the earlier ones are forgotten.
     pub const PERIOD: Duration = Duration::from_secs(300);
 
     /// The record after a loss at the time `at`. Counting a loss again changes nothing.
@@ -36,7 +36,8 @@ impl Losses {
         Losses { count, latest: at }
     }
 
-    /// Whether the losses still count. They end early if the clock is set back by more than the period.
+    /// Whether the losses still count toward making the machine unstable. They end early if the
+    /// clock is set back by more than the period.
     pub fn are_recent(self, now: Duration) -> bool {
         self.latest.abs_diff(now) < Self::PERIOD
     }

@@ -91,7 +91,7 @@ fn settled(cluster: &Cluster, context: &PlanContext) -> Cluster {
 }
 
 /// Returns the units that get their first machine, or lose one machine and gain another. A global
-/// unit that only gains further machines does not count.
+/// unit that only gains further machines is left out.
 fn scheduled_moves(before: &Cluster, after: &Cluster) -> Vec<Move> {
     let mut had = machines_by_unit(before);
     let moves = machines_by_unit(after)

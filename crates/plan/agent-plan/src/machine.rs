@@ -163,7 +163,8 @@ impl Machine {
         })
     }
 
-    /// Returns the units that may have taken the port of a check. Their answers do not count.
+    /// Returns the units that may have taken the port of a check. An answer from one of them does
+    /// not pass the check.
     pub fn rivals(&self, check: &Check<'_>) -> Vec<UnitNames> {
         let specs = self.state.units.values().filter_map(Unit::spec);
         let rivals = specs.filter(|spec| check.has_rival(spec));

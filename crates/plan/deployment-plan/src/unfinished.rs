@@ -86,8 +86,8 @@ fn doomed_groups(deployment: &Deployment, content: &Content) -> Vec<bool> {
 }
 
 /// The units that a deployment in progress may have changed, and may still roll back. Groups with
-/// the same `tie` are rolled back together, so a group counts until all groups of its tie have
-/// ended.
+/// the same `tie` are rolled back together, so a group is unfinished until all groups of its tie
+/// have ended.
 pub(crate) fn unfinished_units<'a>(
     (deployment, content): (&Deployment, &'a Content),
 ) -> BTreeMap<&'a UnitName, &'a DeployedUnit> {

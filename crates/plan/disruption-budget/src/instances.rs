@@ -213,7 +213,8 @@ impl<'a> Instances<'a> {
         else {
             return self.cluster.is_removal_ordered(machine, unit);
         };
-        // the old version of an urgent rollout serves no clients, so a ready target counts at once
+        // the old version of an urgent rollout serves no clients, so a ready target counts as
+        // available even while it is on trial
         let is_urgent = matches!(self.cause, Cause::Rollout(rollout) if rollout.urgent && rollout.failure.is_none());
         let is_on_trial = self
             .target(unit, machine)

@@ -1,4 +1,4 @@
-//! Finds the state that counts in the status of a unit.
+//! Finds the state by which a unit is judged, among those that machines report in its status.
 
 use api_types::v2::{MachineUnitState, UnitStatus};
 

@@ -1,8 +1,8 @@
 //! One unit that a command waits for, from its status before the request to the outcome.
 //!
 //! The first statuses after a request may still describe the time before it: a unit that failed
-//! yesterday looks failed until its machine starts it again. So most outcomes count only once the
-//! machine was seen to act, or after they have lasted for a while.
+//! yesterday looks failed until its machine starts it again. So most outcomes are attributed to the
+//! request only once the machine was seen to act, or after they have lasted for a while.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::phase::{Phase, phase};
 use crate::state::current_state;
 use crate::{Goal, Reason, global, order};
 
-/// How long a phase that may be older than the request must last before it counts.
+/// How long a phase that may be older than the request must last before it is taken as the outcome.
 const REPORT_DELAY: Duration = Duration::from_secs(1);
 /// As [`REPORT_DELAY`], where the status is polled and arrives late.
 const POLLED_REPORT_DELAY: Duration = Duration::from_millis(1500);
@@ -29,7 +29,7 @@ pub struct TrackedUnit {
     goal: Goal,
     /// Hash of the submitted unit file, if there was one.
     hash: Option<String>,
-    /// How long the unit must be active without a crash; zero if the end of its start counts.
+    /// How long the unit must be active without a crash; zero if a completed start is enough.
     pub settle_time: Duration,
     /// Whether the request changes the unit file or the desired state, or starts the unit again.
     is_change: bool,

@@ -97,7 +97,7 @@ impl SourceFile {
     }
 }
 
-/// Whether the file of a credential counts only if a unit names it: it is hidden, or in a
+/// Whether the file of a credential is used only if a unit names it: it is hidden, or in a
 /// sub-directory. It may be a sample, or belong to another tool.
 pub fn is_optional_credential(path: &Path) -> bool {
     let is_hidden = |name: &std::ffi::OsStr| name.as_encoded_bytes().starts_with(b".");

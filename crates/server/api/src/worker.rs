@@ -53,7 +53,8 @@ async fn run<T: Send + 'static>(
     // fails only if the semaphore is closed, which never happens
     let permit = limit.acquire().await;
     let result = tokio::task::spawn_blocking(move || {
-        // the work continues after its request is cancelled, and counts until it has ended
+        // the work continues after its request is cancelled, and counts toward `limit` until it has
+        // ended
         let _permit = permit;
         work()
     });

@@ -59,7 +59,8 @@ impl Client {
             .slow()
     }
 
-    /// Returns the certificates that count and the addresses of the members: for machines only.
+    /// Returns the certificates that members accept, and the addresses of the members: for machines
+    /// only.
     ///
     /// # Errors
     /// If the request fails.

@@ -71,7 +71,7 @@ pub(crate) struct Health {
 }
 
 impl Health {
-    /// Adds an activity, which counts until it is dropped.
+    /// Adds an activity, which is tracked until it is dropped.
     pub(crate) fn track(&self) -> Arc<Activity> {
         let (activity, mut streams) = (Arc::default(), self.streams.lock());
         streams.retain(|stream| stream.strong_count() > 0);

@@ -1,4 +1,4 @@
-//! The certificates that count, and a watch that keeps them up to date.
+//! The certificates that members accept, and a watch that keeps them up to date.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -111,13 +111,13 @@ impl AccessList {
         })
     }
 
-    /// Whether certificates of a CA with this generation count.
+    /// Whether certificates of a CA with this generation are accepted.
     pub fn accepts_authority(&self, generation: u32) -> bool {
         let replacement = self.ca_replacement.as_ref();
         replacement.is_none_or(|replacement| generation >= replacement.earliest_generation())
     }
 
-    /// Whether the certificate of a user counts, at a time in seconds since the Unix epoch.
+    /// Whether the certificate of a user is accepted, at a time in seconds since the Unix epoch.
     pub fn admits(&self, user: &UserRecord, now: u64) -> bool {
         user.expiry().is_none_or(|expires| now < expires)
             && self.accepts_authority(user.ca_generation)

@@ -14,7 +14,7 @@
 //! | `credential-value/<name>/<version>` | an encrypted value | it is set, or a deployment is recorded |
 //! | `vault/<name>` | an encrypted value of the front or the alarms | see their crates |
 //!
-//! A certificate of the CA counts only while a record has its fingerprint. Deleting the record
+//! A certificate of the CA is accepted only while a record has its fingerprint. Deleting the record
 //! revokes it.
 
 mod access_list;

@@ -49,12 +49,12 @@ pub struct CaReplacementRecord {
 }
 
 impl CaReplacementRecord {
-    /// Whether the certificates of the replaced CA no longer count.
+    /// Whether the certificates of the replaced CA are no longer accepted.
     pub fn has_revoked(&self) -> bool {
         self.phase >= Phase::Revoking
     }
 
-    /// The earliest generation of CAs whose certificates count.
+    /// The earliest generation of CAs whose certificates are accepted.
     pub fn earliest_generation(&self) -> u32 {
         self.generation
             .saturating_sub(u32::from(!self.has_revoked()))

@@ -42,9 +42,10 @@ pub(super) fn cluster_of(view: &View) -> (i64, u64) {
 
 /// The cluster that a client follows: the latest incarnation, and never one before the `known` one.
 ///
-/// While the known cluster may still work, a later incarnation counts only if it includes one of
-/// the known copies. For example, m1, m2 and m3 have the copies and a leader. If m7 is recovered
-/// after it has been off for long, the clients stay. If m1 is recovered, they follow it.
+/// While the known cluster may still work, the client follows a later incarnation only if that
+/// includes one of the known copies. For example, m1, m2 and m3 have the copies and a leader. If m7
+/// is recovered after it has been off for long, the clients stay. If m1 is recovered, they follow
+/// it.
 pub(super) fn choose_cluster(
     known: &View,
     without_leader: Duration,

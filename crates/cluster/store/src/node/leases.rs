@@ -12,8 +12,8 @@ use super::{Node, ProposeError, REQUEST_TIMEOUT, ReadKind};
 use crate::proto::peerpb::{LeaseRequest, LeaseResponse, peer_message};
 use crate::random::random_id;
 
-/// After this time without an answer, a question to the leader is repeated. A late answer still
-/// counts: the holder measures its lease from before the first question.
+/// After this time without an answer, a question to the leader is repeated. A late answer is still
+/// safe to use: the holder measures its lease from before the first question.
 pub(crate) const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
 /// The questions to the leader that have no answer yet.

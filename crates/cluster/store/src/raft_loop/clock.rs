@@ -1,7 +1,8 @@
 //! raft's clock.
 //!
-//! Most ticks only count, and waking up for them would be half of what a member costs at rest. The loop
-//! may therefore sleep through some, and makes up for them before it handles the next message.
+//! Most ticks only advance a counter, and waking up for them would be half of what a member costs
+//! at rest. The loop may therefore sleep through some, and makes up for them before it handles the
+//! next message.
 
 use std::time::Duration;
 

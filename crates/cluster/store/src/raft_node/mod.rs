@@ -296,8 +296,8 @@ impl RaftNode {
         self.node.raft.state != StateRole::Leader || self.node.raft.heartbeat_elapsed() == 0
     }
 
-    /// The number of next ticks that only count: those before the leader's next heartbeat, and those before a
-    /// follower has missed one.
+    /// The number of next ticks that only advance a counter: those before the leader's next
+    /// heartbeat, and those before a follower has missed one.
     pub(crate) fn idle_ticks(&self) -> u32 {
         let raft = &self.node.raft;
         let (limit, elapsed) = match raft.state {

@@ -1,8 +1,12 @@
 //! A copy asks the other members whether the cluster continues without it, and then stands down.
 //!
-//! That happens when the member was removed, or when a recovery or restore has begun a later
-//! *incarnation* of the cluster. The member is then *superseded*, and a file beside its database,
-//! the *mark*, keeps it from voting after a restart.
+//! That happens when a recovery or restore has begun a later *incarnation* of the cluster, or when
+//! the cluster still accepts the machine but no longer lists its copy (`Answer::Left`). The member
+//! is then *superseded*, and a file beside its database, the *mark*, keeps it from voting after a
+//! restart.
+//!
+//! If its own cluster refuses its certificate, the machine was *removed* (`Answer::Removed`). The
+//! member then writes no mark: it shows the removal in its status, and keeps asking.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,6 +54,7 @@ enum Answer {
 }
 
 impl Replica {
+    /// Asks the other members once for a cluster that continues without this member.
     pub(crate) async fn find_new_cluster(&self) -> Option<NewCluster> {
         let answers = self.ask_others(self.is_leaderless()).await;
         answers.into_iter().find_map(|answer| match answer {
@@ -95,7 +100,7 @@ impl Replica {
                 _ = timeout(INTERVAL, node.leader_lost()).await;
             }
             let is_in_doubt = self.is_leaderless() && (may_vote || is_superseded);
-            let (mut has_leader, mut lacks_answer, mut removed_by) = (false, false, None);
+            let (mut has_leader, mut lacks_answer, mut refused_by) = (false, false, None);
             for answer in self.ask_others(is_in_doubt).await {
                 match answer {
                     Answer::Left(cluster) => {
@@ -105,18 +110,19 @@ impl Replica {
                             return cluster;
                         }
                         is_superseded = true;
-                        removed_by = Some(cluster.address);
+                        refused_by = Some(cluster.address);
                     }
-                    Answer::Removed { address } => removed_by = Some(address),
+                    Answer::Removed { address } => refused_by = Some(address),
                     Answer::Known { has_leader: has } => has_leader |= has,
                     Answer::None => lacks_answer = true,
                 }
             }
             node.is_removed
-                .send_replace(removed_by.is_some() && !is_superseded);
-            // a superseded member keeps the known address if this round has found none
-            if removed_by.is_some() || !is_superseded {
-                node.superseded_by.send_replace(removed_by);
+                .send_replace(refused_by.is_some() && !is_superseded);
+            // `superseded_by` has the address for a removed member too. A superseded member keeps
+            // the known address if this round has found none.
+            if refused_by.is_some() || !is_superseded {
+                node.superseded_by.send_replace(refused_by);
             }
             let is_vote_decided = may_vote || is_superseded;
             if is_vote_decided {

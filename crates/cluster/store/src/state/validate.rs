@@ -66,9 +66,9 @@ fn check_key(key: &Bytes) -> Result<(), RequestError> {
 
 /// Validates the size of a transaction and its operations.
 ///
-/// As in etcd, the longest of the three lists counts, and a nested transaction may have `allowed`
-/// operations minus the longest list of its parent. `total` is the number that all lists together
-/// may still have.
+/// As in etcd, `allowed` limits the longest of the three lists, and a nested transaction may have
+/// `allowed` operations minus the longest list of its parent. `total` is the number that all lists
+/// together may still have.
 fn check_size(
     txn: &TxnRequest,
     allowed: usize,

@@ -36,8 +36,8 @@ impl<'a> NameCheck<'a> {
         checks.collect()
     }
 
-    /// Reports each change of the result. Never returns. A refusal counts at once, but a busy server
-    /// keeps its name until `HealthCheckFailures=` checks have timed out.
+    /// Reports each change of the result. Never returns. A refusal takes the name away at once, but
+    /// a busy server keeps its name until `HealthCheckFailures=` checks have timed out.
     pub(super) async fn repeat(&mut self) {
         let (job, mut connector) = (self.job, Connector::default());
         let (mut reported, mut timeouts) = (None, 0_u32);

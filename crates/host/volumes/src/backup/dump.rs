@@ -10,8 +10,8 @@ use volume_plan::backups::Position;
 use crate::Volumes;
 use crate::task::{Report, Repository, ResticTask};
 
-/// Runs `$0` so that a failure anywhere in a pipeline counts, as in `pg_dump | gzip`. It prefers
-/// bash, because Debian's sh may lack `pipefail`.
+/// Runs `$0` so that a failure anywhere in a pipeline fails the command, as in `pg_dump | gzip`. It
+/// prefers bash, because Debian's sh may lack `pipefail`.
 const STRICT_SHELL: &str = r#"command -v bash >/dev/null && exec bash -eo pipefail -c "$0"; (set -o pipefail) 2>/dev/null && set -o pipefail; set -e; eval "$0""#;
 
 /// Runs the script `$0` with `$1`, and prints `$2` after its success. systemd counts an end by SIGTERM or

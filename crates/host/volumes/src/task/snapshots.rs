@@ -1,8 +1,9 @@
 //! The snapshots of a replicated volume. A snapshot has the same name on all machines.
 //!
-//! After a power cut, btrfs may show a received snapshot whose files are empty. So a snapshot counts only
-//! when its file `NAME.ok` exists, which is created after all of it is on the disk. The time of that
-//! file says how recent the snapshot is known to be, and its content is a [`Note`].
+//! After a power cut, btrfs may show a received snapshot whose files are empty. So a snapshot
+//! counts as complete only when its file `NAME.ok` exists, which is created after all of it is on
+//! the disk. The time of that file says how recent the snapshot is known to be, and its content is
+//! a [`Note`].
 //!
 //! A *pin* is a file that keeps the snapshots which another machine also has, so that only a
 //! difference needs to be sent to it. The *holder* is the machine with the valid data.

@@ -25,6 +25,7 @@ pub struct JournalRequest {
     /// `follow`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
+    // 0 is refused: `follow` continues after the last entry that was read, so one must be read
     /// Only the last entries of each machine, at least 1. Entries that follow are found by the last
     /// one.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -41,7 +41,7 @@ pub struct Copies {
 }
 
 impl Copies {
-    /// Whether the copies of a registered machine count.
+    /// Whether the copies of a registered machine count toward the required number.
     pub fn can_keep(machine: &Machine) -> bool {
         !machine.leaving && machine.protocols.include(FILES)
     }
@@ -71,7 +71,7 @@ impl Copies {
         self.records.get(manifest).into_iter().flatten()
     }
 
-    /// The machines whose complete copies count.
+    /// The machines that have a complete copy, and can keep it.
     pub fn holders(&self, manifest: &Digest) -> impl Iterator<Item = &MachineId> {
         let complete = self.of(manifest).filter(|(_, record)| record.complete);
         let machines = complete.map(|(machine, _)| machine);

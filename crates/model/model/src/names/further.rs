@@ -8,7 +8,8 @@ use crate::endpoints::UnitCopy;
 
 impl UnitCopy<'_> {
     /// The further names that the running version can have, each with whether it has the name now.
-    /// Readiness does not count: a primary is the only one until it has stopped.
+    /// The unit keeps its names while it is not ready: a primary is the only one until it has
+    /// stopped.
     pub(super) fn further_names(&self) -> impl Iterator<Item = (String, bool)> {
         let checks = self.requirements.health_check.iter();
         checks.flat_map(|check| check.names.keys()).map(|name| {

@@ -69,8 +69,9 @@ fn options(unit: &Unit) -> Option<&Volumes> {
 }
 
 impl<'a> Directory<'a> {
-    /// The `VolumeMode=` that counts; none without a unit. The mode of an inactive unit does not protect
-    /// the data while another unit uses it.
+    /// The `VolumeMode=` in effect, which is the strongest among the directory's units; none
+    /// without a unit. The mode of an inactive unit does not protect the data while another unit
+    /// uses it.
     pub fn mode(self) -> Option<VolumeMode> {
         let mode_of = |unit: &&Unit| Some(options(unit)?.mode);
         let wanted = self

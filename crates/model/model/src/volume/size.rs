@@ -73,8 +73,8 @@ pub fn shortfalls(cluster: &Cluster, name: &VolumeName, size: u64) -> Vec<Shortf
         able.clone()
             .filter_map(|machine| records.shortfall(name, &machine.id, size)),
     );
-    // until replicas are chosen, every shortfall counts if too few machines remain for the volume
-    // and its replicas
+    // until replicas are chosen, every shortfall is returned if too few machines remain for the
+    // volume and its replicas
     let lacks_machines = able.count() - all.len() <= REPLICAS
         && record.is_none_or(|record| record.replicas.is_empty());
     let is_chosen = |id: &MachineId| {

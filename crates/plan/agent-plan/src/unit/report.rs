@@ -99,15 +99,15 @@ impl Unit {
 
     /// Returns the version that the status is about; none if the unit has none yet.
     ///
-    /// Files that are incomplete or changed (`Uncertain`) count in two cases. A running unit is
-    /// reported, so that no other machine starts it. So is a unit without an intended version, so
-    /// that the leader removes it.
+    /// The version of incomplete or changed files (`Uncertain`) is returned in two cases. A running
+    /// unit is reported, so that no other machine starts it. So is a unit without an intended
+    /// version, so that the leader removes it.
     fn effective_file(&self) -> Option<Hash> {
         match &self.file {
             FileState::Present(version) => self.reload.read_version.or(Some(version.hash)),
             FileState::Uncertain(version) => {
-                let counts = self.seen.is_up() || self.goal.intent.hash().is_none();
-                counts.then_some(version.hash)
+                let is_reported = self.seen.is_up() || self.goal.intent.hash().is_none();
+                is_reported.then_some(version.hash)
             }
             FileState::Absent => None,
         }

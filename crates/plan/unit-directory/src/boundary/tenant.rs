@@ -91,7 +91,7 @@ impl<'a> Tenant<'a> {
         }
         let pins = a.machine_id.as_ref().zip(b.machine_id.as_ref());
         let are_pinned_apart = pins.is_some_and(|(a, b)| !a.starts_with(b) && !b.starts_with(a));
-        // different selectors count only if both units have one
+        // different selectors keep the units apart only if both units have one
         are_pinned_apart
             || (a.selector != b.selector && ![a.selector, b.selector].contains(&Default::default()))
     }

@@ -209,7 +209,7 @@ fn is_down(cluster: &Cluster, unit: &Unit) -> bool {
         && states.is_none_or(|states| states.values().any(is_down))
 }
 
-/// The latest run that is over. A failure counts until the next run has succeeded.
+/// The latest run that is over. A failure is therefore reported until the next run has succeeded.
 fn last_run(job: &JobHistory) -> Option<&Run> {
     let mut runs = job.runs.iter().map(|(_, run)| run);
     runs.find(|run| run.result != RunResult::Running)

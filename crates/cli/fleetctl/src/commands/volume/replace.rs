@@ -15,8 +15,7 @@ const START_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends a request, and waits until the unit has started or failed, because the next command of a
-/// script needs it. If the request `restarts` the unit, a start from before the request does not
-/// count.
+/// script needs it. If the request `restarts` the unit, only a new start ends the wait.
 pub(super) async fn replace_data(
     client: &Client,
     unit: &str,

@@ -44,9 +44,9 @@ impl Use<'_> {
 
 /// Finds the paths in a unit's options that lead to its shipped files.
 ///
-/// With `has_files`, `/opt/fleet/web` counts for `web.service` as `/opt/fleet/%N` does, and
-/// `/opt/fleet/web.service` is a wrong directory. Otherwise only `%N` counts, because the machines
-/// may have a directory `/opt/fleet/web` of their own.
+/// With `has_files`, `/opt/fleet/web` leads to the files of `web.service` as `/opt/fleet/%N` does,
+/// and `/opt/fleet/web.service` is a wrong directory. Otherwise only `%N` leads to them, because
+/// the machines may have a directory `/opt/fleet/web` of their own.
 pub(super) fn find<'a>(unit: &UnitName, file: &'a UnitFile, has_files: bool) -> Vec<Use<'a>> {
     let expand = |text: &str| match unit.instance() {
         Some(_) if !unit.is_template() => expand_specifiers(text, unit),

@@ -167,7 +167,7 @@ fn file_bytes(repository: &Repository, snapshot: &Snapshot, cache: &str) -> Resu
 
 /// The least space that the restore of some paths needs. That is usually the space which they took
 /// at the backup. A dump has no such figure, and an old restic fills the holes of sparse files. The
-/// length of all files counts then, which is only measured for a whole backup.
+/// result is then the length of all files, which is only measured for a whole backup.
 fn space_for(repository: &Repository, snapshot: &Snapshot, paths: &[&str]) -> Result<u64> {
     let contents = snapshot
         .contents

@@ -23,7 +23,7 @@ const LOSS_TIMEOUT: Duration = Duration::from_secs(120);
 /// The interval between checks whether it is lost.
 const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// `GET /fleet/v2/cluster/access-list`: the certificates that count, for other members whose list is
+/// `GET /fleet/v2/cluster/access-list`: the accepted certificates, for other members whose list is
 /// outdated. Works without a leader.
 pub(crate) async fn access_list(State(api): State<Arc<Api>>) -> Result<Json<Opaque>, ApiError> {
     Ok(Json::of(&api.cluster()?.access_list.to_saved()).opaque())

@@ -78,7 +78,8 @@ pub(crate) async fn put(
     }))
 }
 
-/// Signs a user's certificate. Returns the record that makes it count, and what the user needs.
+/// Signs a user's certificate. Returns the record that makes members accept it, and what the user
+/// needs.
 pub(super) async fn issue(
     cluster: &ClusterHandle,
     authority: Authority,

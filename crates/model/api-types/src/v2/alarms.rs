@@ -2,22 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Where alarms go. No response has these URLs.
+/// Where the cluster sends its alarms. The API never returns these URLs, only their host names.
 #[derive(Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct AlarmTarget {
-    /// The webhook.
+    /// The URL of the webhook.
     pub url: String,
-    /// What it expects.
+    /// The format that the webhook expects.
     pub format: AlarmFormat,
-    /// What the messages call the cluster.
+    /// The name of the cluster in the messages.
     pub name: String,
     /// A URL that gets a request every minute while the alarms work; may be empty.
     pub heartbeat: String,
 }
 
-/// The body of a message.
+/// The format of the messages that the webhook receives.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]

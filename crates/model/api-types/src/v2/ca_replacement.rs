@@ -11,7 +11,8 @@ use model::ca_replacement::Phase;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct ReplaceCaRequest {
-    /// A certificate signing request (PEM), with which the user who sends the request keeps access.
+    /// A certificate signing request (PEM). With it, the calling user gets a certificate of the new
+    /// CA, and so keeps access to the cluster.
     pub certificate_request: String,
 }
 
@@ -20,9 +21,11 @@ pub struct ReplaceCaRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
 pub struct ReplaceCaResponse {
-    /// See [`CaReplacement::generation`].
+    /// The number of the replacement, from 1. The cluster's status has the same number in
+    /// `caReplacement.generation`.
     pub generation: u32,
-    /// The new identity of the user who has begun the replacement with this request.
+    /// The calling user's new certificate. Absent if the request has no `certificateRequest`, does
+    /// not come from a user, or finds a replacement already in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub user: Option<RenewedUser>,
 }

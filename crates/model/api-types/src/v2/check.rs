@@ -27,7 +27,8 @@ pub struct CheckRequest {
 pub struct CheckedAddress {
     /// The address, without a prefix.
     pub ip: IpAddr,
-    /// The file with the option, for the problem in the result.
+    /// The file that has the `Address=` option. A problem with the address is reported at this
+    /// `path` and `line`.
     #[serde(default)]
     pub path: String,
     /// The line of the option.

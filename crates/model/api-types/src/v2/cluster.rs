@@ -10,8 +10,8 @@ use super::{Instability, MachineSummary, ManifestCopies, MemberReport, is_zero};
 /// The default of `cluster_port`: members, the API and etcd's API share it. It accepts only TLS.
 pub const DEFAULT_CLUSTER_PORT: u16 = 7443;
 
-/// What a person may do. Units run as root, so that an operator could take over the cluster: roles
-/// prevent mistakes, not attacks.
+/// What a user may do. Roles prevent mistakes, not attacks: units run as root, so an operator could
+/// take over the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -26,7 +26,7 @@ pub enum Role {
 
 /// The request of a machine that wants to become a member.
 ///
-/// A machine whose request was interrupted may repeat it with the same `certificate_request`, and
+/// A machine whose request was interrupted may repeat it with the same `certificateRequest`, and
 /// gets the same certificate. With another one, a machine that is a member is refused (409).
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -48,7 +48,8 @@ pub struct JoinRequest {
     /// The machine's public key for WireGuard; empty in earlier releases.
     #[serde(default)]
     pub network_key: String,
-    /// The addresses of its interfaces. If the request comes from another one, it has passed a NAT.
+    /// The addresses of the machine's interfaces. If the request arrives from any other address, it
+    /// has passed through NAT.
     #[serde(default)]
     pub own_addresses: Vec<std::net::IpAddr>,
 }
@@ -66,10 +67,12 @@ pub struct JoinResponse {
     pub address: String,
     /// Addresses of members, as `host:port`.
     pub members: Vec<String>,
-    /// The access list as JSON, if the cluster has a network: the machine needs it for its tunnels.
+    /// The cluster's list of members and users as JSON, from which the machine sets up its
+    /// WireGuard tunnels. Absent if the cluster has no private network.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access_list: Option<String>,
-    /// Whether the members can connect to the machine only through the network.
+    /// Whether the machine is behind NAT, so that the members can connect to it only through the
+    /// cluster's private network.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub behind_nat: bool,
 }
@@ -81,7 +84,8 @@ pub struct JoinResponse {
 pub struct TokenRequest {
     /// How long the token is valid, in seconds.
     pub valid_seconds: u64,
-    /// The token that was chosen for `fleetctl cluster init`, instead of a new one.
+    /// A token to make valid instead of generating a new one: the token that was given to
+    /// `fleetctl cluster init`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
 }
@@ -123,7 +127,7 @@ pub struct SignInRequest {
     pub valid_seconds: u64,
 }
 
-/// A link that admits one browser.
+/// A link with which one browser can sign in to the web page.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SignInLink {
@@ -164,7 +168,8 @@ pub struct User {
     /// When the certificate expires, in milliseconds since the Unix epoch; `None` if it never does.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
-    /// Whether the certificate has expired, or is one of a replaced CA.
+    /// Whether the user needs a new certificate, because the present certificate has expired or its
+    /// CA was replaced.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub needs_certificate: bool,
     /// The namespaces to which the user is limited; empty for the whole cluster.
@@ -206,29 +211,30 @@ pub struct ClusterStatus {
     /// What is wrong with the external etcd, and what to do about it, one sentence each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub etcd_problems: Vec<String>,
-    /// The address of a member of the cluster that continues after the answering machine was removed
-    /// from it. Empty if the machine belongs to the cluster.
+    /// If the answering machine was removed from the cluster, the address of a remaining member.
+    /// Otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub removed_by: String,
-    /// The address of a member with a CA that the answering machine has missed; otherwise empty.
+    /// If the answering machine has missed a replacement of the CA, the address of a member that
+    /// has the new CA. Otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub new_ca_at: String,
-    /// The address of a member that has a leader, and has joined while the answering machine was off;
-    /// otherwise empty.
+    /// If the answering machine finds no leader because the cluster continues with members that
+    /// joined while it was off, the address of such a member. Otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub continues_at: String,
     /// The latest replacement of the CA, if there was one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ca_replacement: Option<CaReplacement>,
-    /// The directory with the records that the answering machine had before it joined again, because
-    /// the cluster had continued without it. Empty after the next restart of fleetd.
+    /// The directory in which the answering machine has set its old records aside. It does so when
+    /// it rejoins a cluster that has continued without it. Empty after the next restart of fleetd.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub previous_records: String,
-    /// What is down without a leader. `None` while there is one, and if the answering machine cannot
-    /// read its copy of the records.
+    /// The addresses and fenced units that are down because the embedded store has no leader.
+    /// Absent if it has a leader, or if the answering machine cannot read its copy of the records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub down: Option<LeaseBound>,
-    /// What the members see; only if the request asks for a diagnosis.
+    /// The members' reports on their disks, clocks and connections; only with `diagnose`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub reports: Vec<MemberReport>,
     /// The files of units that are on too few machines; only if the request asks for a diagnosis.
@@ -237,7 +243,7 @@ pub struct ClusterStatus {
     /// The volumes that have problems, or whose units would wait for a lost machine; only with `diagnose`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub volumes_at_risk: Vec<super::Volume>,
-    /// What follows from the conditions of the machines; only with `diagnose`.
+    /// The problems that the machines' own checks reveal; only with `diagnose`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub diagnosis: Vec<super::Problem>,
     /// All faults, one sentence each; only with `diagnose`.
@@ -245,7 +251,7 @@ pub struct ClusterStatus {
     pub problems: Vec<String>,
 }
 
-/// What machines have only as long as they renew their leases.
+/// The addresses and units that a machine gives up when it cannot renew its lease.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -272,18 +278,20 @@ pub struct Member {
     /// The version of its fleetd; empty while the machine is not registered, and without a leader.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub version: String,
-    /// The part that the machine's copy has in the store; `None` if it has no copy.
+    /// The machine's role in the embedded store. Absent if it keeps no copy of the records.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub store_role: Option<StoreRole>,
-    /// Whether the machine uses the copies of others. It is no role: earlier releases reject unknown ones.
+    /// Whether the machine keeps no copy of the records, and uses the store through other members.
+    /// This is not a value of `storeRole`, because earlier releases reject unknown roles.
     #[serde(skip_serializing_if = "Not::not")]
     pub store_client: bool,
     /// Whether this machine leads the store.
     #[serde(skip_serializing_if = "Not::not")]
     pub leader: bool,
-    /// Whether the machine answers the leader, its disk takes writes, and a voter keeps up with the
-    /// records; whether a client is registered. Without a leader: whether the machine accepts connections. `None` if the answering
-    /// machine does not know.
+    /// Whether the member is online; absent if the answering machine does not know. A member with a
+    /// copy of the records must answer the store's leader and be able to write to its disk. A voter
+    /// must also keep up with the records. A `storeClient` must be registered. While the store has
+    /// no leader, any member that accepts connections counts as online.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub online: Option<bool>,
     /// Whether the machine responds, but does not save the records in time.
@@ -295,7 +303,8 @@ pub struct Member {
     /// Set if the machine is registered, and was lost several times within minutes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unstable: Option<Instability>,
-    /// The addresses of other machines with this one's ID, which are kept out.
+    /// The addresses of clones: other machines that have this member's ID. The cluster refuses
+    /// them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copies: Vec<String>,
 }
@@ -313,7 +322,7 @@ impl Member {
     }
 }
 
-/// The part of a machine in the replicated store.
+/// The role of a machine in the embedded store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "lowercase")]
@@ -335,7 +344,8 @@ pub struct RecoverStatus {
     /// The machine that answered.
     #[serde(rename = "machineID")]
     pub machine_id: String,
-    /// How many seconds ago this machine last heard from a leader. Later writes are lost.
+    /// How many seconds ago this machine last heard from a leader. A recovery loses anything that
+    /// the cluster has written since then.
     pub without_leader_seconds: u64,
     /// The IDs of the voters that do not respond.
     pub missing: Vec<String>,
@@ -388,8 +398,8 @@ pub struct CaReplacement {
     pub phase: Phase,
     /// Who has asked for it.
     pub author: String,
-    /// The IDs of the members that have not done their part of the phase. After the last phase: of
-    /// those without a certificate of the new CA.
+    /// The IDs of the members that have not completed the current phase. Once the replacement has
+    /// finished, the IDs of the members that have no certificate of the new CA.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub pending: Vec<String>,
     /// The number of users without a certificate of the new CA.

@@ -15,7 +15,8 @@ pub const CONTENTS_PER_REQUEST: usize = 20_000;
 /// The number of manifests with missing copies that a diagnosis describes; the others are counted.
 const MAX_DESCRIBED: usize = 5;
 
-/// A content that the receiver lacks, from an offset on.
+/// The content of a file that the receiver lacks, wholly or in part. The transfer resumes at
+/// `offset`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MissingContent {
@@ -50,7 +51,8 @@ impl MissingContent {
     }
 }
 
-/// How far the upload of a manifest and its contents has come.
+/// The progress of an upload. An upload consists of a manifest, which lists the files of a unit,
+/// and the contents of these files.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(tag = "state", rename_all = "lowercase")]
@@ -59,26 +61,27 @@ pub enum Upload {
     Incomplete {
         /// The first [`CONTENTS_PER_REQUEST`] contents that the cluster lacks.
         missing: Vec<MissingContent>,
-        /// The bytes that it lacks in all.
+        /// The total number of bytes that the cluster lacks, including contents beyond `missing`.
         bytes: u64,
     },
     /// Machines get contents from each other.
     Copying {
         /// The number of machines that have everything.
         copies: usize,
-        /// The number that a new version needs.
+        /// The number of machines that must have everything before a unit can use the files.
         required: usize,
     },
     /// Too many machines have failed to get a copy. They keep trying.
     Blocked {
-        /// What they report.
+        /// The errors that these machines report.
         reason: String,
     },
     /// Enough machines have a copy: a unit file may name the manifest.
     Complete,
 }
 
-/// The copies of a manifest that a unit file names.
+/// Which machines have the files of a manifest. A manifest lists the files that are shipped with a
+/// unit.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]
@@ -91,7 +94,7 @@ pub struct ManifestCopies {
     pub earlier_versions: Vec<String>,
     /// The IDs of the machines that are online and have a complete copy.
     pub machines: Vec<String>,
-    /// How many machines should have one.
+    /// How many machines should have a complete copy.
     pub desired: usize,
     /// Why machines have failed to get a copy, by machine ID.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]

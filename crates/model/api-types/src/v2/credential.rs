@@ -38,7 +38,7 @@ pub struct CredentialChange {
     pub changed: bool,
     /// The version of the value. Empty if it has none yet, as with `dry-run=1`.
     pub version: String,
-    /// What the author should know.
+    /// Warnings about the request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<crate::warning::Warning>,
 }
@@ -54,7 +54,7 @@ pub struct PutCredentials {
     /// The set that they are to belong to. If empty, they keep their sets.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub set: String,
-    /// Whether to compare only.
+    /// Whether to only compare the values with the cluster's, and store nothing.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
 }

@@ -16,7 +16,7 @@ use model::{DesiredState, Phase, Progress};
 pub struct ApplyRequest {
     /// The files.
     pub files: Vec<DirectoryFile>,
-    /// The namespace of the set, and of all that the directory has.
+    /// The namespace of the set, and of the units and credentials in the directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub namespace: Option<model::Namespace>,
     /// Whether to accept paths and names that a unit of another namespace uses, too.
@@ -28,20 +28,23 @@ pub struct ApplyRequest {
     /// Whether to take over units and credentials of other sets.
     #[serde(skip_serializing_if = "Not::not")]
     pub take_over: bool,
-    /// Whether the values from `fleetctl credential set` stay, although the directory has others.
+    /// Whether to keep values from `fleetctl credential set` instead of replacing them with the
+    /// directory's values.
     #[serde(skip_serializing_if = "Not::not")]
     pub keep_credentials: bool,
-    /// Whether one failure withdraws all changes.
+    /// Whether one failure rolls back all changes of the deployment.
     #[serde(skip_serializing_if = "Not::not")]
     pub atomic: bool,
     /// Whether to pause when one instance of each changed template runs the new version.
     #[serde(skip_serializing_if = "Not::not")]
     pub canary: bool,
-    /// What becomes of the backups of `VolumeBackup=deployment`; by default, they are attempted.
+    /// Whether the backups for `VolumeBackup=deployment` are attempted (the default), required or
+    /// skipped.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub backups: Option<BackupPolicy>,
-    /// Whether the name of the set is only that of the directory. The request is then refused if the
-    /// set has units, and the directory has none of them.
+    /// Whether the client took the set's name from the directory because the user gave none. The
+    /// request is then refused if the set has units and the directory has none of them: the set
+    /// probably belongs to another directory with the same name.
     #[serde(skip_serializing_if = "Not::not")]
     pub default_name: bool,
     /// The author's description.
@@ -58,7 +61,7 @@ pub struct ApplyRequest {
     pub variables: VariableNames,
 }
 
-/// A file of a directory. One without content is ignored, and named in a warning.
+/// A file of the directory. A file without content is ignored, with a warning.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
@@ -71,7 +74,7 @@ pub struct DirectoryFile {
     /// The content in Base64.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub base64: Option<String>,
-    /// The unit of the directory that the file is a link to.
+    /// If the file is a symbolic link to a unit in the directory, the name of that unit.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub link: String,
 }
@@ -81,7 +84,8 @@ pub struct DirectoryFile {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct UndoRequest {
-    /// Its number. By default, the last one that succeeded before the present one.
+    /// The number of the deployment to return to. By default, the last deployment that succeeded
+    /// before the present one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub to: Option<u64>,
     /// The author's description.
@@ -90,10 +94,10 @@ pub struct UndoRequest {
     /// Whether the credentials keep their present values.
     #[serde(skip_serializing_if = "Not::not")]
     pub keep_credentials: bool,
-    /// Whether the volumes return too, to the backups from before the undone deployment.
+    /// Whether to also restore the volumes, from the backups made before the undone deployment.
     #[serde(skip_serializing_if = "Not::not")]
     pub with_data: bool,
-    /// Whether to plan only.
+    /// Whether to only return the plan, and change nothing.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
 }
@@ -103,7 +107,7 @@ pub struct UndoRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, deny_unknown_fields)]
 pub struct PromoteRequest {
-    /// Its number, which must be that of the latest one. By default, the latest one.
+    /// The number of the deployment to promote. If given, it must be the set's latest deployment.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deployment: Option<u64>,
 }
@@ -113,24 +117,29 @@ pub struct PromoteRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Plan {
-    /// The deployment that serves the request, without the units that stay as they are. If it has
-    /// ended, the set is as the request describes it, and nothing was recorded.
+    /// The deployment that carries out the request; its `units` omit the unchanged units. If the
+    /// set already matches the request, nothing is recorded, and this is the latest deployment,
+    /// which has ended.
     pub deployment: Deployment,
     /// Whether a unit or a credential changes.
     pub changes: bool,
-    /// Whether the deployment was in progress already.
+    /// Whether a deployment in progress already does what the request asks, so that no new
+    /// deployment begins.
     #[serde(skip_serializing_if = "Not::not")]
     pub joined: bool,
-    /// What the author should know, one line each.
+    /// Warnings about the request, one line each.
     pub warnings: Vec<Warning>,
-    /// Those of the warnings that name a `VolumeSize=` which a machine cannot provide.
+    /// The warnings about a `VolumeSize=` that a machine cannot provide. They are also in
+    /// `warnings`.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub shortfalls: Vec<Warning>,
-    /// The units that stay as they are, and that systemd has skipped. Their conditions may be met by now.
+    /// The unchanged units that systemd has not started because a condition was not met. The
+    /// condition may be met by now.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub skipped: Vec<String>,
-    /// The units that need a backup first (`VolumeBackup=deployment`). The client makes these backups
-    /// if the deployment has no steps: some machine has an earlier release.
+    /// The units that need a backup before they change (`VolumeBackup=deployment`). The backups are
+    /// normally among `deployment.steps`. While a machine runs a release without such steps, the
+    /// client must make the backups itself.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub backups: Vec<String>,
 }
@@ -152,7 +161,7 @@ pub struct Set {
     /// When the latest request was refused, in seconds since the Unix epoch; 0 if it was not.
     #[serde(skip_serializing_if = "is_zero")]
     pub refused: u64,
-    /// The variables that its directories were applied with.
+    /// The names of the variables with which the set has been applied.
     #[serde(skip_serializing_if = "VariableNames::is_empty")]
     pub variables: VariableNames,
 }
@@ -181,7 +190,7 @@ pub struct Deployment {
     /// The git commit of the directory, with `-dirty` if files differed from it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub commit: String,
-    /// Whether one failure withdraws all changes.
+    /// Whether one failure rolls back all changes of the deployment.
     #[serde(skip_serializing_if = "Not::not")]
     pub atomic: bool,
     /// Whether it pauses at its canaries, and has not been promoted.
@@ -224,7 +233,7 @@ pub struct DeploymentUnit {
     /// Why, in a few words: `ExecStart=, credential web.conf`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub reason: String,
-    /// When it has its turn, from 1; 0 if it is not changed.
+    /// The stage of the deployment in which the unit changes, from 1; 0 if it does not change.
     #[serde(skip_serializing_if = "is_zero")]
     pub stage: u64,
     /// The hash of its unit file.
@@ -290,10 +299,11 @@ pub struct Difference {
     /// credentials, and for an instance with the file of its template.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub lines: String,
-    /// The manifest of the unit's files in the first deployment, unless they are its template's.
+    /// The digest of the manifest that lists the unit's shipped files in the first deployment.
+    /// Absent if it has none, and for an instance with the unit file of its template.
     #[serde(rename = "fromFiles", skip_serializing_if = "Option::is_none")]
     pub from_files: Option<model::content::Digest>,
-    /// The same for the second deployment.
+    /// Like `fromFiles`, for the second deployment.
     #[serde(rename = "toFiles", skip_serializing_if = "Option::is_none")]
     pub to_files: Option<model::content::Digest>,
 }

@@ -26,7 +26,8 @@ pub struct Explanation {
     /// The claim of another machine that prevents a fenced unit from starting.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub claim: Option<FenceClaim>,
-    /// How the unfinished rollout of its service concerns the unit. Empty if there is none.
+    /// A description of the unit's part in the unfinished rollout of its service. Empty if there is
+    /// no such rollout.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub rollout: String,
     /// Why the drain of its machine does not move the unit. Empty if it does, or if there is no
@@ -36,14 +37,15 @@ pub struct Explanation {
     /// What a planned stop of the unit waits for.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub stop_wait: Option<StopWait>,
-    /// Why the fence does not hold in all cases, and what to do about it. Empty if it does, or if the
-    /// unit has none.
+    /// Why `Fence=yes` cannot be guaranteed for the unit in all cases, and what to do about it.
+    /// Empty if it can, or if the unit is not fenced.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub fence_problem: String,
     /// Why other machines may not reach the unit.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub network_problems: Vec<String>,
-    /// The units whose data a move of this one leaves behind: itself, and those that move with it.
+    /// The sticky units that would leave their data behind if this unit moved. They can include
+    /// this unit and the units that move with it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sticky_units: Vec<StickyUnit>,
 }

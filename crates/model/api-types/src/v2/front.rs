@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use model::address::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-/// How the front runs.
+/// The settings of the front: the reverse proxy (Caddy) that serves the domains of units.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -16,9 +16,10 @@ pub struct FrontSettings {
     pub machines: String,
     /// The URL of the ACME directory; empty for Let's Encrypt.
     pub authority: String,
-    /// The CA of that server (PEM), if the machines do not trust it.
+    /// The CA certificate (PEM) for connections to the ACME server, if the machines do not trust
+    /// that server already.
     pub authority_ca: String,
-    /// The load balancers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
+    /// The load balancers whose headers `X-Forwarded-For` and `X-Forwarded-Proto` the front trusts.
     pub trusted_proxies: Vec<IpNetwork>,
     /// Whether each request is logged.
     pub access_log: bool,
@@ -60,13 +61,13 @@ pub struct FrontMachine {
     pub machine_id: String,
     /// Its address.
     pub address: String,
-    /// Whether it has yet to follow the latest settings, domains and certificates.
+    /// Whether the machine has yet to apply the latest settings, domains and certificates.
     pub changing: bool,
-    /// Why it does not serve them; empty if it does.
+    /// Why the machine does not serve the domains; empty if it does.
     pub problem: String,
 }
 
-/// A host name, or a path below one.
+/// The state of a domain that the front serves: a host name, or a path below a host name.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -85,7 +86,8 @@ pub struct DomainStatus {
     pub problem: String,
 }
 
-/// Changes what an administrator has added to a host name. A missing field stays, and an empty one is removed.
+/// Changes the front's custom settings for one host name. An omitted field keeps its setting, and
+/// an empty string removes it.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]

@@ -12,7 +12,8 @@ use serde::{Deserialize, Serialize};
 pub struct JournalRequest {
     /// The names of units, or patterns. A template stands for its instances.
     pub units: Vec<String>,
-    /// A host name whose access log is read in place of units. Excludes `lines`.
+    /// A host name whose access log is read instead of the journals of units. Cannot be combined
+    /// with `lines`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub domain: String,
     /// The IDs of the machines to ask; all of them if it is empty.
@@ -21,16 +22,16 @@ pub struct JournalRequest {
     /// Only entries since this time, in milliseconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
-    /// Only entries until this time, in milliseconds since the Unix epoch. Excludes `lines` and
-    /// `follow`.
+    /// Only entries until this time, in milliseconds since the Unix epoch. Cannot be combined with
+    /// `lines` or `follow`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<u64>,
-    // 0 is refused: `follow` continues after the last entry that was read, so one must be read
-    /// Only the last entries of each machine, at least 1. Entries that follow are found by the last
-    /// one.
+    /// How many of the most recent entries to return from each machine. It must be at least 1,
+    /// because `follow` continues after the last entry that was read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lines: Option<u64>,
-    /// Only entries whose message matches this pattern, as `journalctl --grep` takes it. Excludes `lines`.
+    /// Only entries whose message matches this pattern, as in `journalctl --grep`. Cannot be
+    /// combined with `lines`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub grep: String,
     /// Only entries with this priority or a more important one, or in a range such as `err..notice`.
@@ -39,8 +40,8 @@ pub struct JournalRequest {
     /// Whether the response continues with new entries.
     #[serde(skip_serializing_if = "Not::not")]
     pub follow: bool,
-    /// The fields to return, at any length. Without them, the response has all fields, and `null`
-    /// for those of more than 4,096 bytes.
+    /// The journal fields to return, however long their values are. By default, the response has
+    /// all fields, with `null` for values of more than 4,096 bytes.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
     /// By machine ID, the `__CURSOR` of the last entry that was received: the response continues
@@ -74,7 +75,8 @@ impl JournalRequest {
     }
 }
 
-/// What a line of a journal response says besides the fields of the journal.
+/// A line of a journal response: an entry, an error, or a notice that the stream is idle. An entry
+/// also has journal fields that are not listed here, such as `MESSAGE`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]

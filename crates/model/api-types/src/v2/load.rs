@@ -71,7 +71,8 @@ pub struct UnitLoad {
 pub struct MemoryLimit {
     /// The limit.
     pub bytes: u64,
-    /// Whether the unit needs nearly all of it. A cache that merely fills it does not count.
+    /// Whether the unit uses at least 90% of the limit. Its page cache counts only while the unit
+    /// is under memory pressure.
     pub reached: bool,
 }
 
@@ -84,7 +85,8 @@ pub struct Figures {
     pub cpu_millicores: u32,
     /// Memory at the end of the period.
     pub memory_bytes: u64,
-    /// `None` if the kernel does not measure pressure.
+    /// How much processes have waited for resources. Absent if the kernel does not measure
+    /// pressure.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub pressure: Option<Pressure>,
 }
@@ -108,7 +110,8 @@ pub struct Pressure {
 pub struct Disk {
     /// The mount point.
     pub path: String,
-    /// For the image of a replicated volume or of its replica, the last part of the volume's name.
+    /// If the file system holds a replicated volume or its replica, the last part of the volume's
+    /// name.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<String>,
     /// Its space now.
@@ -132,7 +135,7 @@ pub struct Space {
     pub free_bytes: u64,
 }
 
-/// The value of one minute.
+/// One minute of a history of measurements.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Sample<T> {

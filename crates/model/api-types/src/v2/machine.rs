@@ -67,7 +67,7 @@ pub struct LostMachine {
     pub mass_failure: bool,
     /// The number of units that stay assigned to the machine.
     pub retained_units: usize,
-    /// Those of them whose data is on the machine.
+    /// The retained units whose data is on the machine (`Sticky=yes`).
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub sticky_units: Vec<super::StickyUnit>,
     /// The cordon of the machine.
@@ -78,7 +78,8 @@ pub struct LostMachine {
     pub grace_left: u64,
 }
 
-/// Why a machine gets only the units that no stable machine may run.
+/// The state of an unstable machine, which was lost several times within minutes. It gets only the
+/// units that no stable machine may run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -188,7 +189,7 @@ pub struct MachineStatus {
     pub reserved: Resources,
 }
 
-/// What a machine has given up because it is off.
+/// The result of declaring a lost machine powered off.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
@@ -197,7 +198,8 @@ pub struct PoweredOff {
     pub released_units: Vec<String>,
 }
 
-/// Whether one machine could switch another one off.
+/// The result of one machine's test of its `fence_command` against another machine. The test only
+/// asks for the state of the power, and switches nothing off.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct FenceTest {
@@ -217,7 +219,8 @@ pub struct FenceTest {
 pub enum FenceOutcome {
     /// The fence agent has reported a plausible state of the power.
     Passed,
-    /// The machine could not switch the other one off.
+    /// The machine could not be asked, or its fence agent has failed or reported a running machine
+    /// as off.
     Failed,
     /// The machine has no `fence_command`.
     Skipped,

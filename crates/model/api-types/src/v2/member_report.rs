@@ -38,8 +38,9 @@ pub struct MemberReport {
     pub backup_error: Option<String>,
     /// Its connections to other members.
     pub links: Vec<Link>,
-    /// How far its clock is at least ahead of that of the machine that has asked; negative if it is
-    /// behind.
+    /// By how many milliseconds its clock is ahead of the asking machine's clock; negative if it is
+    /// behind. This is the smallest difference that fits the measurement, so that network delays do
+    /// not look like a wrong clock.
     pub clock_ahead_millis: i64,
 }
 
@@ -65,7 +66,7 @@ pub enum DiskState {
     Unknown,
 }
 
-/// A new connection to the cluster's port of another member.
+/// The result of a test connection to the cluster port of another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase")]

@@ -12,9 +12,11 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NetworkRequest {
-    /// By default the present range, or 10.213.0.0/16.
+    /// The address range of the network. By default the present range, or 10.213.0.0/16 for a new
+    /// network.
     pub range: Option<IpNetwork>,
-    /// Close all ports of units that are not public. A closed network stays so until it is disabled.
+    /// Whether to block outside access to all ports of units except the public ports, including
+    /// ports that no unit declares. The network then stays closed until it is disabled.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub closed: bool,
 }
@@ -24,14 +26,16 @@ pub struct NetworkRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default)]
 pub struct NetworkStatus {
-    /// None if the cluster has no network.
+    /// The settings of the private network, if the cluster has one.
     pub network: Option<Network>,
-    /// Ordered by ID.
+    /// The machines that are online, ordered by ID.
     pub machines: Vec<NetworkMachine>,
-    /// The ports that an active network closes, by unit.
+    /// The private ports that units declare, by unit. An active network blocks outside access to
+    /// them.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub private_ports: BTreeMap<String, BTreeSet<u16>>,
-    /// The further ports on which units listen, and which only a closed network closes.
+    /// The ports on which units listen without declaring them, by unit. Outside access to them is
+    /// blocked only if the network is `closed`.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub undeclared_ports: BTreeMap<String, BTreeSet<u16>>,
 }

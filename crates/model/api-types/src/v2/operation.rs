@@ -18,7 +18,8 @@ pub struct ScaleRequest {
     /// Whether instances are removed without waiting for the started ones.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub no_wait: bool,
-    /// How long an instance may wait for a machine; at least 5 seconds.
+    /// How many seconds an instance may wait for a machine before its step ends as pending. Values
+    /// below 5 count as 5.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub pending_seconds: u64,
 }
@@ -28,12 +29,12 @@ pub struct ScaleRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Scaled {
-    /// The recorded operation. It has no steps if the template has the number already.
+    /// The recorded operation. It has no steps if no instance needs to be started or removed.
     pub operation: Operation,
     /// Whether the instances are global.
     #[serde(skip_serializing_if = "Not::not")]
     pub global: bool,
-    /// `Instances=` of the template, to which the next deployment returns.
+    /// The template's `Instances=`. The next deployment returns to this number of instances.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub instances: Option<u32>,
 }
@@ -52,12 +53,13 @@ pub struct Rebalancing {
     pub joined: bool,
 }
 
-/// Work that takes time.
+/// A request that the cluster carries out in steps, such as scaling a template or restoring a
+/// backup.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Operation {
-    /// Counts the operations of the cluster; 0 while a machine runs 1.3.0.
+    /// The sequence number of the operation in the cluster; 0 while a machine runs fleetd 1.3.0.
     pub number: u64,
     /// What was requested.
     pub kind: Extensible<Kind>,
@@ -65,7 +67,7 @@ pub struct Operation {
     pub time: u64,
     /// The set, service, unit or machine ID that the request names, or `rebalance`.
     pub subject: String,
-    /// Tells the operation from others on the same subject.
+    /// An ID that distinguishes the operation from others with the same `subject`.
     pub id: String,
     /// Who requested it.
     pub author: String,
@@ -87,7 +89,7 @@ pub struct Operation {
 pub struct OperationWait {
     /// What ends the wait.
     pub kind: WaitKind,
-    /// The words that follow "waiting for".
+    /// A description for people, which completes the phrase "waiting for ...".
     pub awaited: String,
 }
 
@@ -118,7 +120,8 @@ pub struct OperationStep {
     pub action: Extensible<Action>,
     /// How far that is.
     pub progress: Extensible<Progress>,
-    /// The machine that it moves to or leaves, that carries the step out, or on which it has failed.
+    /// The machine that the step concerns: the unit moves to it or leaves it, or the step runs or
+    /// has failed there.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
     /// The details of the outcome; may be empty.
@@ -210,7 +213,7 @@ pub struct StopWait {
     pub cause: String,
     /// `instance-starting`, `instance-down`, `too-few-ready` or `job-running`.
     pub kind: String,
-    /// The wait in words, which follow "waiting for".
+    /// A description for people, which completes the phrase "waiting for ...".
     pub awaited: String,
     /// For how many seconds such a wait may last.
     pub limit_seconds: u64,

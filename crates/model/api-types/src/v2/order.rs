@@ -11,7 +11,8 @@ use super::PutResult;
 pub struct OrderRequest {
     /// `restart`, `reload` or `stop`.
     pub verb: String,
-    /// The names of the units. Their services take turns in this order.
+    /// The names of the units. If the request needs rollouts for several services, these run in the
+    /// order of this list.
     pub units: Vec<String>,
 }
 
@@ -20,9 +21,10 @@ pub struct OrderRequest {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct OrderResponse {
-    /// The serial number of the order. The state of a unit has it when its machine has carried it out.
+    /// The serial number of the order. A machine has carried the order out once `order` in the
+    /// unit's state is at least this number.
     pub serial: u64,
-    /// One result for each unit, in the order of the request: 204 if the unit has got the order, 202 if
-    /// it gets it in a rollout.
+    /// One result for each unit, in the sequence of the request. On success, `code` is 204 if the
+    /// unit has received the order at once, or 202 if a rollout passes the order on later.
     pub results: Vec<PutResult>,
 }

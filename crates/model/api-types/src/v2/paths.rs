@@ -5,12 +5,13 @@ use std::net::SocketAddr;
 use model::address::IpNetwork;
 use serde::{Deserialize, Serialize};
 
-/// The network whose addresses the machines give each other.
+/// Selects which of its addresses each machine announces to the other machines.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(deny_unknown_fields)]
 pub struct PreferredNetwork {
-    /// `None` for that of each machine's default route.
+    /// The network that contains these addresses, such as `10.0.0.0/24`. With `null`, each machine
+    /// uses the address of its default route.
     pub network: Option<IpNetwork>,
 }
 

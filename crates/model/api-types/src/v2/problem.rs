@@ -7,11 +7,11 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Problems {
-    /// The faults come first.
+    /// The problems. Those with the severity `fault` come first.
     pub problems: Vec<Problem>,
 }
 
-/// Something that is wrong, or that the cluster cannot vouch for.
+/// Something that is wrong or at risk, or that the cluster has not been able to check.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Problem {
@@ -19,7 +19,8 @@ pub struct Problem {
     pub severity: Severity,
     /// What it is about.
     pub kind: ProblemKind,
-    /// A text that stays the same while the problem lasts.
+    /// Identifies the problem across responses. It stays the same while the problem lasts, even if
+    /// ages or sizes in `message` change.
     pub key: String,
     /// The problem and its remedy, for people.
     pub message: String,

@@ -23,7 +23,8 @@ pub struct Proposal {
     pub reboot: Vec<String>,
     /// Machines to forget, or to remove from the cluster.
     pub forget: Vec<String>,
-    /// Whether units with `Sticky=yes` are meant to leave their data.
+    /// Whether units with `Sticky=yes` are meant to move and leave their data behind. Such a move
+    /// then gets a note instead of a warning.
     pub sticky: bool,
 }
 

@@ -9,21 +9,23 @@ use super::CheckedFile;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct QuadletCheckRequest {
-    /// The texts as they would be stored. The path is the name of the unit.
+    /// The Quadlets, as the cluster would store them. Each `path` is the name of a unit.
     pub units: Vec<CheckedFile>,
     /// The machine that is to answer. By default, one with the latest podman.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
 }
 
-/// Asks for the digest of a Quadlet's image. The request is repeated until the pull has ended.
+/// Pulls the image of a Quadlet to find its digest. Repeat the request as long as the response has
+/// `progress`.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct ImageRequest {
     /// The name of the unit.
     pub unit: String,
-    /// Its text as it would be stored. A digest in it is kept if the tag still has that image.
+    /// The Quadlet, as the cluster would store it. If it pins a digest and the tag still refers to
+    /// that image, the response has the same digest.
     pub text: String,
     /// The content of a containers-auth.json(5). By default, the cluster's credential.
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -9,10 +9,10 @@ use model::maintenance;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct RebootRequest {
-    /// Their IDs, in the order of their turns. The leader's turn is the last.
+    /// The IDs of the machines, in the order in which they reboot. The leader always reboots last.
     #[serde(rename = "machineIDs")]
     pub machine_ids: Vec<String>,
-    /// A shell command that each runs as root, after its drain; only for admins.
+    /// A shell command that each machine runs as root after it is drained. Only admins may set it.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub command: String,
     /// The time that each step of a machine may take; 0 for the default.
@@ -22,12 +22,12 @@ pub struct RebootRequest {
     pub force: bool,
 }
 
-/// The latest reboot.
+/// The progress of the latest request to reboot machines.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Reboot {
-    /// Tells it from all others.
+    /// The unique ID of the request.
     pub id: String,
     /// The user who has requested it.
     pub author: String,
@@ -36,7 +36,8 @@ pub struct Reboot {
     pub machine_ids: Vec<String>,
     /// How many of them are done.
     pub done: usize,
-    /// The step of the next one: `checking`, `draining`, `rebooting` or `returning`. Empty after the end.
+    /// The step of the machine whose turn it is: `checking`, `draining`, `rebooting` or
+    /// `returning`. Empty once the reboot has ended.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub step: String,
     /// What the step waits for.

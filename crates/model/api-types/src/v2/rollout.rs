@@ -13,9 +13,9 @@ use model::{Phase, Progress, Verb};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Rollout {
-    /// The template of the updated units, or the name of the only one.
+    /// The name of the template whose instances are updated, or of the single unit.
     pub service: String,
-    /// Distinguishes the requests for the same service.
+    /// An ID that distinguishes the rollout from others of the same service.
     pub id: String,
     /// How far the rollout is.
     pub state: Extensible<Phase>,
@@ -88,7 +88,8 @@ pub struct UnitVersion {
     /// Who submitted it; empty if that is unknown.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub author: String,
-    /// The message of the deployment that has submitted it, as long as its set keeps that.
+    /// The message of the deployment that submitted this version. Empty once that deployment has
+    /// left the set's history.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub message: String,
     /// The unit file.

@@ -47,7 +47,8 @@ pub struct Simulation {
     pub pending: BTreeMap<String, String>,
     /// The pending units that are already pending now.
     pub already_pending: Vec<String>,
-    /// Why the store would lose its majority. The rest then happens only when it has one again.
+    /// Why the store would lose its majority; empty if it would not. The other results then apply
+    /// only once the store has a majority again.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub outage: String,
     /// The data that the lost machines would take with them, one line for each volume.
@@ -89,7 +90,8 @@ pub struct RetainedUnit {
 pub struct Rebalance {
     /// The moves, in the order in which to make them.
     pub moves: Vec<PlannedMove>,
-    /// The load of the least and of the most loaded machine before the moves.
+    /// The load of the least and of the most loaded machine before the moves. Each unit adds 1 to
+    /// the load, or the percentage of the machine that it reserves.
     pub load_before: (u32, u32),
     /// The load of the least and of the most loaded machine after the moves.
     pub load_after: (u32, u32),

@@ -8,21 +8,23 @@ use super::{PutResult, UnitStatus, UnitVersion};
 use crate::v1;
 use crate::warning::Warning;
 
-/// Asks for an earlier version.
+/// Returns a unit, or a template with its instances, to an earlier version.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "camelCase", default, deny_unknown_fields)]
 pub struct UnitUndoRequest {
-    /// The beginning of its hash, or the number of a deployment. If empty, the previous version.
+    /// The version to return to: a prefix of its hash, or the number of a deployment. If empty, the
+    /// previous version.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub to: String,
-    /// The hash of the version that a dry run has named. The request fails if it would be another one.
+    /// `previous.hash` from a dry run. If it is set, and the undo would now return to another
+    /// version, the request fails with 409.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub confirmed: String,
     /// Whether the credentials keep their present values.
     #[serde(skip_serializing_if = "Not::not")]
     pub keep_credentials: bool,
-    /// Whether to plan only.
+    /// Whether to only return the plan, and change nothing.
     #[serde(skip_serializing_if = "Not::not")]
     pub dry_run: bool,
 }
@@ -36,10 +38,12 @@ pub struct UnitUndo {
     pub present: UnitVersion,
     /// The version that it returns to.
     pub previous: UnitVersion,
-    /// Whether nothing was changed, because the latest change has failed and left the unit as it was.
+    /// Whether the undo does nothing, because the latest change was refused, rolled back or never
+    /// reached the unit. An undo after a failed update thus keeps the last good version. Always
+    /// false if the request has `to` or `confirmed`.
     #[serde(skip_serializing_if = "Not::not")]
     pub withdrawn: bool,
-    /// What the operator should know, one line each.
+    /// Warnings about the request, one line each.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
     /// The units that get another file.
@@ -53,7 +57,7 @@ pub struct UnitUndo {
 pub struct UndoneUnit {
     /// Its status before the request.
     pub before: UnitStatus,
-    /// The file.
+    /// The unit file that the unit returns to.
     pub options: Vec<v1::UnitOption>,
     /// The result of the write, which names the rollout; none if nothing was changed.
     #[serde(skip_serializing_if = "Option::is_none")]

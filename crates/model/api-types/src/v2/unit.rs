@@ -22,8 +22,8 @@ pub struct PutUnits {
     /// empty, they keep their sets.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub set: String,
-    /// Whether running units get their new unit files a few at a time, and the previous ones back
-    /// if one fails.
+    /// Whether to update running units in a rollout: a few at a time, with a rollback if a unit
+    /// fails.
     #[serde(skip_serializing_if = "Not::not")]
     pub rollout: bool,
     /// Whether launched units are started again on machines where they are down.
@@ -100,7 +100,7 @@ pub struct PutResult {
     /// The ID of the rollout that updates the unit; empty if there is none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub rollout: String,
-    /// What the author should know, one line each.
+    /// Warnings about the request, one line each.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<Warning>,
 }
@@ -219,13 +219,14 @@ impl UnitStatus {
 pub struct UnitAddress {
     /// The value of `Address=`, such as `10.0.0.50/24`.
     pub address: String,
-    /// The machine that may have the address; empty if none has.
+    /// The machine that holds the exclusive claim to the address; empty if no machine does.
     #[serde(rename = "machineID", skip_serializing_if = "String::is_empty")]
     pub machine_id: String,
     /// Another unit on that machine with the same address; empty if none is known.
     #[serde(rename = "otherUnit", skip_serializing_if = "String::is_empty")]
     pub other_unit: String,
-    /// The interface that has the address, if it is a tunnel: no other machine learns of it there.
+    /// The name of the interface that has the address, if that is a tunnel such as WireGuard's. A
+    /// tunnel cannot announce the address to other machines.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub tunnel: Option<String>,
 }
@@ -312,7 +313,8 @@ pub struct UnitHealth {
     /// The output of a recent check that failed; empty while the unit is ready.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub output: String,
-    /// The redirect with which the check has passed; empty if it has got none.
+    /// If the HTTP check has passed with a redirect, a description such as
+    /// `HTTP 302 Found to /login`. Otherwise empty.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub redirect: String,
     /// How often in a row fleetd has restarted the unit because it was unhealthy.
@@ -396,7 +398,8 @@ pub struct MoveRequest {
     /// Whether the unit moves even if it is the last ready instance of its service.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub force: bool,
-    /// Whether units with `Sticky=yes` are meant to leave their data. They move anyway, but with a warning.
+    /// Confirms that units with `Sticky=yes` are meant to leave their data behind. Without it, the
+    /// move gets the warning `data-left-behind`.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub sticky: bool,
 }

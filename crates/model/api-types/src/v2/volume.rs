@@ -14,7 +14,7 @@ use super::Extensible;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Volumes {
-    /// By unit, name and machine.
+    /// The directories of the volumes, ordered by unit, name and machine.
     pub volumes: Vec<Volume>,
     /// Why the sizes of a machine's volumes are missing, by machine ID.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
@@ -26,11 +26,12 @@ pub struct Volumes {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default, rename_all = "camelCase")]
 pub struct Volume {
-    /// The units that use it, or else the last one that did. It may be gone.
+    /// The units that use the directory. If none does, the last unit that did, which may no longer
+    /// exist.
     pub units: Vec<String>,
     /// The path of the volume, or `podman:NAME`.
     pub name: String,
-    /// What the directory is to its units.
+    /// Whether the directory is in use, and if not, why.
     pub state: VolumeState,
     /// The machine.
     #[serde(rename = "machineID")]
@@ -41,10 +42,10 @@ pub struct Volume {
     pub mode: String,
     /// Whether its units stay on their machine (`Sticky=`, `Global=`).
     pub sticky: bool,
-    /// Where a directory is that was set aside.
+    /// The path to which the directory was set aside, if `state` is `moved` or `replaced`.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub path: String,
-    /// When such a directory is deleted, in seconds since the Unix epoch.
+    /// When a directory that was set aside will be deleted, in seconds since the Unix epoch.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
     /// The space that it takes on the disk; only with `sizes=1`.
@@ -64,10 +65,12 @@ pub struct Volume {
     pub replicas: Vec<VolumeReplica>,
     /// Whether its units would continue if its machine were lost now.
     pub survives: bool,
-    /// What remains if its machine is lost. Absent if the data is scratch, or not the latest.
+    /// What remains of the data if its machine is lost: `none`, a `backup` to restore, a `replica`
+    /// to adopt, or an automatic `failover`. Absent for `VolumeMode=scratch`, and if the directory
+    /// does not have the latest data.
     #[serde(skip_serializing_if = "Extensible::is_absent")]
     pub protection: Extensible<Level>,
-    /// The machines on which its units would continue.
+    /// The machines on which its units could continue if its machine were lost.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub successors: Vec<String>,
     /// Why the protection is not better although nothing is broken, one sentence each.
@@ -78,7 +81,7 @@ pub struct Volume {
     pub problems: Vec<String>,
 }
 
-/// What a directory is to the units of its volume.
+/// Whether a directory of a volume is in use, and if not, why.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
@@ -87,9 +90,9 @@ pub enum VolumeState {
     InUse,
     /// Its units are on another machine, without this data.
     LeftBehind,
-    /// A move has copied it.
+    /// It was set aside after a move had copied its data to another machine.
     Moved,
-    /// A restore or a failover has replaced it.
+    /// It was set aside when other data replaced it, as in a restore or a failover.
     Replaced,
     /// No unit names it.
     #[default]
@@ -118,7 +121,8 @@ pub struct VolumeReplica {
     /// The machine that keeps it.
     #[serde(rename = "machineID")]
     pub machine_id: String,
-    /// For how long writes may be missing; none if the machine is offline or has no snapshot yet.
+    /// How many seconds ago the replica was last known to have all writes; 0 if it is up to date.
+    /// `null` if the machine is offline or has no snapshot yet.
     pub age_seconds: Option<u64>,
 }
 
@@ -199,7 +203,8 @@ pub struct VolumeRequest {
         skip_serializing_if = "String::is_empty"
     )]
     pub machine_id: String,
-    /// The user for whom a member passes the request on. It is ignored in the requests of others.
+    /// The user who made the request. Members set it when they forward the request to each other.
+    /// It is ignored in requests from clients.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub author: String,
 }
@@ -219,7 +224,7 @@ pub enum VolumeAction {
         /// The unit; empty for the latest recorded backup of every unit.
         unit: String,
     },
-    /// Reads a backup back.
+    /// Verifies a backup by reading it back.
     Verify {
         /// The unit, which need not exist.
         unit: String,
@@ -256,23 +261,24 @@ pub enum VolumeAction {
         #[serde(default)]
         from: String,
     },
-    /// Makes what a machine has of the volumes of a unit the valid data.
+    /// Lets a unit continue with the data that one machine has of its volumes, such as a replica.
     Adopt {
         /// The unit.
         unit: String,
         /// Whether the unit starts without data instead.
         #[serde(default)]
         empty: bool,
-        /// Whether the machine takes its newest state even if it has a directory at the volume's path.
-        /// A request that names no machine implies it.
+        /// Whether to adopt the newest data on the machine, instead of preferring the directory at
+        /// the volume's path. A request without `machineID` implies it.
         #[serde(default)]
         newest: bool,
     },
-    /// Makes directories that a machine has set aside the valid data. The request must name the machine.
+    /// Lets a unit continue with directories that a machine has set aside. The request must have
+    /// `machineID`.
     AdoptOld {
         /// The unit.
         unit: String,
-        /// The path of a candidate for each of its volumes.
+        /// For each volume of the unit, a `path` from `GET /fleet/v2/volumes/candidates`.
         paths: Vec<String>,
     },
     /// Ends the warning that a failover may have lost writes. It changes no data.
@@ -284,7 +290,7 @@ pub enum VolumeAction {
     Remove {
         /// The name of the volume.
         volume: String,
-        /// Whether only the directories are deleted that were set aside.
+        /// Whether to delete only the directories that were set aside.
         #[serde(default)]
         old: bool,
     },
@@ -323,7 +329,8 @@ pub struct VolumeBackup {
     pub paths: Vec<String>,
     /// The unit.
     pub unit: String,
-    /// The series to which it belongs; empty if 1.3.0 has made it.
+    /// A random name by which a cluster recognizes its own backups in a shared repository. Empty if
+    /// fleetd 1.3.0 made the backup.
     pub series: String,
     /// Whether another cluster has made it.
     pub foreign: bool,
@@ -345,14 +352,17 @@ impl VolumeBackup {
 pub struct BackupTarget {
     /// The location in restic's syntax; empty if backups go to other machines.
     pub repository: String,
-    /// The password of the repositories. A request without one gets the cluster's.
+    /// The password of the backup repositories. If it is empty in a request, the cluster keeps its
+    /// present password.
     pub key: String,
-    /// The variables that restic needs for the location. An answer has none.
+    /// The environment variables that restic needs to access the repository. Always empty in
+    /// responses.
     pub environment: BTreeMap<String, String>,
     /// The certificate of the authority that the location's server uses, in PEM.
     #[serde(skip_serializing_if = "String::is_empty")]
     pub ca: String,
-    /// The keys that backups on machines may still have. Requests and answers have none.
+    /// Earlier passwords, which repositories on machines may still use. For internal use: it is
+    /// ignored in requests, and absent from responses.
     #[serde(rename = "formerKeys", skip_serializing_if = "Vec::is_empty")]
     pub former_keys: Vec<String>,
 }

@@ -7,11 +7,12 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct VolumeCandidates {
-    /// By volume, the newest first.
+    /// The candidates, grouped by volume, with the newest data first.
     pub candidates: Vec<VolumeCandidate>,
 }
 
-/// A complete state of a volume on a machine that is online.
+/// Data with which a volume could continue: its directory, a replica, or a directory that was set
+/// aside. Only complete data on machines that are online is listed.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -25,7 +26,8 @@ pub struct VolumeCandidate {
     pub path: Option<String>,
     /// The time of its data in seconds since the Unix epoch, if that is known.
     pub time: Option<u64>,
-    /// Whether it is on the machine that an adoption chooses by itself.
+    /// Whether it is on the machine that the action `adopt` chooses if the request has no
+    /// `machineID`.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub preferred: bool,
     /// Whether the latest restore, adoption or failover has set it aside.

@@ -70,7 +70,7 @@ pub async fn connect_relay(files: &NameFiles) -> io::Result<()> {
     files.set_link_up(reached.is_ok())
 }
 
-/// Leads the units past the relay.
+/// Makes the units stop using the relay, except those in a namespace such as `staging`.
 ///
 /// # Errors
 /// The files of the views cannot be written.

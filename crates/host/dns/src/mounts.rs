@@ -27,7 +27,7 @@ use crate::files::overwrite;
 use crate::resolv_conf::{self, PATH};
 use crate::{LOOPBACK, NameFiles};
 
-/// The longest time between two checks. The target of a link may appear without an event.
+/// The longest time between two checks. The target of a symlink may appear without an event.
 const CHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// The number of services that get their mounts at the same time.
 const PARALLEL_MOUNTS: usize = 8;

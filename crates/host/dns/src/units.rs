@@ -325,7 +325,8 @@ pub(crate) fn former_name(name: &str) -> String {
     name.replace(':', "-")
 }
 
-/// Whether a file is the link that gives a service its former name. A unit of a user may replace it.
+/// Whether a file is the symlink that gives a service its former name. A unit of a user may
+/// replace it.
 pub fn is_alias(path: &Path) -> bool {
     let renamed = RENAMED
         .iter()

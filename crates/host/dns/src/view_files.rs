@@ -1,15 +1,16 @@
-//! The files that lead units to the relay. fleetd and the commands of the link both write them.
+//! The files that tell units which name server to use.
+//!
+//! The *relay* is the name server of units. A [`View`] says how it answers a group of them, and the
+//! *link* is the virtual interface through which they reach it. fleetd writes these files, and so
+//! do the commands that connect and disconnect the relay.
 //!
 //! ```text
 //! views.json              all views; their positions are their numbers
 //! views/3/resolv.conf     what a service has in place of /etc/resolv.conf
 //! views/3/podman.env      the options for podman, which writes the resolv.conf of a container
-//! units/HASH              link to the view of the unit whose name has this hash
+//! units/HASH              symlink to the view of the unit whose name has this hash
 //! link-up                 exists while the relay can be reached
 //! ```
-//!
-//! The relay is the name server of units. A [`View`] says how it answers a group of them, and the
-//! *link* is the virtual interface through which they reach it.
 
 use std::fs::{self, File};
 use std::io;
@@ -47,8 +48,8 @@ impl NameFiles {
     /// # Errors
     /// A file cannot be written, or the machine's units have too many different views.
     pub fn set_view(&self, unit: &UnitName, view: &View) -> io::Result<UnitView> {
-        let link = self.unit_link(unit);
-        link.parent().map_or(Ok(()), fs::create_dir_all)?;
+        let symlink = self.unit_link(unit);
+        symlink.parent().map_or(Ok(()), fs::create_dir_all)?;
         let _lock = self.lock()?;
         let mut views = self.views();
         let number = match views.iter().position(|known| known == view) {
@@ -62,10 +63,10 @@ impl NameFiles {
                 number
             }
         };
-        os::file::replace_link(&link, self.view_directory(number))?;
+        os::file::replace_link(&symlink, self.view_directory(number))?;
         Ok(UnitView {
-            resolv_conf: link.join(RESOLV_CONF),
-            podman_environment: link.join(PODMAN_ENVIRONMENT),
+            resolv_conf: symlink.join(RESOLV_CONF),
+            podman_environment: symlink.join(PODMAN_ENVIRONMENT),
             addresses: addresses(number, MAX_SERVERS),
         })
     }
@@ -78,12 +79,12 @@ impl NameFiles {
     /// Takes the view of a unit away, if it has one.
     ///
     /// # Errors
-    /// Its link cannot be removed.
+    /// Its symlink cannot be removed.
     pub fn remove_view(&self, unit: &UnitName) -> io::Result<()> {
         os::file::remove(self.unit_link(unit))
     }
 
-    /// Notes whether the relay can be reached, and leads the units to it or past it.
+    /// Notes whether the relay can be reached, and rewrites the files of all views accordingly.
     pub(crate) fn set_link_up(&self, is_up: bool) -> io::Result<()> {
         if is_up {
             fs::write(self.link_mark(), "")?;
@@ -135,13 +136,13 @@ impl NameFiles {
     }
 
     /// Returns the number for a new view. A number is reused only when all have been given out,
-    /// because a process may still use a view after its unit's link is gone.
+    /// because a process may still use a view after its unit's symlink is gone.
     fn free_number(&self, count: usize) -> io::Result<usize> {
         if count < MAX_VIEWS {
             return Ok(count);
         }
-        let links = fs::read_dir(self.directory.join("units"))?.flatten();
-        let used = Vec::from_iter(links.filter_map(|link| fs::read_link(link.path()).ok()));
+        let entries = fs::read_dir(self.directory.join("units"))?.flatten();
+        let used = Vec::from_iter(entries.filter_map(|entry| fs::read_link(entry.path()).ok()));
         let free = (0..MAX_VIEWS).find(|number| !used.contains(&self.view_directory(*number)));
         free.ok_or_else(|| {
             io::Error::other(format!(
@@ -156,8 +157,8 @@ impl NameFiles {
         directory.lock().map(|()| directory)
     }
 
-    /// The path of the link to a unit's view. It has the hash of the name, because the name itself
-    /// could need quoting in systemd's options.
+    /// The path of the symlink to a unit's view. It has the hash of the name, because the name
+    /// itself could need quoting in systemd's options.
     fn unit_link(&self, unit: &UnitName) -> PathBuf {
         let name = Hash::of(unit.as_str()).to_string();
         self.directory.join("units").join(name)

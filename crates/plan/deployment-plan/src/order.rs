@@ -101,8 +101,8 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     let mut group_of: Vec<Option<usize>> = Vec::new();
     let mut groups: Vec<Group> = Vec::new();
     for (index, component) in components.iter().enumerate() {
-        // Components are sorted so that `group_of` already has all predecessors. It lacks this
-        // component, so `get` skips the edges inside it.
+        // Components are sorted so that `group_of` already has all that this one waits for. It
+        // lacks this component, so `get` skips the edges inside it.
         let earlier = component.iter().flat_map(|service| &order.edges[*service]);
         let after: BTreeSet<usize> = earlier
             .filter_map(|service| *group_of.get(component_of[*service])?)

@@ -72,6 +72,7 @@ pub(crate) struct RaftLoop {
     received_state: Option<State>,
     applied: u64,
     unsaved: Unsaved,
+    /// Whether this leader has proposed a compaction that is not applied yet.
     compacting: bool,
     expiry: Expiry,
     clock: Clock,
@@ -124,7 +125,8 @@ impl RaftLoop {
             skipped,
             node,
         };
-        // apply the entries that are already committed first, because they may change who votes
+        // Apply the entries that are already committed first, because they may change who votes.
+        // No write is in progress, so `Input::Saved` only collects raft's output.
         raft_loop.drive(Input::Saved)?;
         if raft_loop.node.may_vote.is_cancelled() {
             let led = raft_loop.lead_if_alone().await;
@@ -155,7 +157,7 @@ impl RaftLoop {
         Ok(())
     }
 
-    /// Notes an entry that cannot be applied, so that the next start skips it: otherwise the store
+    /// Notes an entry that has caused a panic, so that the next start skips it: otherwise the store
     /// could never start again. The panic depends only on the entry and the state, so that every
     /// member skips the same entries.
     async fn note_defect<T>(&mut self, result: Result<T, Error>) -> Result<T, Error> {

@@ -1,7 +1,8 @@
 //! A renamed template takes over instance by instance, so that the others keep serving.
 //!
 //! For example, `old@1` stops, `new@1` starts and becomes healthy, and then `old@2` stops. The old
-//! instances are the *predecessors* of the new template's group.
+//! instances are the *predecessors* of the new template's group. They are *pruned*: the deployment
+//! removes them.
 
 use std::collections::{BTreeMap, BTreeSet};
 

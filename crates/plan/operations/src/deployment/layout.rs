@@ -5,6 +5,9 @@
 //!
 //! A *group* is the services that change at the same time. Its *stage* is its position in the
 //! sequence of the deployment, from 1.
+//!
+//! A *canary* is the one instance of a service, or copy of a global unit, that gets the new version
+//! first. A deployment with canaries then *pauses* until the operator lets it continue.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +25,7 @@ pub(super) struct Layout {
     groups: Vec<Services>,
     removals: Vec<usize>,
     prepared: BTreeSet<usize>,
-    /// For each group, whether it has a canary, or such a group waits for it.
+    /// For each group, whether it has a canary, or a group with a canary waits for it.
     precedes_pause: Vec<bool>,
 }
 
@@ -136,16 +139,18 @@ fn prepared_units(cluster: &Cluster, content: &Content) -> BTreeSet<usize> {
         .into_iter()
         .map(|(index, unit)| (unit.name.as_str(), index))
         .collect();
-    let pruned = content.units.iter().filter(|unit| !unit.is_present());
-    let taking_over: BTreeSet<usize> = pruned.filter_map(|unit| unit.group).collect();
+    // A removed unit has a group only if that group replaces it, as in a rename. The group then
+    // waits for the unit to stop.
+    let removed = content.units.iter().filter(|unit| !unit.is_present());
+    let replacing_groups: BTreeSet<usize> = removed.filter_map(|unit| unit.group).collect();
     // A follower is tied to its anchor: in the example, the migration follows `web.service`. The
-    // anchor may come too late if it waits for an earlier stage or for the stop of a predecessor.
+    // anchor may come too late if it waits for an earlier stage or for a removed unit to stop.
     let may_be_later = |anchor: &DeployedUnit, follower: &DeployedUnit| {
         let stage = content.stage_of(anchor);
         let waits = stage > 1
             || anchor
                 .group
-                .is_some_and(|group| taking_over.contains(&group));
+                .is_some_and(|group| replacing_groups.contains(&group));
         waits && anchor.group != follower.group && stage >= content.stage_of(follower)
     };
 

@@ -3,6 +3,9 @@
 //! A *group* is the services that change at the same time. Groups with the same *tie* number are
 //! rolled back together. A unit is *inherited* if a deployment that this one has replaced may have
 //! changed it. `before` is the state to which a unit returns; a new unit has none.
+//!
+//! *Pruned* units are those that the deployment removes. A group's *predecessors* are the pruned
+//! units that must stop before it starts, as in a rename.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

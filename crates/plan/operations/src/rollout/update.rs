@@ -3,6 +3,9 @@
 //! A *target* is a unit, or a global unit on one machine. It goes from the version `from` to the
 //! version `to`, and `current` is the version that it has been given so far. Targets of tied
 //! services that change together, such as `web@2` and `web-log@2`, share a [`Slot`].
+//!
+//! A *canary* is the one running target that a paused rollout updates. The others wait until the
+//! operator promotes the deployment.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,6 @@
 //! Returns the targets of a failed update to their previous version.
+//!
+//! A target's `from` is that version, and `current` is the version that it has been given so far.
 
 use model::event::EventKind;
 use model::rollout::TargetUpdate;
@@ -12,6 +14,9 @@ use crate::observe::condition::{has_machine, is_activated, is_launched};
 impl Step<'_> {
     /// Gives the previous version back: first to the targets whose update is in progress, then to
     /// those that are not ready, and then to the rest.
+    ///
+    /// At most `max_updates` targets roll back at a time. A target whose update is in progress does
+    /// not wait for that limit, but needs the consent of the disruption budget like the others.
     pub(super) fn restore_next_targets(&mut self, observer: &mut Observer<'_>) {
         let mut restoring = self.targets_in(Progress::RollingBack).len();
         let order = [
@@ -34,20 +39,23 @@ impl Step<'_> {
                 ..
             } = self.rollout.targets[&id];
             if current == from {
+                // nothing to undo; a target that never had its turn does not count as rolled back
                 if state != Progress::Waiting {
                     self.set_state(&id, Progress::RolledBack);
                 }
             } else if !(is_launched(self.cluster, &id) || is_activated(self.cluster, &id))
                 || !has_machine(self.cluster, &id)
             {
+                // The target has no machine, or is neither launched nor started by another unit,
+                // such as its socket. There is no restart to wait for.
                 self.set_version(&id, from, Progress::RolledBack);
             } else if state == Progress::InProgress || restoring < self.max_updates() {
                 if admit(observer, &self.rollout, &id) {
                     restoring += 1;
                     self.set_version(&id, from, Progress::RollingBack);
                 } else if state == Progress::InProgress {
-                    // the disruption budget protects this target, so free its turn for a target
-                    // that is down
+                    // The disruption budget protects this target, so free its turn for a target
+                    // that is down. As `Done`, it waits for its rollback with the updated targets.
                     self.set_state(&id, Progress::Done);
                 }
             }

@@ -45,7 +45,8 @@ pub(crate) async fn run(
         return run_locally(command_line).await;
     }
     let destination = ssh_destination(machine, port)?;
-    let connection = match ssh.connect(&destination, false).await {
+    let forward_agent = false;
+    let connection = match ssh.connect(&destination, forward_agent).await {
         Ok(connection) => connection,
         Err(error) => {
             let causes = output::error_chain(&error);

@@ -107,7 +107,12 @@ impl FileBatch {
             if !results.continues(name) {
                 continue;
             }
-            match agent.fence.acquire(claim, Some(assignment), false).await {
+            let is_running = false;
+            match agent
+                .fence
+                .acquire(claim, Some(assignment), is_running)
+                .await
+            {
                 Ok(()) => {
                     reload.is_required |= agent.fence.needs_reload();
                     reload.waiting.push(name.clone());

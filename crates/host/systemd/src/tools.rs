@@ -159,7 +159,8 @@ impl Tools {
             next: Option<u64>,
         }
         let arguments = ["list-timers", "--full", "--no-pager", "--output=json"];
-        let output = self.run_systemctl(&arguments, false).await?;
+        let color = false;
+        let output = self.run_systemctl(&arguments, color).await?;
         let rows: Vec<Row> = serde_json::from_str(&output.checked()?)?;
         let times = rows.into_iter().filter_map(|Row { unit, next }| {
             let next = next.filter(|time| (1..u64::MAX).contains(time))?;

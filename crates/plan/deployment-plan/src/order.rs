@@ -89,6 +89,7 @@ fn add_order(
 pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     let services = Services::new(content);
     let order = services.order(content, files);
+    // a component is a single service, or several that the graph orders in a circle
     let components = order.components();
     let component_of = component_indices(&components, order.edges.len());
     let mut is_changed = vec![false; components.len()];
@@ -128,6 +129,7 @@ pub(crate) fn form_groups(content: &mut Content, files: &Files, atomic: bool) {
     }
     content.groups = groups;
     if !atomic {
+        // groups that are tied, directly or through others, get the same number
         let tie_numbers = tied_groups(content, files).islands();
         for (group, tie) in content.groups.iter_mut().zip(tie_numbers) {
             group.tie = tie;

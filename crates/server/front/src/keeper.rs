@@ -1,4 +1,5 @@
-//! Renews the routes while fleetd does not, because it is down or hangs. It runs in the lease service.
+//! Renews the routes while fleetd does not, because it is down or hangs. It runs in
+//! `fleet:lease.service`, the process that also renews the machine's lease while fleetd restarts.
 //!
 //! It asks the other machines for their instances, as a fleetd without the records does. For its own
 //! machine, the kernel tells whether each port still has the same owner.

@@ -101,7 +101,8 @@ impl Api {
         request: &LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, Status> {
         let id = request.id;
-        let seconds = self.node.lease_seconds(vec![id], false).await?;
+        let renew = false;
+        let seconds = self.node.lease_seconds(vec![id], renew).await?;
         let header = self.node.header_now();
         let is_visible =
             |key: &[u8]| self.access == Access::All || !key.starts_with(HIDDEN_PREFIX.as_bytes());

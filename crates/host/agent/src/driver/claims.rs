@@ -93,8 +93,10 @@ async fn acquire(
     // ignore a failure: the driver may have ended
     let send = |observations| drop(results.send(TaskResult::Observed(observations)));
     let Subject::Address { address, .. } = &claim.subject else {
-        // `true` says that the unit already runs or starts
-        let result = agent.fence.acquire(&claim, assignment, true).await;
+        // A fenced unit gets here only if it may be running without a confirmed claim. The claim
+        // before a start is acquired in `file_batch`.
+        let is_running = true;
+        let result = agent.fence.acquire(&claim, assignment, is_running).await;
         return send(vec![Observation::Acquired(name.clone(), result)]);
     };
     let result = agent.addresses.acquire(&claim, assignment).await;

@@ -61,13 +61,14 @@ impl Zone {
         // the machines come before the copies, which take their addresses from them
         for machine in cluster.machines.values() {
             let addresses = machine_addresses(cluster, machine);
-            let shared = (!machine.leaving).then(|| MEMBER.to_owned());
-            for name in machine_names(machine).chain(shared) {
+            // the name `member` has the addresses of all machines that are not leaving
+            let common_name = (!machine.leaving).then(|| MEMBER.to_owned());
+            for name in machine_names(machine).chain(common_name) {
                 zone.node(&name).addresses.extend(&addresses);
             }
         }
         let copies = cluster.copies();
-        let further = further::declared(&copies);
+        let further_names = further::declared(&copies);
         for copy in &copies {
             for (name, has_passed) in copy.further_names() {
                 zone.node(&name);
@@ -79,10 +80,12 @@ impl Zone {
                 continue;
             };
             let instance = naming.instance(copy.unit).and_then(Result::ok);
-            let own_name = Some(&service)
-                .filter(|name| !further.contains(*name))
+            // A copy that takes requests is added to `db` and `1.db`. If `db` is a further name,
+            // the loop above has decided about it, and only `1.db` is left.
+            let widest_name = Some(&service)
+                .filter(|name| !further_names.contains(*name))
                 .or(instance.as_ref());
-            if let Some(name) = own_name.filter(|_| copy.availability.is_listed()) {
+            if let Some(name) = widest_name.filter(|_| copy.availability.is_listed()) {
                 zone.add(copy, name, instance.as_deref());
             }
             if copy.state.occupies_machine()

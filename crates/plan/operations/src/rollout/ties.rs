@@ -35,6 +35,8 @@ pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
     if services.len() < 2 {
         return vec![services];
     }
+    // A service's node in the graph is its index in `services`. Both the old and the new versions
+    // of its units can tie it to other services.
     let mut versions = Vec::new();
     for (node, (_, rollout)) in active.enumerate() {
         let targets = rollout.targets.iter();
@@ -53,11 +55,13 @@ pub(super) fn tied_services(cluster: &Cluster) -> Vec<Vec<&UnitName>> {
         let service = Rollout::service(&UnitName::parse(unit).ok()?);
         services.binary_search(&&service).ok()
     });
-    let islands = graph.islands();
+    // An island is a set of connected nodes, and becomes one group. `components` only gives the
+    // order: if web requires db, db comes first.
+    let island_of = graph.islands();
     let mut groups: BTreeMap<usize, Vec<&UnitName>> = BTreeMap::new();
     for node in graph.components().into_iter().flatten() {
         groups
-            .entry(islands[node])
+            .entry(island_of[node])
             .or_default()
             .push(services[node]);
     }

@@ -24,8 +24,9 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<Vec<v1::Mac
             metadata: machine.metadata,
         })
         .collect();
-    let members = api.cluster.iter();
-    for (id, address) in members.flat_map(|cluster| cluster.connector.instances().copies()) {
+    let cluster = api.cluster.iter();
+    let clones = cluster.flat_map(|cluster| cluster.connector.instances().copies());
+    for (id, address) in clones {
         let (id, primary_ip) = (id.to_string(), address.to_string());
         machines.retain(|machine| (&machine.id, &machine.primary_ip) != (&id, &primary_ip));
         machines.push(v1::Machine {

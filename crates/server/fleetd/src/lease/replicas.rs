@@ -26,19 +26,23 @@ const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 /// a few seconds to connect again.
 const MAX_UNREPLICATED: Duration = Duration::from_secs(5);
 
+/// Pauses the writers of all replicated volumes when one volume has not been sent to any replica
+/// for [`MAX_UNREPLICATED`]. After that, it does nothing more.
 pub(super) async fn watch(
     handoff: &Handoff,
     registry: &Registry,
     grants: &Grants,
     services: &Services,
 ) -> Infallible {
-    let ended_at = Instant::now();
+    let watching_since = Instant::now();
     let volumes = replicated_volumes(handoff, registry).await;
     services
         .has_replicas
         .store(!volumes.is_empty(), Ordering::Relaxed);
-    let mut sent_at = BTreeMap::from_iter(volumes.iter().map(|name| (name, ended_at)));
-    while !sent_at.is_empty() && !handoff.has_earlier_guard {
+    let mut sent_at = BTreeMap::from_iter(volumes.iter().map(|name| (name, watching_since)));
+    // the fence guard of 1.5 cannot pause writers
+    let can_pause = !handoff.has_earlier_guard;
+    while !sent_at.is_empty() && can_pause {
         for (name, time) in &mut sent_at {
             if services.sender.is_sending(name) {
                 *time = Instant::now();
@@ -50,6 +54,7 @@ pub(super) async fn watch(
         {
             tracing::warn!(volume = %name, "no replica gets the writes: pausing them until fleetd is back");
             match grants.guard.pause_writers((grants.uptime)()) {
+                // all volumes are paused, so none is left to watch
                 Ok(()) => sent_at.clear(),
                 Err(error) => tracing::error!(%error, "cannot pause the writers"),
             }
@@ -69,9 +74,10 @@ pub(super) async fn flush(handoff: &Handoff, registry: &Registry) {
                 continue;
             }
         };
+        let wanted_replicas = 1;
         while let Ok(cluster) = registry.snapshot(&RECORDS).await
             && matches!(
-                Replication::judge(&cluster.volumes, &name, state, 1),
+                Replication::judge(&cluster.volumes, &name, state, wanted_replicas),
                 Replication::InProgress | Replication::Failing
             )
         {

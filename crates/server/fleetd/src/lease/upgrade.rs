@@ -1,8 +1,9 @@
 //! Starts the lease service for a fleetd 1.5 that an upgrade is about to replace.
 //!
-//! That release has no such service, so its successor would have only 2.5 seconds to start. But the
-//! new `fleet.service` is loaded before the restart, and its `ExecStop=` runs the new program while
-//! the old one still has its lease.
+//! The *lease service*, `fleet:lease.service`, renews the machine's lease while fleetd restarts.
+//! fleetd 1.5 does not start it, so the machine could count as lost after 2.5 seconds without an
+//! answer. But the new `fleet.service` is loaded before the restart. Its `ExecStop=` runs this code
+//! in the new program, while the old fleetd (`$MAINPID`) still has its lease.
 //!
 //! Releases before 1.5.0 are left out: the service cannot send their volumes, which have no lineage.
 
@@ -59,6 +60,7 @@ pub async fn prepare_upgrade() -> anyhow::Result<()> {
     };
     let has_store = config.uses_embedded_store(paths.identity.exists());
     let handoff = Handoff {
+        // the fence guard of 1.5 cannot pause the writers of a volume
         has_earlier_guard: true,
         ..Handoff::new(&paths, &config, &machine, has_store, guard)
     };

@@ -92,9 +92,10 @@ pub(super) async fn run(global: &GlobalOptions, options: &Options) -> Result<()>
     if !file.exists() {
         let token = own_token(&unfinished)
             .with_context(|| format!("Unable to keep a token in {}", unfinished.display()))?;
+        let replace = false;
         init_first(&hosts, &token, options)
             .await?
-            .save(&file, false)?;
+            .save(&file, replace)?;
         for host in std::mem::take(&mut hosts) {
             hosts.push(host.refresh().await?);
         }

@@ -191,7 +191,8 @@ async fn add(client: &Client, options: &UserAdd) -> anyhow::Result<()> {
         certificate: created.certificate,
         key: key_pair.key,
     };
-    file.save(&path, false)?;
+    let replace = false;
+    file.save(&path, replace)?;
     output::print(&format!(
         "User {name} added; fleetctl connects with {}: use --cluster, or copy it to ~/.config/fleetctl/",
         path.display()

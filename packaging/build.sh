@@ -52,6 +52,10 @@ strip=$(command -v "$machine-linux-gnu-strip") || strip=strip
 own_version=$($emulator "$programs/fleetctl" --version) ||
     fail "fleetctl for $debian does not run on this machine; name an emulator with --emulator"
 [ -n "$version" ] || version=${own_version##* }
+# Cargo's 1.2.0-rc1 is 1.2.0~rc1 for dpkg and rpm, which then sort it before 1.2.0. The names of the
+# files have no tilde: GitHub would replace it, and they would no longer match their checksums.
+version=$(echo "$version" | tr - '~')
+file_version=$(echo "$version" | tr '~' -)
 
 # equal sources give equal packages
 : "${SOURCE_DATE_EPOCH:=$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}"
@@ -76,11 +80,14 @@ done
 [ -z "$docs" ] || cp -R "$docs/." "$files/usr/share"
 gzip -9n "$files"/usr/share/man/man?/*
 cp "$here/deb/copyright" "$doc/copyright"
+cp "$here/../LICENSE" "$doc/"
 
 # The manual. In a package, the files of unitfiles are beside it, and links into the source become text.
 cp -R "$here/../README.md" "$here/../CHANGELOG.md" "$here/../SECURITY.md" "$here/../docs" "$doc/"
 find "$doc" -name '*.md' -exec sed -E -i -e 's#unitfiles/##g' \
     -e 's#\[([^]]*)\]\((\.\./)*(crates/|CONTRIBUTING|Vagrantfile)[^)]*\)#\1#g' {} +
+# the copies have the modes of the clone, which depend on its owner's umask
+chmod -R u+w,go=rX "$files"
 
 # Replaces @variable@ in a file of this directory.
 fill() {
@@ -111,19 +118,22 @@ pack_deb() {
     date=$(date --utc --rfc-email --date="@$SOURCE_DATE_EPOCH")
     printf 'flotilla (%s) unstable; urgency=medium\n\n  * See CHANGELOG.md.\n\n -- %s  %s\n' \
         "$version" "$maintainer" "$date" | gzip -9n >"$root/usr/share/doc/flotilla/changelog.gz"
-    size=$(du -sk "$root" | cut -f 1)
+    # the copyright file names Debian's own copy
+    rm "$root/usr/share/doc/flotilla/LICENSE"
+    # the result of du would depend on the file system
+    size=$(find "$root" -type f -printf '%s\n' | awk '{ sum += int(($1 + 1023) / 1024) } END { print sum }')
     glibc=$(readelf --version-info "$root"/usr/bin/* | grep -o 'GLIBC_[0-9.]*' | sort -Vu | tail -n 1 | cut -d _ -f 2)
     # the linker of "cargo xtask package" includes this library
     if readelf --dynamic "$root"/usr/bin/* | grep -q libgcc_s; then libgcc=', libgcc-s1'; else libgcc=''; fi
     mkdir -p "$root/DEBIAN"
     fill "$2" | grep -v '^#' >"$root/DEBIAN/control"
-    (cd "$root" && find usr -type f -exec md5sum {} + >DEBIAN/md5sums)
-    dpkg-deb -Z"$deb_compression" --root-owner-group --build "$root" "$output/${1}_${version}_$debian.deb" >/dev/null
+    (cd "$root" && find usr -type f -exec md5sum {} + | LC_ALL=C sort -k 2 >DEBIAN/md5sums)
+    dpkg-deb -Z"$deb_compression" --root-owner-group --build "$root" "$output/${1}_${file_version}_$debian.deb" >/dev/null
 }
 
 # Makes an archive to unpack at /: NAME DIRECTORY
 pack_tar() {
-    tar --create --use-compress-program="$gzip" --file "$output/$1-$version-$machine.tar.gz" --directory "$2" \
+    tar --create --use-compress-program="$gzip" --file "$output/$1-$file_version-$machine.tar.gz" --directory "$2" \
         --sort=name --owner=0 --group=0 --numeric-owner --mtime="@$SOURCE_DATE_EPOCH" usr
 }
 
@@ -152,10 +162,15 @@ build_rpm() {
     add_configuration "$files"
     {
         printf '%%defattr(-,root,root)\n%%dir /etc/fleet\n%%config(noreplace) /etc/fleet/fleet.conf\n'
-        (cd "$files" && find usr -type f | sed 's|^|/|; s|^/usr/share/doc|%doc &|')
+        # rpm removes only the directories that it owns, and installs a %license even without the documents
+        find "$files" -type d -path "$doc*" -printf '%%dir /%P\n'
+        find "$files/usr" -type f -printf '/usr/%P\n' |
+            sed -E 's#.*/flotilla/(LICENSE|THIRD-PARTY-NOTICES)$#%license &#; s#^/usr/share/doc#%doc &#'
     } >"$work/list"
     fill flotilla.spec >"$work/flotilla.spec"
     rpmbuild -bb --quiet --define "_topdir $work/rpm" --define "_rpmdir $output" \
+        --define "_build_name_fmt flotilla-$file_version.$machine.rpm" \
+        --define 'use_source_date_epoch_as_buildtime 1' --define '_buildhost flotilla' \
         --define "_binary_payload $rpm_compression" --define 'clamp_mtime_to_source_date_epoch 1' --target "$machine" "$work/flotilla.spec"
     rm -r "${files:?}/etc"
 }
@@ -173,7 +188,7 @@ build_sysext() {
     mkdir "$root/usr/lib/systemd/system/multi-user.target.d"
     printf '[Unit]\nUpholds=fleet-at-boot.service\n' >"$root/usr/lib/systemd/system/multi-user.target.d/fleet.conf"
     printf 'ID=_any\nARCHITECTURE=%s\nEXTENSION_RELOAD_MANAGER=1\n' "$systemd" >"$root/$release"
-    mksquashfs "$root" "$output/flotilla-$version-$machine.raw" -all-root -noappend -quiet -no-progress $squashfs
+    mksquashfs "$root" "$output/flotilla-$file_version-$machine.raw" -all-root -noappend -quiet -no-progress $squashfs
 }
 
 for format in "$@"; do

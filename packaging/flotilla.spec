@@ -13,7 +13,6 @@ Conflicts: fleet
 %global debug_package %{nil}
 %global _build_id_links none
 %global __os_install_post %{nil}
-%global _build_name_fmt %%{NAME}-%%{VERSION}.%%{ARCH}.rpm
 
 %description
 Flotilla runs systemd units on a cluster of machines as if the cluster were one

@@ -90,7 +90,8 @@ impl Host {
         Ok(Host {
             shell,
             machine_id,
-            version: Some(version).filter(|version| !version.is_empty()),
+            // dpkg and rpm have a tilde where the programs and the names of the files have a hyphen
+            version: Some(version.replace('~', "-")).filter(|version| !version.is_empty()),
             kinds: Vec::from_iter(kinds.split(' ').filter_map(Kind::named)),
             processor: Processor::parse(&processor),
             caddy: Program::Caddy.supply(&caddy),

@@ -39,7 +39,7 @@ pub(crate) struct Options {
     /// Omit the manual as HTML, for which mdBook would be compiled; its text and manual pages stay
     #[arg(long)]
     no_site: bool,
-    /// Version of the packages, such as 1.2.0~rc1, instead of that of the programs
+    /// Version of the packages, such as 1.2.0-rc1, instead of that of the programs
     #[arg(long)]
     version: Option<String>,
     /// Then install, upgrade and remove the .deb on machines with Debian 11, 12, 13 and testing
@@ -236,6 +236,7 @@ fn build_for_macos(output: &Path) -> Result<()> {
         "-macos-arm64.tar.gz"
     );
     let mut tar = Command::new("tar");
+    tar.args(["--owner=0", "--group=0", "--mode=go=rX"]);
     tar.args(["--create", "--gzip", "--file"])
         .arg(output.join(archive));
     run_in_workspace(

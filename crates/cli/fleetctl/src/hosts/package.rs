@@ -108,7 +108,7 @@ impl PackageOptions {
                 let version = name.strip_prefix(['-', '_'])?.strip_suffix(&suffix)?;
                 Some(Package {
                     path: path.clone(),
-                    version: version.to_owned(),
+                    version: version.replace('~', "-"),
                     kind,
                 })
             });

@@ -398,8 +398,8 @@ mod tests {
         TcpStream::connect((Ipv4Addr::LOCALHOST, address.port()))
             .await
             .unwrap();
-        // a machine without IPv6 has only the other one
-        if address.is_ipv6() {
+        // a machine without IPv6 has only the other one; a container may have IPv6 sockets, but no ::1
+        if std::net::TcpListener::bind((Ipv6Addr::LOCALHOST, 0)).is_ok() {
             TcpStream::connect((Ipv6Addr::LOCALHOST, address.port()))
                 .await
                 .unwrap();

@@ -23,11 +23,18 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener};
 use tokio::runtime::Runtime;
 use tokio_rustls::TlsAcceptor;
 
+use crate::support::isolated_command;
+
 const MACHINE: &str = "aaaaaaaa00001111";
 const JOINING: &str = "bbbbbbbb00001111";
 
 #[test]
 fn a_user_file_reaches_any_member() {
+    // fleetctl would prefer that socket to the only user file
+    let has_fleetd = Path::new("/var/run/fleet.sock").exists();
+    if !testkit::host::has("a computer without fleetd", !has_fleetd) {
+        return;
+    }
     let member = Member::start();
     // one member does not answer, the next one is down
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -397,17 +404,20 @@ struct JoiningMachine {
 impl JoiningMachine {
     fn new(runtime: &Runtime) -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let reservation = TcpSocket::new_v6().unwrap();
+        let (reservation, any_port) = match TcpSocket::new_v6() {
+            Ok(socket) => (socket, "[::]:0"),
+            Err(_) => (TcpSocket::new_v4().unwrap(), "0.0.0.0:0"),
+        };
         reservation.set_reuseaddr(true).unwrap();
-        reservation.bind("[::]:0".parse().unwrap()).unwrap();
+        reservation.bind(any_port.parse().unwrap()).unwrap();
         let port = reservation.local_addr().unwrap().port();
         let write = |name, text: &str| std::fs::write(directory.path().join(name), text).unwrap();
         write("machine-id", JOINING);
         write("fleet.conf", &format!("cluster_port={port}\n"));
         let socket = directory.path().join("fleet.sock");
         std::os::unix::fs::symlink("/bin/true", directory.path().join("systemctl")).unwrap();
+        let listener = runtime.block_on(async { UnixListener::bind(socket).unwrap() });
         runtime.spawn(async move {
-            let listener = UnixListener::bind(socket).unwrap();
             while let Ok((stream, _)) = listener.accept().await {
                 let service = service_fn(|request: Request<Incoming>| async move {
                     let body = match request.uri().path() {
@@ -456,7 +466,7 @@ impl JoiningMachine {
 }
 
 fn fleetctl(arguments: &[&str]) -> Command {
-    let mut command = Command::new(Path::new(env!("CARGO_BIN_EXE_fleetctl")));
+    let mut command = isolated_command(env!("CARGO_BIN_EXE_fleetctl"));
     command.args(arguments);
     command
 }

@@ -1,7 +1,6 @@
 //! TLS connections to `https://` endpoints.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
@@ -12,6 +11,8 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
+
+use crate::support::isolated_command;
 
 #[test]
 fn server_and_client_are_verified() {
@@ -26,7 +27,7 @@ fn server_and_client_are_verified() {
     let cert_file = certificates.path("client.pem");
     let key_file = certificates.path("client.key");
     let list_machines = |options: &[&str], with_client_certificate: bool| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_fleetctl"));
+        let mut command = isolated_command(env!("CARGO_BIN_EXE_fleetctl"));
         command.args(["list-machines", "--endpoint", &endpoint]);
         command.args(options);
         if with_client_certificate {

@@ -216,7 +216,7 @@ impl TestEnvironment {
         let programs = Path::new(env!("CARGO_BIN_EXE_fleetctl")).parent().unwrap();
         let path = format!("{}:{}", programs.display(), std::env::var("PATH").unwrap());
         let endpoint = format!("unix://{}/fleet.sock", directory.display());
-        let mut command = Command::new("sh");
+        let mut command = super::isolated_command("sh");
         command
             .args(["-c", command_line])
             .current_dir(directory)

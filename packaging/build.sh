@@ -53,9 +53,9 @@ own_version=$($emulator "$programs/fleetctl" --version) ||
     fail "fleetctl for $debian does not run on this machine; name an emulator with --emulator"
 [ -n "$version" ] || version=${own_version##* }
 # Cargo's 1.2.0-rc1 is 1.2.0~rc1 for dpkg and rpm, which then sort it before 1.2.0. The names of the
-# files have no tilde: GitHub would replace it, and they would no longer match their checksums.
+# files keep the hyphen: GitHub would replace a tilde, and they would no longer match their checksums.
+file_version=$version
 version=$(echo "$version" | tr - '~')
-file_version=$(echo "$version" | tr '~' -)
 
 # equal sources give equal packages
 : "${SOURCE_DATE_EPOCH:=$(git -C "$here" log -1 --format=%ct 2>/dev/null || date +%s)}"
@@ -165,7 +165,7 @@ build_rpm() {
         # rpm removes only the directories that it owns, and installs a %license even without the documents
         find "$files" -type d -path "$doc*" -printf '%%dir /%P\n'
         find "$files/usr" -type f -printf '/usr/%P\n' |
-            sed -E 's#.*/flotilla/(LICENSE|THIRD-PARTY-NOTICES)$#%license &#; s#^/usr/share/doc#%doc &#'
+            sed -E 's#.*/flotilla/(LICENSE|THIRD-PARTY-NOTICES.*)$#%license &#; s#^/usr/share/doc#%doc &#'
     } >"$work/list"
     fill flotilla.spec >"$work/flotilla.spec"
     rpmbuild -bb --quiet --define "_topdir $work/rpm" --define "_rpmdir $output" \

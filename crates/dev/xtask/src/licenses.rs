@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
@@ -123,6 +123,25 @@ fn read_notices(directory: &Path) -> Result<Vec<String>> {
         }
     }
     Ok(texts)
+}
+
+/// Returns the notices that come with Rust's standard library, as HTML.
+///
+/// # Errors
+/// rustc cannot be run.
+pub(crate) fn of_standard_library() -> Result<String> {
+    let sysroot = Command::new("rustc")
+        .arg("--print=sysroot")
+        .output()
+        .context("running rustc")?
+        .stdout;
+    let path =
+        Path::new(String::from_utf8(sysroot)?.trim()).join("share/doc/rust/COPYRIGHT-library.html");
+    // a distribution's Rust keeps them elsewhere
+    Ok(fs::read_to_string(&path).unwrap_or_else(|error| {
+        eprintln!("WARNING: the packages lack {}: {error}", path.display());
+        "<p>Rust's standard library has the license MIT OR Apache-2.0.</p>\n".to_owned()
+    }))
 }
 
 fn allowed_libraries() -> Result<Vec<Library>> {

@@ -24,6 +24,9 @@ const MACOS: &str = "aarch64-apple-darwin";
 /// The file with the licenses of the libraries in the programs.
 const NOTICES: &str = "THIRD-PARTY-NOTICES";
 
+/// The same for Rust's standard library.
+const RUST_NOTICES: &str = "THIRD-PARTY-NOTICES-rust.html";
+
 /// Options of `cargo xtask package`.
 #[derive(Args)]
 pub(crate) struct Options {
@@ -152,6 +155,10 @@ pub(crate) fn run(options: &Options) -> Result<()> {
 
 fn write_notices(directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)?;
+    fs::write(
+        directory.join(RUST_NOTICES),
+        licenses::of_standard_library()?,
+    )?;
     fs::write(directory.join(NOTICES), licenses::notices()?).context("writing the notices")
 }
 
@@ -197,7 +204,7 @@ fn build_programs(arch: Arch, profile: Profile) -> Result<PathBuf> {
         Profile::Release => ("release", "release"),
     };
     let (mut build, output) = toolchain::cargo_for(&target)?;
-    println!("Building fleetd and fleetctl: up to 25 minutes the first time");
+    println!("Building fleetd and fleetctl: up to 30 minutes the first time");
     build
         .args([
             "zigbuild",
@@ -239,11 +246,11 @@ fn build_for_macos(output: &Path) -> Result<()> {
     tar.args(["--owner=0", "--group=0", "--mode=go=rX"]);
     tar.args(["--create", "--gzip", "--file"])
         .arg(output.join(archive));
-    run_in_workspace(
-        tar.args(["LICENSE", "--directory"])
-            .arg(built)
-            .args(["fleetctl", NOTICES]),
-    )
+    run_in_workspace(tar.args(["LICENSE", "--directory"]).arg(built).args([
+        "fleetctl",
+        NOTICES,
+        RUST_NOTICES,
+    ]))
 }
 
 /// Checks that fleetctl compiles for macOS; linking would need Apple's SDK.

@@ -43,6 +43,9 @@ use crate::state::State;
 use crate::{ClusterOptions, ClusterStatus, Place};
 use link::Link;
 
+/// How many links one backup tries.
+const EXPORT_ATTEMPTS: usize = 3;
+
 /// A running client.
 pub(crate) struct Client {
     /// Cancelled when the client must stop.
@@ -234,9 +237,27 @@ impl Client {
         left.map_err(|_| no_copy())?.map(drop)
     }
 
-    /// Reads the state of a copy.
+    /// Reads the state of a copy. Begins again if the client changes to another copy meanwhile, as it
+    /// does when it has found the leader.
     pub(crate) async fn export(&self) -> Result<State, Status> {
+        for _ in 1..EXPORT_ATTEMPTS {
+            let link = self.link().await?;
+            let failure = match Self::export_from(&link).await {
+                Ok(state) => return Ok(state),
+                Err(failure) => failure,
+            };
+            let mut links = self.links.subscribe();
+            let is_other = |chosen: &Arc<Link>| !Arc::ptr_eq(chosen, &link);
+            let replaced = links.wait_for(|links| links.chosen.as_ref().is_some_and(is_other));
+            if timeout(REQUEST_TIMEOUT, replaced).await.is_err() {
+                return Err(failure);
+            }
+        }
         let link = self.link().await?;
+        Self::export_from(&link).await
+    }
+
+    async fn export_from(link: &Link) -> Result<State, Status> {
         let peer = PeerClient::new(link.channel.clone());
         let mut peer = peer.max_decoding_message_size(MAX_PEER_MESSAGE_BYTES);
         let exported = link.request(peer.export(ExportRequest {})).await?;

@@ -34,6 +34,7 @@ mod selection;
 mod server;
 mod snapshot;
 mod store_logins;
+mod uninterrupted;
 mod v1;
 mod v2;
 mod web_page;

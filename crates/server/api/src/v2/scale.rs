@@ -18,6 +18,7 @@ use unitfile::{UnitFile, UnitName};
 use super::operations;
 use super::units::{parse_set, summaries};
 use crate::author::Author;
+use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::request::JsonBody;
@@ -48,8 +49,8 @@ pub(crate) async fn post(
     }
     // a client that leaves must not end the request between the units and the record
     let scaled =
-        tokio::spawn(async move { scale(&api, &template, &request, &author, &judge).await });
-    Ok(Json::of(&scaled.await.map_err(|_| ApiError::internal())??))
+        uninterrupted(async move { scale(&api, &template, &request, &author, &judge).await });
+    Ok(Json::of(&scaled.await?))
 }
 
 async fn scale(

@@ -16,6 +16,7 @@ use super::unit_status::unit_status;
 use super::units::put_result;
 use super::versions::versions;
 use crate::author::Author;
+use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::request::JsonBody;
@@ -67,12 +68,12 @@ pub(crate) async fn post(
         .await?;
     if !request.dry_run {
         // a client that leaves must not end the request between two instances
-        let written = tokio::spawn(async move {
+        let written = uninterrupted(async move {
             write(&api, &mut units, requests, author)
                 .await
                 .map(|()| units)
         });
-        units = written.await.map_err(|_| ApiError::internal())??;
+        units = written.await?;
     }
     Ok(Json::of(&UnitUndo { units, ..described }))
 }

@@ -13,6 +13,7 @@ use model::MachineId;
 
 use super::responds;
 use crate::Api;
+use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::response::{Binary, Json, NoContent};
 
@@ -42,11 +43,11 @@ pub(crate) async fn restore(
     State(api): State<Arc<Api>>,
     body: Body,
 ) -> Result<NoContent, ApiError> {
+    uninterrupted(async move {
     let cluster = api.cluster()?;
-    store(cluster)?
-        .restore(body, cluster)
-        .await
-        .map_err(|error| failed("restoring a backup", &error))?;
+    let restored = store(cluster)?.restore(body, cluster).await;
+    restored.map_err(|error| failed("restoring a backup", &error))
+    }).await?;
     Ok(NoContent)
 }
 
@@ -60,12 +61,11 @@ pub(crate) async fn recover_status(
 
 /// `POST /fleet/v2/cluster/recover` continues with this machine alone as a new cluster.
 pub(crate) async fn recover(State(api): State<Arc<Api>>) -> Result<NoContent, ApiError> {
-    let cluster = api.cluster()?;
-    check_recovery(cluster).await?;
-    store(cluster)?
-        .recover()
-        .await
-        .map_err(|error| failed("recovering the cluster", &error))?;
+    check_recovery(api.cluster()?).await?;
+    uninterrupted(async move {
+    let recovered = store(api.cluster()?)?.recover().await;
+    recovered.map_err(|error| failed("recovering the cluster", &error))
+    }).await?;
     Ok(NoContent)
 }
 

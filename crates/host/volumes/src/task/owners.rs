@@ -112,15 +112,17 @@ impl Owners {
         // change a file with several hard links only once, because two users may have swapped
         // numbers
         let mut linked = HashSet::new();
-        let mut set_id: BTreeMap<u64, Vec<PathBuf>> = BTreeMap::new();
+        let mut set_id: BTreeMap<_, Vec<PathBuf>> = BTreeMap::new();
         let changed = visit_all(directory, |path, metadata| {
+            // each subvolume of btrfs is a device with its own inode numbers
+            let inode = (metadata.dev(), metadata.ino());
             if metadata.is_file() && metadata.mode() & SET_ID_BITS != 0 {
                 set_id
-                    .entry(metadata.ino())
+                    .entry(inode)
                     .or_default()
                     .push(path.to_owned());
             }
-            let is_new = metadata.nlink() < 2 || linked.insert((metadata.dev(), metadata.ino()));
+            let is_new = metadata.nlink() < 2 || linked.insert(inode);
             if is_new {
                 renumbering.apply(path, metadata)
             } else {

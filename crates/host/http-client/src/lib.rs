@@ -141,6 +141,11 @@ pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
 /// The `USER:PASSWORD@` of a URL as the value of a header.
 fn basic_login(url: &Uri) -> Option<HeaderValue> {
     let (login, _) = url.authority()?.as_str().rsplit_once('@')?;
-    let login = BASE64_STANDARD.encode(Vec::from_iter(percent_encoding::percent_decode_str(login)));
+    let mut decoded = Vec::from_iter(percent_encoding::percent_decode_str(login));
+    // `TOKEN@` is a user with an empty password
+    if !decoded.contains(&b':') {
+        decoded.push(b':');
+    }
+    let login = BASE64_STANDARD.encode(decoded);
     format!("Basic {login}").try_into().ok()
 }

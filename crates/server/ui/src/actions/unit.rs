@@ -233,11 +233,8 @@ pub(crate) async fn perform(
                     "The move would leave {data} behind, and this was not confirmed. Nothing was changed."
                 )));
             }
-            _ => drop(
-                client
-                    .move_unit(&name, &MoveRequest::to(&fields.to))
-                    .await?,
-            ),
+            _ => { let request = MoveRequest { sticky: fields.sticky, ..MoveRequest::to(&fields.to) };
+client.move_unit(&name, &request).await?; }
         },
         Action::Undo => drop(undo(client, &unit, Some(&fields.to)).await?),
         _ => return Err(Error::no_such_page()),

@@ -177,8 +177,8 @@ impl Holder {
         let is_already_present = interfaces
             .of_unit(ip)
             .any(|it| it.interface == interface.index);
-        let was_briefly_absent = self.interrupted.take().is_some_and(|it| {
-            it.interface == interface.index && boot_time() < it.removed_at + BRIEF_ABSENCE
+        let was_briefly_absent = self.interrupted.take().is_some_and(|absence| {
+            absence.interface == interface.index && boot_time() < absence.removed_at + BRIEF_ABSENCE
         });
         if !is_already_present
             && !was_briefly_absent

@@ -5,11 +5,14 @@
 
 use std::path::PathBuf;
 
+use address::AddressFiles;
 use agent::{Directories, Podman};
 use anyhow::{Context, bail};
 use dns::NameFiles;
+use fence_guard::GuardFiles;
 
 use crate::config::Config;
+use crate::machine::MachineFacts;
 
 /// Paths that no option sets.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,6 +32,22 @@ pub struct Paths {
 }
 
 impl Paths {
+    /// The files through which fleetd tells the fence guard of its lease.
+    pub(crate) fn guard_files(&self) -> GuardFiles {
+        GuardFiles {
+            runtime_units: self.directories.runtime_units.clone(),
+            drop_ins: self.directories.units.clone(),
+        }
+    }
+
+    /// The files that describe this machine.
+    pub(crate) fn machine_facts(&self) -> MachineFacts {
+        MachineFacts {
+            unit_addresses: AddressFiles::new(&self.directories.addresses),
+            ..MachineFacts::default()
+        }
+    }
+
     /// Returns the paths for a configuration. With `systemd_user`, it also moves the directories
     /// that are at their defaults to the user's.
     ///

@@ -11,7 +11,6 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use address::AddressFiles;
 use agent::Directories;
 use anyhow::Context;
 use api::Listener;
@@ -83,8 +82,8 @@ impl Process {
         // the start of the store or the first membership may have to wait for other machines
         let _ready = AbortOnDropHandle::new(tokio::spawn(notify::ready_after_timeout()));
         let _memory = AbortOnDropHandle::new(tokio::spawn(memory::return_released()));
-        let mut network =
-            NetworkChanges::start(self.facts()).context("following the interfaces")?;
+        let mut network = NetworkChanges::start(self.paths.machine_facts())
+            .context("following the interfaces")?;
         let mut machine = self
             .describe_machine(&config)
             .context("unable to determine local machine ID")?;
@@ -97,7 +96,7 @@ impl Process {
         let member = self.open_member(&config, &machine_id).await?;
         let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
-            choose_addresses(member, &config, &mut machine, &self.facts());
+            choose_addresses(member, &config, &mut machine, &self.paths.machine_facts());
             // a machine that was cloned from a member, its original, must stay out of the cluster
             if self.is_first_start() {
                 member.look_for_original(&machine_id).await;
@@ -355,7 +354,12 @@ impl Process {
                     if let Some(reloaded) = self.reload(config) {
                         machine = reloaded;
                         if let Some(member) = member {
-                            choose_addresses(member, config, &mut machine, &self.facts());
+                            choose_addresses(
+                                member,
+                                config,
+                                &mut machine,
+                                &self.paths.machine_facts(),
+                            );
                         }
                         daemon.reload(machine.clone(), config.agent_ttl);
                     }
@@ -396,7 +400,8 @@ impl Process {
 
     fn describe_machine(&self, config: &Config) -> anyhow::Result<Machine> {
         let machine = self
-            .facts()
+            .paths
+            .machine_facts()
             .describe(&config.public_ip, config.metadata.clone())?;
         let witness = config.witness;
         let zone = config
@@ -409,13 +414,6 @@ impl Process {
             zone,
             ..machine
         })
-    }
-
-    fn facts(&self) -> MachineFacts {
-        MachineFacts {
-            unit_addresses: AddressFiles::new(&self.paths.directories.addresses),
-            ..MachineFacts::default()
-        }
     }
 }
 

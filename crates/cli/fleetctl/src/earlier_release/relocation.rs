@@ -42,7 +42,7 @@ pub(crate) async fn rebalance(
 /// Waits for the outcome of a move to the machine `to`. `before` is the unit's status before the
 /// request.
 ///
-/// Fails if the leader does not reassign the unit in time. That time starts anew as long as the
+/// Fails if the leader does not reassign the unit in time. That time starts again as long as the
 /// disruption budget delays the move, and a reassigned unit may take any time to start.
 pub(crate) async fn until_moved(
     client: &Client,

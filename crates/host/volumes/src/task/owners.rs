@@ -117,10 +117,7 @@ impl Owners {
             // each subvolume of btrfs is a device with its own inode numbers
             let inode = (metadata.dev(), metadata.ino());
             if metadata.is_file() && metadata.mode() & SET_ID_BITS != 0 {
-                set_id
-                    .entry(inode)
-                    .or_default()
-                    .push(path.to_owned());
+                set_id.entry(inode).or_default().push(path.to_owned());
             }
             let is_new = metadata.nlink() < 2 || linked.insert(inode);
             if is_new {

@@ -18,12 +18,12 @@ use unitfile::{UnitFile, UnitName};
 use super::operations;
 use super::units::{parse_set, summaries};
 use crate::author::Author;
-use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::request::JsonBody;
 use crate::response::Json;
 use crate::rules::{UnitRequest, WriteMode};
+use crate::uninterrupted::uninterrupted;
 use crate::v1::convert;
 use crate::{Api, clock};
 

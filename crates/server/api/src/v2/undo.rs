@@ -16,13 +16,13 @@ use super::unit_status::unit_status;
 use super::units::put_result;
 use super::versions::versions;
 use crate::author::Author;
-use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::judge::Judge;
 use crate::request::JsonBody;
 use crate::response::Json;
 use crate::rules::{RequestError, UnitRequest, WriteMode};
 use crate::snapshot::Snapshot;
+use crate::uninterrupted::uninterrupted;
 use crate::v1::convert;
 use crate::{Api, worker};
 

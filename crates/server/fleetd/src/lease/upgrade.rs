@@ -10,14 +10,11 @@
 use std::path::Path;
 use std::time::Duration;
 
-use address::AddressFiles;
-use fence_guard::GuardFiles;
 use os::command;
 use os::program::Run as _;
 use systemd::{Bus, DbusSystemd, OwnJob};
 
 use super::{Handoff, LeaseService};
-use crate::machine::MachineFacts;
 use crate::paths::{self, Paths};
 use crate::{args, config};
 
@@ -49,20 +46,13 @@ pub async fn prepare_upgrade() -> anyhow::Result<()> {
         return Ok(());
     }
     let paths = Paths::resolve(&mut config, paths::from_environment)?;
-    let facts = MachineFacts {
-        unit_addresses: AddressFiles::new(&paths.directories.addresses),
-        ..MachineFacts::default()
-    };
+    let facts = paths.machine_facts();
     let machine = facts.describe(&config.public_ip, config.metadata.clone())?;
-    let guard = GuardFiles {
-        runtime_units: paths.directories.runtime_units.clone(),
-        drop_ins: paths.directories.units.clone(),
-    };
     let has_store = config.uses_embedded_store(paths.identity.exists());
     let handoff = Handoff {
         // the fence guard of 1.5 cannot pause the writers of a volume
         has_earlier_guard: true,
-        ..Handoff::new(&paths, &config, &machine, has_store, guard)
+        ..Handoff::new(&paths, &config, &machine, has_store, paths.guard_files())
     };
     // the service takes over when this process ends, just before fleetd gets its signal
     LeaseService::start(&handoff).await?;

@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use address::AddressFiles;
-use fence_guard::GuardFiles;
 use front::RouteKeeper;
 use members::{OpenError, ThisMember};
 use model::{Machine, MachineId};
@@ -108,10 +107,7 @@ impl Process {
     ) -> AbortOnDropHandle<()> {
         let directories = &self.paths.directories;
         let grants = Grants {
-            guard: GuardFiles {
-                runtime_units: directories.runtime_units.clone(),
-                drop_ins: directories.units.clone(),
-            },
+            guard: self.paths.guard_files(),
             addresses: AddressFiles::new(&directories.addresses),
             uptime: Arc::new(os::time::boot_time),
         };

@@ -233,8 +233,13 @@ pub(crate) async fn perform(
                     "The move would leave {data} behind, and this was not confirmed. Nothing was changed."
                 )));
             }
-            _ => { let request = MoveRequest { sticky: fields.sticky, ..MoveRequest::to(&fields.to) };
-client.move_unit(&name, &request).await?; }
+            _ => {
+                let request = MoveRequest {
+                    sticky: fields.sticky,
+                    ..MoveRequest::to(&fields.to)
+                };
+                client.move_unit(&name, &request).await?;
+            }
         },
         Action::Undo => drop(undo(client, &unit, Some(&fields.to)).await?),
         _ => return Err(Error::no_such_page()),

@@ -13,9 +13,9 @@ use model::MachineId;
 
 use super::responds;
 use crate::Api;
-use crate::uninterrupted::uninterrupted;
 use crate::error::ApiError;
 use crate::response::{Binary, Json, NoContent};
+use crate::uninterrupted::uninterrupted;
 
 /// `GET /fleet/v2/cluster/backup` returns all records, including the CA's private key.
 pub(crate) async fn backup(State(api): State<Arc<Api>>) -> Result<Binary, ApiError> {
@@ -44,10 +44,11 @@ pub(crate) async fn restore(
     body: Body,
 ) -> Result<NoContent, ApiError> {
     uninterrupted(async move {
-    let cluster = api.cluster()?;
-    let restored = store(cluster)?.restore(body, cluster).await;
-    restored.map_err(|error| failed("restoring a backup", &error))
-    }).await?;
+        let cluster = api.cluster()?;
+        let restored = store(cluster)?.restore(body, cluster).await;
+        restored.map_err(|error| failed("restoring a backup", &error))
+    })
+    .await?;
     Ok(NoContent)
 }
 
@@ -63,9 +64,10 @@ pub(crate) async fn recover_status(
 pub(crate) async fn recover(State(api): State<Arc<Api>>) -> Result<NoContent, ApiError> {
     check_recovery(api.cluster()?).await?;
     uninterrupted(async move {
-    let recovered = store(api.cluster()?)?.recover().await;
-    recovered.map_err(|error| failed("recovering the cluster", &error))
-    }).await?;
+        let recovered = store(api.cluster()?)?.recover().await;
+        recovered.map_err(|error| failed("recovering the cluster", &error))
+    })
+    .await?;
     Ok(NoContent)
 }
 

@@ -63,6 +63,8 @@ export SOURCE_DATE_EPOCH
 
 mkdir -p "$output"
 output=$(readlink -f "$output")
+# rpmbuild and fill() need an absolute path without spaces or characters such as % and &
+case ${TMPDIR:-} in [!/]* | *[!A-Za-z0-9/._-]*) TMPDIR=/tmp ;; esac
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 files=$work/files

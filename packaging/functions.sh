@@ -68,7 +68,8 @@ kill_fleetd() {
     printf '[Service]\nKillSignal=SIGKILL\nSuccessExitStatus=SIGKILL\n' >"$drop_ins/remove.conf"
     systemctl daemon-reload
     systemctl stop fleet.socket fleet.service
-    rm -r "$drop_ins"
+    rm "$drop_ins/remove.conf"
+    rmdir --ignore-fail-on-non-empty "$drop_ins"
     units=$(ls /run/fleet/launched 2>/dev/null | tr '\n' ' ')
     [ -n "$units" ] || return 0
     say "these units of the cluster keep running on this machine: $units"

@@ -1,5 +1,6 @@
 //! Installs Debian packages on this host.
 
+use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
@@ -13,10 +14,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 const LOCK_ERRORS: [&str; 2] = ["Could not get lock", "locked by another process"];
 
 /// Installs those of the packages that are missing. Fails if that would remove another package.
+/// On a system that is not based on Debian, only prints their names.
 ///
 /// # Errors
-/// This is not Debian, the process is not root, or `apt-get` fails.
+/// The process is not root, or `apt-get` fails.
 pub(crate) fn install(packages: &[&str]) -> Result<()> {
+    // dpkg-query proves nothing: Fedora and Arch have it together with dpkg-deb
+    if !Path::new("/etc/debian_version").exists() {
+        let names = packages.join(", ");
+        eprintln!("note: this command needs the equivalents of these Debian packages: {names}");
+        return Ok(());
+    }
     let missing = find_missing(packages)?;
     if missing.is_empty() {
         return Ok(());
@@ -53,12 +61,7 @@ fn find_missing<'a>(packages: &[&'a str]) -> Result<Vec<&'a str>> {
         .args(["--show", "--showformat", "${Package} ${db:Status-Status}\n"])
         .args(packages)
         .output()
-        .with_context(|| {
-            format!(
-                "cannot run dpkg-query; on systems other than Debian, install the equivalents of {}",
-                packages.join(", ")
-            )
-        })?;
+        .context("running dpkg-query")?;
     let list = String::from_utf8_lossy(&output.stdout);
     let installed: Vec<_> = list
         .lines()

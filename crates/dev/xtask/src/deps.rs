@@ -111,7 +111,8 @@ pub(crate) const WRONG_CLOCKS: Packages = &["libfaketime"];
 pub(crate) const DOCS: Packages = &["lowdown"];
 
 /// What `cargo xtask package` needs beside the build.
-pub(crate) const PACKAGING: Packages = &["binutils", "python3-venv", "rpm", "squashfs-tools"];
+pub(crate) const PACKAGING: Packages =
+    &["binutils", "dpkg", "python3-venv", "rpm", "squashfs-tools"];
 
 /// What strips and runs programs for arm64 on another processor.
 pub(crate) const FOR_ARM64: Packages = &[
@@ -145,7 +146,7 @@ const COMPOSE_SCHEMA: &str = "check-jsonschema==0.39.0";
 /// Installs the missing packages of these lists.
 ///
 /// # Errors
-/// This is not Debian, the process is not root, or `apt-get` fails.
+/// The process is not root, or `apt-get` fails.
 pub(crate) fn ensure(lists: &[Packages]) -> Result<()> {
     apt::install(&lists.concat())
 }

@@ -44,6 +44,7 @@ struct Library {
     name: String,
     version: String,
     authors: Vec<String>,
+    repository: Option<String>,
     license: Option<String>,
     /// None for the crates of the workspace.
     source: Option<String>,
@@ -81,7 +82,7 @@ pub(crate) fn notices() -> Result<String> {
     let mut users: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for library in allowed_libraries()? {
         lines.push(format!("{} ({})", library.title(), library.license()));
-        let texts = read_notices(&library.manifest_path.with_file_name(""))?;
+        let mut texts = read_notices(&library.manifest_path.with_file_name(""))?;
         if texts.is_empty() {
             lines.extend(
                 library
@@ -89,6 +90,10 @@ pub(crate) fn notices() -> Result<String> {
                     .iter()
                     .map(|author| format!("    by {author}")),
             );
+            if let Some(repository) = &library.repository {
+                lines.push(format!("    from {repository}"));
+            }
+            texts = standard_texts(library.license());
         }
         for text in texts {
             users.entry(text).or_default().insert(library.title());
@@ -101,6 +106,21 @@ pub(crate) fn notices() -> Result<String> {
         ));
     }
     Ok(lines.join("\n") + "\n")
+}
+
+/// Returns the SPDX texts of the allowed licenses in an expression, for a library that is published
+/// without license files.
+fn standard_texts(license: &str) -> Vec<String> {
+    let Ok(expression) = Expression::parse_mode(license, ParseMode::LAX) else {
+        return Vec::new();
+    };
+    expression
+        .requirements()
+        .filter_map(|term| term.req.license.id())
+        .filter(|id| ALLOWED.contains(&id.name))
+        .map(|id| id.text().trim())
+        .map(|text| text.replace("<year> <copyright holders>", "the library's authors"))
+        .collect()
 }
 
 /// Reads the license files of a library, including those in subdirectories, where a library such as
@@ -196,7 +216,16 @@ fn is_allowed(license: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_allowed;
+    use super::{ALLOWED, is_allowed, standard_texts};
+
+    #[test]
+    fn each_allowed_license_has_a_standard_text() {
+        for license in ALLOWED {
+            assert_eq!(standard_texts(license).len(), 1, "{license}");
+        }
+        assert_eq!(standard_texts("Apache-2.0/MIT").len(), 2);
+        assert!(standard_texts("GPL-2.0-only OR MIT")[0].starts_with("MIT License"));
+    }
 
     #[test]
     fn one_of_the_choices_must_have_only_allowed_licenses() {

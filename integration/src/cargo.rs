@@ -1,6 +1,29 @@
 //! Runs cargo from a program that cargo has started.
 
+use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::LazyLock;
+
+/// The absolute path of cargo's target directory, which `$CARGO_TARGET_DIR` or `build.target-dir`
+/// in cargo's configuration may have moved.
+pub fn target_dir() -> PathBuf {
+    static DIRECTORY: LazyLock<PathBuf> = LazyLock::new(|| {
+        let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("");
+        let directory = std::env::var_os("CARGO_TARGET_DIR")
+            .map(PathBuf::from)
+            .or_else(|| configured_target_dir(&workspace));
+        workspace.join(directory.unwrap_or_else(|| PathBuf::from("target")))
+    });
+    DIRECTORY.clone()
+}
+
+fn configured_target_dir(workspace: &Path) -> Option<PathBuf> {
+    let mut cargo = cargo_command(&[]);
+    cargo.args(["metadata", "--no-deps", "--format-version=1"]);
+    let output = cargo.current_dir(workspace).output().ok()?;
+    let metadata: serde_json::Value = serde_json::from_slice(&output.stdout).ok()?;
+    metadata["target_directory"].as_str().map(PathBuf::from)
+}
 
 /// The cargo that runs this program, else the one in the search path. `wrapper` is a command that
 /// runs it, such as `nice`, or empty.

@@ -81,14 +81,13 @@ pub struct Fleet {
 impl Fleet {
     /// The programs that cargo has built last, with an empty fleet.conf.
     ///
-    /// They are taken from `$CARGO_TARGET_DIR` (else `target` in the workspace), profile
-    /// `$FLOTILLA_PROFILE` (else `debug`).
+    /// They are taken from cargo's target directory, profile `$FLOTILLA_PROFILE` (else `debug`).
     ///
     /// # Errors
     /// The programs have not been built.
     pub fn built() -> Result<Fleet> {
         let profile = std::env::var("FLOTILLA_PROFILE").unwrap_or_else(|_| "debug".to_owned());
-        Self::from_folder(target().join(profile))
+        Self::from_folder(crate::target_dir().join(profile))
     }
 
     /// The programs in a directory.
@@ -193,11 +192,6 @@ impl Fleet {
         }
         lines
     }
-}
-
-/// cargo's target directory.
-fn target() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
 }
 
 fn workspace() -> PathBuf {

@@ -63,7 +63,7 @@ mod virtual_machine;
 mod wait;
 mod web_page;
 
-pub use cargo::cargo_command;
+pub use cargo::{cargo_command, target_dir};
 pub use cluster::{Backing, Cluster, Row};
 pub use counts::{Counter, Counts};
 pub use database::{Database, Outcome};

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+pub(crate) use integration::target_dir;
 
 /// A cargo profile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -75,11 +76,6 @@ pub(crate) fn run_in_workspace(command: &mut Command) -> Result<()> {
         bail!("{line} failed ({status})");
     }
     Ok(())
-}
-
-/// cargo's target directory.
-pub(crate) fn target_dir() -> PathBuf {
-    std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| workspace().join("target"), PathBuf::from)
 }
 
 /// The root directory of the workspace.

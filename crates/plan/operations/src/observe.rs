@@ -226,6 +226,8 @@ impl<'c> Observer<'c> {
         machines.all(|machine| self.has_reported_on(unit, machine))
     }
 
+    /// Whether a machine has loaded the unit's version, rejected it, or reported a problem with it.
+    /// Also true for a lost machine, which cannot report.
     fn has_reported_on(&self, unit: &Unit, machine: &MachineId) -> bool {
         let has_reported = |state: &UnitState| {
             let has_file = state.hash == unit.hash && state.current_state != DesiredState::Inactive;

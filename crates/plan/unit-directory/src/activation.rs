@@ -171,8 +171,8 @@ fn must_follow(activated: &DesiredUnit, activating: &DesiredUnit) -> bool {
     if is_placed(&follower) || is_placed(&followed) || follower.machine_id.is_some() {
         return false;
     }
-    // Conditions do not make such a service follow: it must keep its machine, and a follower loses
-    // that whenever the other unit is unloaded.
+    // A service with one of these options must keep its machine, which a follower loses whenever
+    // the followed unit is unloaded. Only `MachineID=` makes such a service follow.
     let must_lead = follower.sticky
         || follower.fence
         || !follower.addresses.is_empty()

@@ -404,6 +404,7 @@ impl<'a> Boundary<'a> {
         }
     }
 
+    /// Whether the scheduler cannot keep the two units apart.
     fn must_share_machine(&self, unit: &Tenant<'_>, other: &Tenant<'_>) -> bool {
         let (own, machine) = (unit.requirements(), self.cluster.targets.get(other.name));
         let is_there =
@@ -413,10 +414,13 @@ impl<'a> Boundary<'a> {
                 && requirements.selector.metadata.is_empty()
                 && requirements.selector.constraints.is_empty()
         };
-        own.machine_id.as_ref().is_some_and(is_there)
+        let is_pinned_beside_other = own.machine_id.as_ref().is_some_and(is_there);
+        let has_no_other_machine =
+            own.machine_id.is_none() && machine.is_some() && self.cluster.machines.len() == 1;
+        is_pinned_beside_other
+            || has_no_other_machine
             || runs_everywhere(&own)
             || runs_everywhere(&other.requirements())
-            || (own.machine_id.is_none() && machine.is_some() && self.cluster.machines.len() == 1)
     }
 
     /// Whether the version in the cluster lacks this use.

@@ -1,14 +1,16 @@
 //! What a deployment does with the credentials of its set.
 //!
 //! A credential gets its value from a file in a set's directory, or from `fleetctl credential set`.
-//! Each value has a version, which the unit files name. A viewer may not compare values, so a
-//! viewer's plan takes a value of the same size for unchanged.
+//! Each value has a version, which the unit files name. A user with the read-only role `viewer`
+//! must not learn whether a guessed value is right. Such a user's plan compares only sizes, and
+//! counts a value of the same size as unchanged.
 //!
 //! The plan of a directory takes three steps, in this order. `protect_stored_values` drops the
 //! files that must not replace a value, `add_to` gives each remaining value a version, and
 //! `compare` decides which credentials are set, kept or deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use api_types::v2::Credential;
 use api_types::warning::{Warning, WarningKind};
@@ -29,9 +31,51 @@ const NEW_VERSION: &str = "new";
 pub struct KnownCredentials {
     /// The latest version of each credential, by name.
     latest: BTreeMap<String, Credential>,
-    /// The version of each of the directory's values that has one, by name. `None` if the values may
-    /// not be compared.
+    /// The versions of the directory's values, by credential name. A value that has no version yet
+    /// is missing. `None` if the caller may compare only sizes.
     pub versions: Option<BTreeMap<String, String>>,
+}
+
+/// What happens to a credential's file when the cluster already has a value with that name.
+enum FileVerdict {
+    /// The file stays in the plan.
+    Use,
+    /// The file replaces a value from `fleetctl credential set`, with a warning.
+    UseAndWarn,
+    /// The stored value stays, as `--keep-credentials` asks.
+    Ignore,
+    /// The stored value stays, and a warning suggests `--take-over`.
+    IgnoreAndWarn,
+}
+
+impl FileVerdict {
+    /// Judges the file at `path`. `is_same` says that it has the stored value, and `keep` is
+    /// `--keep-credentials`. An optional file is hidden, or in a sub-directory.
+    fn of(path: &Path, stored: &Credential, is_same: bool, request: &Request, keep: bool) -> Self {
+        let is_in_this_set = stored.set == *request.set;
+        // `fleetctl credential set` stores a value outside of any set, or overrides a set's value
+        let is_from_command = stored.set.is_empty() || (is_in_this_set && stored.overridden);
+        let has_conflict = if is_from_command {
+            !is_same
+        } else {
+            !is_in_this_set
+        };
+        if !has_conflict {
+            return FileVerdict::Use;
+        }
+        if is_from_command && keep {
+            FileVerdict::Ignore
+        } else if request.take_over {
+            FileVerdict::Use
+        } else if is_optional_credential(path) {
+            FileVerdict::IgnoreAndWarn
+        } else if is_from_command {
+            FileVerdict::UseAndWarn
+        } else {
+            // the value belongs to another set, so `compare` will refuse the deployment
+            FileVerdict::Use
+        }
+    }
 }
 
 impl KnownCredentials {
@@ -53,11 +97,7 @@ impl KnownCredentials {
     }
 
     /// Removes the directory's credentials that must not replace a stored value, and returns
-    /// warnings.
-    ///
-    /// An optional file (hidden, or in a sub-directory) replaces a value from another set or from
-    /// `fleetctl credential set` only with `--take-over`. With `keep`, no file at all replaces a
-    /// value from `fleetctl credential set`.
+    /// warnings. [`FileVerdict::of`] has the rule.
     pub(crate) fn protect_stored_values(
         &self,
         request: &mut Request,
@@ -76,32 +116,29 @@ impl KnownCredentials {
                 Some(versions) => versions.get(name) == Some(&latest.version),
                 None => latest.size == value.len() as u64,
             };
-            let is_own = latest.set == *request.set;
-            // `fleetctl credential set` has stored the value: outside of any set, or over this
-            // set's
-            let is_from_command = latest.set.is_empty() || (is_own && latest.overridden);
-            let replaces_foreign_value = if is_from_command { !is_same } else { !is_own };
-            let is_kept = keep && is_from_command;
-            let may_take_over = request.take_over && !is_kept;
-            if !replaces_foreign_value || may_take_over {
-                continue;
-            }
             let file = path.display();
-            if is_kept || is_optional_credential(path) {
-                warnings.extend((!is_kept).then(|| {
-                    WarningKind::CredentialIgnored.says(format!(
+            match FileVerdict::of(path, latest, is_same, request, keep) {
+                FileVerdict::Use => continue,
+                FileVerdict::UseAndWarn => {
+                    warnings.push(WarningKind::CredentialReplaced.says(format!(
+                        "{file} replaces the value that \"fleetctl credential set {name}\" has \
+                         stored; --keep-credentials keeps it"
+                    )));
+                    continue;
+                }
+                FileVerdict::Ignore => {}
+                FileVerdict::IgnoreAndWarn => {
+                    warnings.push(WarningKind::CredentialIgnored.says(format!(
                         "{file} is ignored: the credential {name} has a value from \
                          elsewhere; --take-over replaces it"
-                    ))
-                }));
-                directory.credentials.remove(name);
-                let stays = is_own.then(|| deployed(latest, CredentialAction::Unchanged));
-                request.credentials.extend(stays);
-            } else if is_from_command {
-                warnings.push(WarningKind::CredentialReplaced.says(format!(
-                    "{file} replaces the value that \"fleetctl credential set {name}\" has \
-                     stored; --keep-credentials keeps it"
-                )));
+                    )));
+                }
+            }
+            directory.credentials.remove(name);
+            // list the set's stored value, or `--prune` would delete it
+            if latest.set == *request.set {
+                let unchanged = deployed(latest, CredentialAction::Unchanged);
+                request.credentials.push(unchanged);
             }
         }
         warnings

@@ -105,6 +105,7 @@ impl DirectoryFiles {
         if let Some(digest) = digest(name) {
             text += &format!("{FILES_VERSION}={digest}\n");
         } else {
+            // return `None` unless the template has a digest to clear
             let _inherited = digest(&name.template()?)?;
         }
         let file = SourceFile::new(format!("{name}.d/{DROP_IN}").into()).ok()?;

@@ -86,9 +86,9 @@ fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'
             unit.wait,
             None | Some(Wait::DependencyStopping(_) | Wait::Clients(_))
         );
-        unit.goal.intent.is_run()
-            && unit.attempt.failure.is_none()
-            && (unit.phase.is_stopping() || (is_under_way && (is_replaced || is_about_to_start)))
+        let will_run = unit.goal.intent.is_run() && unit.attempt.failure.is_none();
+        let starts_soon = is_under_way && (is_replaced || is_about_to_start);
+        will_run && (unit.phase.is_stopping() || starts_soon)
     };
     let predecessors = |name: &'a UnitName| {
         let own = starting_spec(units, name);

@@ -81,13 +81,14 @@ impl Run<'_, '_> {
                 return !has_failed && is_unused;
             }
             let version = (name.clone(), Some(credential.version.clone()));
-            let is_withdrawn = (has_failed && self.deployment.atomic)
-                || !self.deployment.has_reached_units()
-                || (planned.contains(&version) && !current_uses.contains(&version));
-            if is_withdrawn {
+            let is_all_rolled_back = has_failed && self.deployment.atomic;
+            let are_users_rolled_back =
+                planned.contains(&version) && !current_uses.contains(&version);
+            if is_all_rolled_back || are_users_rolled_back || !self.deployment.has_reached_units() {
                 credential.action = CredentialAction::Delete;
+                return credential.is_first && is_unused;
             }
-            !is_withdrawn || (credential.is_first && is_unused)
+            true
         });
         changed
     }

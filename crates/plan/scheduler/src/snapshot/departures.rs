@@ -75,7 +75,8 @@ impl Departure {
         }
     }
 
-    /// Whether neither the machine nor an operator announced it.
+    /// Whether neither the machine nor an operator announced the departure. An operator does so by
+    /// forgetting the machine, or by cordoning it with a grace period.
     fn is_unexpected(&self) -> bool {
         !self.forgotten && !self.record.announced && self.grace.is_zero()
     }

@@ -34,9 +34,10 @@ pub(crate) fn available(
     let mut states = unit.status().states.iter();
     let is_activated =
         desired(unit) == DesiredState::Loaded && states.any(|it| it.active_state().is_up());
-    let is_down = rows
-        .iter()
-        .any(|row| row.health == Health::Bad && !row.machine.is_empty() || row.state == "skipped");
+    let is_down = rows.iter().any(|row| {
+        let fails_on_machine = row.health == Health::Bad && !row.machine.is_empty();
+        fails_on_machine || row.state == "skipped"
+    });
     let actions = [
         (
             Action::Start,

@@ -90,6 +90,7 @@ fn items<'a>(events: impl ExactSizeIterator<Item = &'a Event>, machines: &Machin
     }
 }
 
+/// Renders `KIND UNIT from MACHINE to MACHINE · REASON`, without the parts that the event lacks.
 fn describe(event: &Event, machines: &MachineIndex) -> Markup {
     let subjects = [&event.unit, &event.machine_id, &event.from_machine_id];
     let has_subject = event.count > 1 || subjects.iter().any(|it| !it.is_empty());

@@ -20,7 +20,7 @@ const MAX_DISKS: usize = 32;
 pub(crate) fn read(root: &Path) -> Vec<Disk> {
     let mounts = fs::read(root.join("proc/self/mountinfo")).unwrap_or_default();
     let paths = mount_points(&String::from_utf8_lossy(&mounts));
-    let disks = paths.into_iter().filter_map(|(path, volume)| {
+    let disks = paths.into_iter().filter_map(|MountPoint { path, volume }| {
         let disk = statvfs(&root.join(path.trim_start_matches('/'))).ok()?;
         // the types are narrower on 32-bit machines
         #[allow(clippy::useless_conversion)]
@@ -42,46 +42,84 @@ pub(crate) fn read(root: &Path) -> Vec<Disk> {
     disks.collect()
 }
 
-/// Returns the shortest mount point of each writable local file system (proc_pid_mountinfo(5)), with
-/// the volume whose image it is.
-fn mount_points(mountinfo: &str) -> Vec<(String, Option<String>)> {
-    // The key sorts short paths first, and the mount points that name a volume last; the first path
-    // of each device is reported. A later mount replaces an earlier one at the same path.
-    let mounts = BTreeMap::from_iter(mountinfo.lines().filter_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
-        let (device, path) = (mount.nth(2)?, mount.nth(1)?);
-        // the options of the mount itself are those of fleetd's sandbox
-        let (kind, options) = (file_system.next()?, file_system.nth(1)?);
-        let is_local = LOCAL_TYPES.contains(&kind) || (kind, path) == ("overlay", "/");
-        let is_disk = is_local && options.starts_with("rw");
-        Some((
-            (Disk::volume_at(path).is_some(), path.len(), path),
-            is_disk.then_some(device),
-        ))
-    }));
-    let volumes = mounts
-        .iter()
-        .filter_map(|((.., path), device)| Some((*device, Disk::volume_at(path)?.to_owned())));
-    let mut volumes = BTreeMap::from_iter(volumes);
-    let mut devices = HashSet::new();
-    let disks = mounts
-        .into_iter()
-        .filter(|(_, device)| device.is_some_and(|it| devices.insert(it)));
-    let paths = disks.map(|((.., path), device)| {
-        (
-            path.replace(r"\040", " ").replace(r"\134", r"\"),
-            volumes.remove(&device),
-        )
+/// The path under which a file system is reported.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MountPoint {
+    path: String,
+    /// The replicated volume whose image contains the file system.
+    volume: Option<String>,
+}
+
+/// A line of proc_pid_mountinfo(5).
+struct Mount<'a> {
+    device: &'a str,
+    /// The mount point, still escaped.
+    path: &'a str,
+    /// Whether the file system is local and writable.
+    is_disk: bool,
+}
+
+fn parse_mount(line: &str) -> Option<Mount<'_>> {
+    let (mount, file_system) = line.split_once(" - ")?;
+    let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
+    let (device, path) = (mount.nth(2)?, mount.nth(1)?);
+    // the options of the mount itself are those of fleetd's sandbox
+    let (kind, options) = (file_system.next()?, file_system.nth(1)?);
+    let is_local = LOCAL_TYPES.contains(&kind) || (kind, path) == ("overlay", "/");
+    Some(Mount {
+        device,
+        path,
+        is_disk: is_local && options.starts_with("rw"),
+    })
+}
+
+/// Returns one mount point for each writable local file system: the shortest. The internal mount
+/// point of a volume's image is chosen only if there is no other, as for a replica.
+fn mount_points(mountinfo: &str) -> Vec<MountPoint> {
+    // a later mount hides an earlier one at the same path
+    let mounts = mountinfo.lines().filter_map(parse_mount);
+    let visible = BTreeMap::from_iter(mounts.map(|mount| (mount.path, mount)));
+    let mut disks = Vec::from_iter(visible.into_values().filter(|mount| mount.is_disk));
+    disks.sort_by_key(|mount| {
+        let is_internal = Disk::volume_at(mount.path).is_some();
+        (is_internal, mount.path.len())
     });
-    let mut paths = Vec::from_iter(paths.take(MAX_DISKS));
-    paths.sort();
-    paths
+    let volume_by_device: BTreeMap<&str, &str> = disks
+        .iter()
+        .filter_map(|mount| Some((mount.device, Disk::volume_at(mount.path)?)))
+        .collect();
+
+    let mut seen_devices = HashSet::new();
+    disks.retain(|mount| seen_devices.insert(mount.device));
+    let mut points = Vec::from_iter(disks.iter().take(MAX_DISKS).map(|mount| {
+        MountPoint {
+            path: unescape(mount.path),
+            volume: volume_by_device
+                .get(mount.device)
+                .copied()
+                .map(str::to_owned),
+        }
+    }));
+    points.sort();
+    points
+}
+
+/// Decodes the kernel's octal escapes. The backslash comes last, so that it begins no new escape.
+fn unescape(path: &str) -> String {
+    path.replace(r"\040", " ")
+        .replace(r"\011", "\t")
+        .replace(r"\012", "\n")
+        .replace(r"\134", r"\")
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn escapes_in_mount_points_are_decoded_once() {
+        assert_eq!(unescape(r"/a\040b\011c\012d\134011"), "/a b\tc\nd\\011");
+    }
 
     #[test]
     fn each_writable_local_file_system_counts_once() {
@@ -99,7 +137,7 @@ mod tests {
 40 31 0:60 /live /var/lib/db rw - btrfs /dev/loop1 rw
 41 31 0:61 / /var/lib/fleet-volumes/mail-0123456789ab rw - btrfs /dev/loop2 rw
 malformed";
-        let title = |(path, volume)| {
+        let title = |MountPoint { path, volume }| {
             Disk {
                 path,
                 volume,

@@ -61,10 +61,17 @@ impl Inspector {
     }
 }
 
+/// The sockets of a unit, either inside the private network or outside of it.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct UnitSockets {
+    unit: String,
+    is_private: bool,
+}
+
 /// Groups the ports of each unit into ranges, private ones separately. Leaves out loopback
 /// addresses, and UDP sockets on ephemeral ports, which are taken for clients.
 fn subjects(listeners: BTreeSet<Listener>) -> BTreeSet<Subject> {
-    let mut ports: BTreeMap<(String, bool), Vec<u16>> = BTreeMap::new();
+    let mut ports: BTreeMap<UnitSockets, Vec<u16>> = BTreeMap::new();
     for Listener {
         protocol,
         address,
@@ -77,12 +84,12 @@ fn subjects(listeners: BTreeSet<Listener>) -> BTreeSet<Subject> {
         {
             let is_private = network::is_inside(address.ip());
             ports
-                .entry((unit, is_private))
+                .entry(UnitSockets { unit, is_private })
                 .or_default()
                 .push(address.port());
         }
     }
-    let of_unit = |((unit, is_private), ports): ((String, bool), Vec<u16>)| {
+    let of_unit = |(UnitSockets { unit, is_private }, ports): (UnitSockets, Vec<u16>)| {
         let subject = if is_private {
             Subject::PrivateListener
         } else {

@@ -25,6 +25,15 @@ enum Resource {
     Command(Vec<String>),
 }
 
+/// When and how a pruned unit makes room for its successors.
+#[derive(Clone, Copy)]
+struct Handover {
+    /// The first group that needs the unit's place.
+    group: usize,
+    /// Whether the unit must leave its machine, because of `Conflicts=`.
+    unloads: bool,
+}
+
 /// Gives each pruned unit the first group that takes its place.
 pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &Cluster) {
     let may_run = |unit: &DeployedUnit| {
@@ -39,21 +48,21 @@ pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &
     let successors = Successors::new(content, files, cluster);
     // All pruned instances of a service get the earliest group that needs the place of any of them,
     // and all are unloaded if one must be.
-    let mut by_service: BTreeMap<UnitName, (usize, bool)> = BTreeMap::new();
+    let mut by_service: BTreeMap<UnitName, Handover> = BTreeMap::new();
     for unit in content.units.iter().filter(|unit| may_run(unit)) {
         let stored = cluster.units.get(&unit.name);
         let requirements = stored.and_then(|stored| stored.requirements.as_deref());
         let found = requirements
             .and_then(|requirements| successors.of(&unit.name, &files[&unit.hash], requirements));
-        if let Some((group, unloads)) = found {
+        if let Some(handover) = found {
             let service = Rollout::service(&unit.name);
-            let (first_group, any_unloads) = by_service.entry(service).or_insert((group, unloads));
-            *first_group = group.min(*first_group);
-            *any_unloads |= unloads;
+            let merged = by_service.entry(service).or_insert(handover);
+            merged.group = merged.group.min(handover.group);
+            merged.unloads |= handover.unloads;
         }
     }
     for unit in content.units.iter_mut() {
-        if let Some(&(group, unloads)) = by_service.get(&Rollout::service(&unit.name))
+        if let Some(&Handover { group, unloads }) = by_service.get(&Rollout::service(&unit.name))
             && unit.action == Action::Remove
         {
             (unit.group, unit.unloads) = (Some(group), unloads);
@@ -107,13 +116,13 @@ impl<'a> Successors<'a> {
         successors
     }
 
-    /// The first group that needs the place of a unit, and whether the unit must leave its machine.
+    /// The handover of a pruned unit; none if no successor needs its place.
     fn of(
         &self,
         name: &UnitName,
         file: &UnitFile,
         requirements: &Requirements,
-    ) -> Option<(usize, bool)> {
+    ) -> Option<Handover> {
         // `Conflicts=` counts both ways: a new unit may name the pruned one, or the reverse
         let refusing = self.conflicts.iter();
         let refusing = refusing.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
@@ -130,7 +139,10 @@ impl<'a> Successors<'a> {
             .iter()
             .filter_map(|resource| self.resources.get(resource));
         let first = needing.copied().chain(conflicting).min()?;
-        Some((first, conflicting.is_some()))
+        Some(Handover {
+            group: first,
+            unloads: conflicting.is_some(),
+        })
     }
 }
 

@@ -203,20 +203,33 @@ fn format_moves(simulation: &Simulation, addresses: &MachineAddresses, full: boo
     table::with_header(["UNIT", "FROM", "TO", "REASON"], rows)
 }
 
+/// Where, why and for how long units stay assigned to a lost machine.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Retention<'a> {
+    machine_id: &'a str,
+    reason: &'a str,
+    seconds: Option<u64>,
+}
+
 /// Formats the units that stay assigned to lost machines; those with the same machine, reason and
 /// time share a line.
 fn format_retained(simulation: &Simulation, addresses: &MachineAddresses, full: bool) -> String {
-    let mut groups: BTreeMap<(&str, &str, Option<u64>), Vec<&str>> = BTreeMap::new();
+    let mut groups: BTreeMap<Retention<'_>, Vec<&str>> = BTreeMap::new();
     for retained in &simulation.retained {
-        let key = (
-            retained.machine_id.as_str(),
-            retained.reason.as_str(),
-            retained.remaining_seconds,
-        );
+        let key = Retention {
+            machine_id: retained.machine_id.as_str(),
+            reason: retained.reason.as_str(),
+            seconds: retained.remaining_seconds,
+        };
         groups.entry(key).or_default().push(&retained.unit);
     }
     let mut text = String::new();
-    for ((machine_id, reason, seconds), units) in groups {
+    for (retention, units) in groups {
+        let Retention {
+            machine_id,
+            reason,
+            seconds,
+        } = retention;
         let duration = match seconds {
             Some(seconds) => format!("for up to {}", format_time_span(seconds)),
             None => "until it returns or is forgotten".to_owned(),

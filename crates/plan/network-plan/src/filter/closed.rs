@@ -10,6 +10,17 @@ use std::net::IpAddr;
 use super::{CONTINUES_TCP, Destination, Filter, HAS_PORTS, chain, family, port_set};
 use crate::{Listener, Owner, Protocol};
 
+/// The listening sockets whose ports share a rule.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ListenerGroup {
+    /// Whether they belong to the machine instead of a unit. `false` sorts first, which puts the
+    /// refusals first.
+    is_own: bool,
+    protocol: Protocol,
+    /// `None` for sockets that listen on all addresses.
+    ip: Option<IpAddr>,
+}
+
 /// The bridges of the machine's own guests, whose ports are forwarded without a socket.
 const GUEST_BRIDGES: [&str; 4] = ["lxcbr*", "lxdbr*", "incusbr*", "virbr*"];
 
@@ -82,8 +93,7 @@ impl Filter<'_> {
     /// first, in case a unit shares its port with a socket of the machine. Published ports are
     /// covered too, because the engines of containers keep a socket on each.
     fn judge_listeners(&self, destination: Destination) -> impl Iterator<Item = String> {
-        // The key begins with `is_own`. `false` sorts first, which puts the refusals first.
-        let mut groups: BTreeMap<(bool, Protocol, Option<IpAddr>), BTreeSet<u16>> = BTreeMap::new();
+        let mut groups: BTreeMap<ListenerGroup, BTreeSet<u16>> = BTreeMap::new();
         for Listener {
             protocol,
             address,
@@ -92,30 +102,35 @@ impl Filter<'_> {
         {
             let ip = Some(address.ip()).filter(|ip| !ip.is_unspecified());
             let is_own = !matches!(owner, Owner::Unit(_));
-            groups
-                .entry((is_own, *protocol, ip))
-                .or_default()
-                .insert(address.port());
+            let group = ListenerGroup {
+                is_own,
+                protocol: *protocol,
+                ip,
+            };
+            groups.entry(group).or_default().insert(address.port());
         }
         let place = if destination == Destination::Local {
             ""
         } else {
             "ct original "
         };
-        groups
-            .into_iter()
-            .flat_map(move |((is_own, protocol, ip), ports)| {
-                let address = ip
-                    .map(|ip| format!("{place}{} daddr {ip} ", family(ip)))
-                    .unwrap_or_default();
-                let protocol = if protocol == Protocol::Tcp {
-                    "tcp"
-                } else {
-                    "udp"
-                };
-                let verdict = if is_own { "accept" } else { "goto refuse" };
-                let matches = destination.matches(Some(protocol), ports).into_iter();
-                matches.map(move |ports| format!("{address}{ports} {verdict}"))
-            })
+        groups.into_iter().flat_map(move |(group, ports)| {
+            let ListenerGroup {
+                is_own,
+                protocol,
+                ip,
+            } = group;
+            let address = ip
+                .map(|ip| format!("{place}{} daddr {ip} ", family(ip)))
+                .unwrap_or_default();
+            let protocol = if protocol == Protocol::Tcp {
+                "tcp"
+            } else {
+                "udp"
+            };
+            let verdict = if is_own { "accept" } else { "goto refuse" };
+            let matches = destination.matches(Some(protocol), ports).into_iter();
+            matches.map(move |ports| format!("{address}{ports} {verdict}"))
+        })
     }
 }

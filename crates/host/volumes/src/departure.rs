@@ -40,7 +40,7 @@ impl Volumes {
 
     async fn try_to_announce(&self) -> Result<()> {
         let has_replica = |record: &VolumeRecord| {
-            record.size.is_some()
+            record.has_image()
                 && (record.machine == self.machine || record.replicas.contains(&self.machine))
         };
         let membership = self.membership().ok().filter(|own| !own.is_overdue());

@@ -59,7 +59,7 @@ pub(crate) struct Keeper {
     /// Whether the latest change of the files was [`Step::Open`].
     has_opened: bool,
     /// Whether a process that only appends was left running when the directory was closed.
-    has_spared_writers: bool,
+    has_surviving_writers: bool,
     /// When the cluster was last seen to have a unit that manages the volume; see `demand`.
     mode_seen_elsewhere: Option<Instant>,
 }
@@ -84,12 +84,12 @@ impl Keeper {
             failure: None,
             is_broken: false,
             has_opened: false,
-            has_spared_writers: false,
+            has_surviving_writers: false,
             mode_seen_elsewhere: None,
         }
     }
 
-    /// Looks after the volume until it no longer concerns this machine, and then returns its name.
+    /// Plans and takes the volume's steps until it no longer concerns this machine. Returns its name.
     pub(crate) async fn run(mut self) -> VolumeName {
         let mut changes = self.volumes.changes();
         loop {
@@ -210,7 +210,7 @@ impl Keeper {
             record,
             is_after_rollback: rollback.is_some_and(|time| time.elapsed() < ROLLBACK_TIME),
             custody: &custody,
-            directory: self.directory(custody.size.is_some()),
+            directory: self.directory(custody.has_image()),
             is_open: self.is_open(),
             // if fleetd's sandbox hides the images, assume that this one exists and is large enough
             image: images::size(name).or(images::are_hidden().then_some(u64::MAX)),
@@ -309,7 +309,7 @@ impl Keeper {
             Step::Install(claim) => Some(Change::Install(claim)),
             // the directory has writes that came after the copy, so it must not count as merely
             // moved
-            Step::SetAside(_) if self.has_spared_writers => {
+            Step::SetAside(_) if self.has_surviving_writers => {
                 Some(Change::SetAside(OldKind::Replaced))
             }
             Step::SetAside(kind) => Some(Change::SetAside(kind)),
@@ -326,7 +326,7 @@ impl Keeper {
             tracing::info!(volume = %name, ?change, "changing a volume");
             Task::Change(volume, change, history).run().await?;
             (self.is_broken, self.has_opened) = (false, *step == Step::Open);
-            self.has_spared_writers = false;
+            self.has_surviving_writers = false;
         }
         let noted = volumes.ledger.update(name, |entry| {
             entry.custody = entry.custody.after(step, record, unix_time());
@@ -425,8 +425,8 @@ impl Keeper {
         });
     }
 
-    /// Handles news of a pull; `Ok(true)` means that data has arrived. A move that keeps failing is
-    /// given up, so that the units can return to the holder.
+    /// Notes the result of a pull; `Ok(true)` means that data has arrived. A move that keeps failing
+    /// is given up, so that the units can return to the holder.
     async fn pulled(&mut self, pull: Pull, result: Result<bool>) {
         let error = match result {
             Ok(has_data) => return drop(self.failure.take_if(|_| has_data)),

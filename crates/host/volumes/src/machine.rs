@@ -137,7 +137,8 @@ impl Volumes {
         }))
     }
 
-    /// Looks after the volumes. While this does not run, no unit with a managed volume is started.
+    /// Runs a keeper for each managed volume, and the machine's other loops for volumes. While this
+    /// does not run, no unit with a managed volume is started.
     ///
     /// # Errors
     /// The machine's notes cannot be read, or its runtime directory is unusable.
@@ -305,7 +306,7 @@ impl Shared {
     pub(crate) fn held_replicated(&self) -> BTreeMap<VolumeName, VolumeRecord> {
         let records = self.records.borrow();
         let held = records.all.iter().filter(|(_, record)| {
-            record.machine == self.machine && record.size.is_some() && !record.ended && !record.lost
+            record.machine == self.machine && record.has_image() && !record.ended && !record.lost
         });
         held.map(|(name, record)| (name.clone(), record.clone()))
             .collect()

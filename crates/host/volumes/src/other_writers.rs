@@ -57,7 +57,7 @@ impl Volumes {
         let ended = closing.describe_ended(name, writers);
         for reason in ended
             .into_iter()
-            .chain(closing.describe_spared(name, writers))
+            .chain(closing.describe_surviving(name, writers))
         {
             tracing::warn!(volume = %name, reason, "processes outside of its units write to a volume");
             let event = events::of_other_writers(self, name, reason);

@@ -180,7 +180,7 @@ impl Volumes {
     pub(crate) async fn count_replicas(&self, name: &VolumeName) -> Result<usize> {
         let Some(record) = self
             .record(name)
-            .filter(|record| record.size.is_some() && !record.lost)
+            .filter(|record| record.has_image() && !record.lost)
         else {
             return Ok(0);
         };

@@ -343,7 +343,7 @@ impl Volumes {
         Ok(String::new())
     }
 
-    /// Records that an operator has dealt with the failovers from one earlier holder, or from all.
+    /// Records that an operator has acknowledged the failovers from one earlier holder, or from all.
     async fn forget_lost_writes(
         &self,
         name: &VolumeName,

@@ -64,7 +64,7 @@ pub(crate) enum Task {
     ProbeBtrfs,
     /// Changes a volume, after all earlier changes have ended.
     Change(Volume, Change, Box<History>),
-    /// Looks after a volume, beside these changes.
+    /// Inspects a volume, prepares a claim on it, frees space or deletes data.
     Upkeep(Volume, Upkeep),
     /// Reports the processes that write to a volume outside of these units.
     ListWriters(Volume, Vec<unitfile::UnitName>),

@@ -26,9 +26,13 @@ impl ClosedVolume {
         let here = |text: String| format!("on machine {}, {text}", self.machine.short());
         let ended = self.closing.describe_ended(&self.name, writers);
         let ended = ended.map(|text| WarningKind::OtherWriter.says(here(text)));
-        let spared = self.closing.describe_spared(&self.name, writers);
-        let spared = spared.map(|text| Warning::note(format!("Note: {}", here(text))));
-        ended.into_iter().chain(spared).map(Finding::from).collect()
+        let surviving = self.closing.describe_surviving(&self.name, writers);
+        let surviving = surviving.map(|text| Warning::note(format!("Note: {}", here(text))));
+        ended
+            .into_iter()
+            .chain(surviving)
+            .map(Finding::from)
+            .collect()
     }
 }
 
@@ -57,7 +61,7 @@ pub(crate) fn find(effects: &Effects<'_>) -> Vec<ClosedVolume> {
             };
             let target = effects.after.targets.get(unit);
             let leaves = target.is_some_and(|target| *target != record.machine);
-            let (had_image, gets_image) = (record.size.is_some(), volumes.mode.is_replicated());
+            let (had_image, gets_image) = (record.has_image(), volumes.mode.is_replicated());
             if is_replaced || leaves || had_image != gets_image {
                 let volume = ClosedVolume {
                     name: name.clone(),

@@ -52,7 +52,7 @@ fn still_has(cluster: &Cluster, machine: &Machine, unit: &UnitName, absence: Dur
     let is_replicated = |name: &&VolumeName| {
         let record = cluster.volumes.managed(name);
         requirements.replicated_volumes().contains(name)
-            || record.is_some_and(|record| record.size.is_some())
+            || record.is_some_and(|record| record.has_image())
     };
     let replicated_volumes =
         Vec::from_iter(requirements.volume_names().iter().filter(is_replicated));

@@ -197,10 +197,11 @@ impl Scope {
 
     fn value(&self, unit: &UnitName, option: &UnitOption) -> String {
         let (name, value) = (option.name.as_str(), option.value.as_str());
-        let if_in = |names: &BTreeSet<String>, word: &str| self.if_own(names.contains(word), word);
+        let if_in =
+            |names: &BTreeSet<String>, word: &str| self.prefixed_if(names.contains(word), word);
         match name {
             "Description" => value.to_owned(),
-            "Alias" | QUADLET => map_words(value, |word| self.own(word)),
+            "Alias" | QUADLET => map_words(value, |word| self.prefixed(word)),
             QUADLET_USES => self.used_quadlet(value),
             _ if REFERENCES.contains(&name) || option_is(name, Property::NamesUnits) => {
                 map_words(value, |word| self.reference(unit, name, word))
@@ -208,9 +209,9 @@ impl Scope {
             _ if USERS.contains(&name) => map_words(value, |word| if_in(&self.users, word)),
             _ if directory_root(name).is_some() => map_words(value, |word| self.directory(word)),
             _ if name.starts_with("Exec") || name == "HealthCheck" => {
-                self.paths(&self.command(value))
+                self.translate_paths(&self.command(value))
             }
-            _ => self.paths(value),
+            _ => self.translate_paths(value),
         }
     }
 
@@ -228,14 +229,15 @@ impl Scope {
         let is_own_for_instance = || {
             let names = self.units.iter().flat_map(|name| UnitName::parse(name));
             let mut instances = names.filter(|name| name.prefix() == unit.prefix());
-            instances.any(|instance| self.has_unit(&expand_specifiers(word, &instance)))
+            instances.any(|instance| self.is_unit_of_namespace(&expand_specifiers(word, &instance)))
         };
-        let is_own = self.has_unit(word) || (word.contains("%i") && is_own_for_instance());
-        self.if_own(is_own, word)
+        let is_own =
+            self.is_unit_of_namespace(word) || (word.contains("%i") && is_own_for_instance());
+        self.prefixed_if(is_own, word)
     }
 
     /// Whether a name or a pattern stands for units of the namespace, or for instances of its templates.
-    fn has_unit(&self, word: &str) -> bool {
+    fn is_unit_of_namespace(&self, word: &str) -> bool {
         let template = word.split_once('@').zip(word.rsplit_once('.'));
         let template = template.map(|((prefix, _), (_, suffix))| format!("{prefix}@.{suffix}"));
         let is_pattern = word.contains(['*', '?', '[']);
@@ -246,7 +248,7 @@ impl Scope {
 
     /// Adds the namespace's prefix to a name. A name that begins with `%n`, `%N` or `%p` stays as
     /// it is, because these expand to the unit's name, which has the prefix already.
-    fn own(&self, name: &str) -> String {
+    fn prefixed(&self, name: &str) -> String {
         if name.is_empty()
             || ["%n", "%N", "%p"]
                 .iter()
@@ -259,9 +261,9 @@ impl Scope {
     }
 
     /// Adds the prefix if the name belongs to the namespace (`is_own`).
-    fn if_own(&self, is_own: bool, name: &str) -> String {
+    fn prefixed_if(&self, is_own: bool, name: &str) -> String {
         if is_own {
-            self.own(name)
+            self.prefixed(name)
         } else {
             name.to_owned()
         }

@@ -114,6 +114,11 @@ impl Stamp {
 }
 
 impl Custody {
+    /// Whether the directory is inside an image, as for a replicated volume.
+    pub fn has_image(self) -> bool {
+        self.size.is_some()
+    }
+
     /// The state of the machine's directory.
     pub fn state(self) -> Option<State> {
         self.held.map(|stamp| stamp.end(self.branch))

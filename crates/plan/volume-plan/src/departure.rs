@@ -13,7 +13,7 @@ use model::{Cluster, MachineId};
 /// Returns the record with which a machine announces its shutdown; none if that is not needed.
 pub fn announce(record: &VolumeRecord, machine: &MachineId) -> Option<VolumeRecord> {
     let has_data = record.machine == *machine || record.replicas.contains(machine);
-    let is_replicated = record.size.is_some() && !record.ended;
+    let is_replicated = record.has_image() && !record.ended;
     let mut next = record.clone();
     (has_data && is_replicated && next.departed.insert(machine.clone())).then_some(next)
 }

@@ -71,7 +71,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
 /// Mounts the image, and keeps the record true about whether the directory exists. None if the
 /// directory is usable.
 fn find_directory(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Plan> {
-    let is_packed = situation.custody.size.is_some();
+    let is_packed = situation.custody.has_image();
     // the step that sets `lost` in the record; `None` if the record says so already
     let record_loss = |lost| {
         (record.lost != lost).then(|| {
@@ -183,7 +183,7 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         };
         return Plan::new(waiting("opening it for writing"), Step::Write(reopened));
     }
-    if custody.size.is_some() && !situation.is_open {
+    if custody.has_image() && !situation.is_open {
         return Plan::new(waiting("opening it for writing"), Step::Open);
     }
     Plan {
@@ -199,7 +199,7 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     let size = situation.custody.size.min(situation.image);
     // a volume that was released as a plain directory stays one in the record, because the next
     // machine relies on that
-    let size = size.filter(|_| !record.released || record.size.is_some());
+    let size = size.filter(|_| !record.released || record.has_image());
     let mut next = VolumeRecord {
         size,
         ..record.clone()

@@ -154,7 +154,7 @@ impl Situation<'_> {
             next.keep_replaced = record.keep_replaced;
             next.rebuilding = record.rebuilding.clone();
             next.replicas = record.replicas.clone();
-            let is_replicated = record.size.is_some();
+            let is_replicated = record.has_image();
             if is_replicated {
                 next.replicas.insert(record.machine.clone());
             }

@@ -99,7 +99,7 @@ fn pull_through(replica: Option<&MachineId>, record: &VolumeRecord, pass: Pass) 
 fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
     let (to, holder) = (situation.machine.clone(), record.machine.short());
     // check the image again, because it may have disappeared since the latest pass
-    let has_place = record.size.is_none() || situation.image.is_some();
+    let has_place = !record.has_image() || situation.image.is_some();
     let pass = match situation.copied {
         // discard a final pass if the record is not released, as when restored records show an
         // ended generation as in use
@@ -172,7 +172,7 @@ fn acquire(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         (Some(transfer), Some(Pass::Live)) if !transfer.copied => Some(announce(true)),
         (Some(_), Some(Pass::Live)) => {
             reason = format!("waiting until its units have stopped on machine {holder}");
-            let is_replicated = record.size.is_some();
+            let is_replicated = record.has_image();
             is_replicated.then(|| pull(situation, record, Pass::Live))
         }
     };
@@ -195,7 +195,7 @@ fn stand_by(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
             ..record.clone()
         }));
     }
-    if record.size.is_some() && record.replicas.contains(machine) {
+    if record.has_image() && record.replicas.contains(machine) {
         return Some(pull(situation, record, Pass::Live));
     }
     discard(situation, record)

@@ -114,7 +114,7 @@ impl Peers {
         let question = if record.ended {
             Some(Question::ValidDirectory)
         } else if record.machine == volumes.machine {
-            let is_replicated = record.size.is_some();
+            let is_replicated = record.has_image();
             is_replicated.then_some(Question::Replicas)
         } else if mode.is_some() || volumes.ledger.get(name).custody.claim.is_some() {
             Some(Question::Succession)

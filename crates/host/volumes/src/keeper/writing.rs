@@ -62,24 +62,29 @@ impl Keeper {
         Ok(())
     }
 
-    /// Deals with all that still writes to the directory after its units have stopped.
+    /// Ends the processes that still write to the directory after its units have stopped, names
+    /// them in events, and takes the volume from the guard. A process that only appends to a plain
+    /// directory keeps running.
     pub(super) async fn close(&mut self, step: &Step) -> Result<()> {
         self.has_opened = false;
         let (volumes, name) = (&self.volumes, &self.name);
         volumes.fence.end_commands_in(name).await;
-        let closing = match (step, volumes.ledger.get(name).custody.size) {
-            (Step::Pack(_), _) | (_, Some(_)) => Closing::Image,
-            (_, None) => Closing::Directory,
+        let has_image = volumes.ledger.get(name).custody.has_image();
+        let gets_image = matches!(step, Step::Pack(_));
+        let closing = if has_image || gets_image {
+            Closing::Image
+        } else {
+            Closing::Directory
         };
         let mut task = Task::Close(volumes.ledger.volume(name), closing)
             .start()
             .await?;
         while let Some(Report::Writers(mut writers)) = task.next_report().await? {
-            let is_spared = |writer: &OtherWriter| writer.is_spared(closing);
-            let has_spared = writers.iter().any(is_spared);
-            // name each of them once, although a move closes the directory twice
-            writers.retain(|writer| !(self.has_spared_writers && is_spared(writer)));
-            self.has_spared_writers |= has_spared;
+            let may_keep_running = |writer: &OtherWriter| writer.may_keep_running(closing);
+            let has_survivors = writers.iter().any(may_keep_running);
+            // a move closes the directory twice; report the surviving writers only the first time
+            writers.retain(|writer| !(self.has_surviving_writers && may_keep_running(writer)));
+            self.has_surviving_writers |= has_survivors;
             volumes.record_other_writers(name, &writers, closing).await;
         }
         volumes.fence.forget_volume(name);

@@ -50,7 +50,7 @@ impl History {
 
     /// The state of the plain directory, if that is known.
     fn plain(&self) -> Option<State> {
-        self.custody.state().filter(|_| self.custody.size.is_none())
+        self.custody.state().filter(|_| !self.custody.has_image())
     }
 }
 

@@ -2,7 +2,7 @@
 //! the [`fence_guard`] pauses its writers.
 //!
 //! The units have stopped by then, so the remaining writers are other processes, such as an
-//! operator's shell. A writer is *spared* if it only appends, and the volume is a plain directory
+//! operator's shell. A writer keeps running if it only appends, and the volume is a plain directory
 //! (`Closing::Directory`): that cannot damage the copy, and the directory is kept. All others get
 //! time to finish, then SIGTERM, then SIGKILL.
 
@@ -63,8 +63,8 @@ pub(super) fn list(place: &Place, units: &[UnitName]) -> Result<()> {
     )))
 }
 
-/// Ends the processes that write to a volume unless they can be spared, and makes a replicated volume
-/// read-only.
+/// Ends the processes that write to a volume unless they may keep running, and makes a replicated
+/// volume read-only.
 pub(super) fn close(place: &Place, closing: Closing) -> Result<()> {
     ask_writers_to_end(place, closing)?;
     if place.has_subvolume() && Pool::exists(&place.name) {
@@ -109,23 +109,27 @@ fn ask_writers_to_end(place: &Place, closing: Closing) -> Result<bool> {
 /// Sends `signal` to the writers that must end, and waits for them. Returns whether all have ended.
 fn end_writers(place: &Place, closing: Closing, signal: Signal) -> bool {
     let mut writers = await_writers(place, closing, Duration::ZERO);
-    writers.retain(|writer| !writer.is_spared(closing));
+    writers.retain(|writer| !writer.may_keep_running(closing));
     for writer in &writers {
         fence_guard::send(signal, Pid::from_raw(writer.pid));
     }
-    let is_spared = |writer: &OtherWriter| writer.is_spared(closing);
+    let may_keep_running = |writer: &OtherWriter| writer.may_keep_running(closing);
     writers.is_empty()
         || await_writers(place, closing, SIGNAL_TIMEOUT)
             .iter()
-            .all(is_spared)
+            .all(may_keep_running)
 }
 
-/// Waits until a volume has only writers that are spared, for up to `limit`. Returns all its writers.
+/// Waits up to `limit` until only writers remain that may keep running. Returns all writers.
 fn await_writers(place: &Place, closing: Closing, limit: Duration) -> Vec<OtherWriter> {
     let since = Instant::now();
     loop {
         let writers = fence_guard::other_writers(&place.directory, |_| false);
-        if since.elapsed() >= limit || writers.iter().all(|writer| writer.is_spared(closing)) {
+        if since.elapsed() >= limit
+            || writers
+                .iter()
+                .all(|writer| writer.may_keep_running(closing))
+        {
             return writers;
         }
         std::thread::sleep(Duration::from_millis(100));

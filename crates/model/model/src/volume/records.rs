@@ -83,6 +83,11 @@ pub struct VolumeRecord {
 }
 
 impl VolumeRecord {
+    /// Whether the volume is replicated, and thus kept in an image instead of a plain directory.
+    pub fn has_image(&self) -> bool {
+        self.size.is_some()
+    }
+
     /// Creates the record of a generation that begins on a machine.
     pub fn new(machine: MachineId, origin: u64, generation: u64) -> Self {
         VolumeRecord {
@@ -466,7 +471,7 @@ impl VolumeRecords {
     /// generation descends from it and its loss is known, as when a successor dies before its first
     /// snapshot.
     fn usable_replicas(&self, name: &VolumeName) -> impl Iterator<Item = (&MachineId, &Replica)> {
-        let replicated = self.managed(name).filter(|record| record.size.is_some());
+        let replicated = self.managed(name).filter(|record| record.has_image());
         let lineage = replicated.map(VolumeRecord::lineage).unwrap_or_default();
         let ancestors =
             self.replicas

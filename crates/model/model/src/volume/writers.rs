@@ -32,7 +32,7 @@ pub enum Closing {
 impl OtherWriter {
     /// Whether the process may keep running. Appending cannot damage the copy of a file, and what the
     /// process appends afterwards is kept in the directory that is set aside.
-    pub fn is_spared(&self, closing: Closing) -> bool {
+    pub fn may_keep_running(&self, closing: Closing) -> bool {
         self.only_appends && closing == Closing::Directory
     }
 }
@@ -40,15 +40,27 @@ impl OtherWriter {
 impl Closing {
     /// Names the writers that must end, and why; none if there are none.
     pub fn describe_ended(self, volume: &VolumeName, writers: &[OtherWriter]) -> Option<String> {
-        let ended = list(writers.iter().filter(|writer| !writer.is_spared(self)))?;
+        let ended = list(
+            writers
+                .iter()
+                .filter(|writer| !writer.may_keep_running(self)),
+        )?;
         Some(format!("closing {volume} ends its other writers: {ended}"))
     }
 
     /// Names the writers that keep running, and what becomes of their writes; none if there are none.
-    pub fn describe_spared(self, volume: &VolumeName, writers: &[OtherWriter]) -> Option<String> {
-        let spared = list(writers.iter().filter(|writer| writer.is_spared(self)))?;
+    pub fn describe_surviving(
+        self,
+        volume: &VolumeName,
+        writers: &[OtherWriter],
+    ) -> Option<String> {
+        let surviving = list(
+            writers
+                .iter()
+                .filter(|writer| writer.may_keep_running(self)),
+        )?;
         Some(format!(
-            "{volume} has other writers, whose further output goes to the directory that is set aside: {spared}"
+            "{volume} has other writers, whose further output goes to the directory that is set aside: {surviving}"
         ))
     }
 }

@@ -34,12 +34,13 @@ impl Scope {
                 (_, Expected::UnitVerb) => Expected::Units,
                 (_, Expected::PodmanVerb) => Expected::Container,
                 (_, Expected::Units) => {
-                    let is_own = self.has_unit(name) || self.has_unit(&format!("{name}.service"));
-                    translated = self.if_own(is_own, name);
+                    let is_own = self.is_unit_of_namespace(name)
+                        || self.is_unit_of_namespace(&format!("{name}.service"));
+                    translated = self.prefixed_if(is_own, name);
                     expected
                 }
                 (_, Expected::Container) if is_podman_name() => {
-                    translated = self.podman_name(name);
+                    translated = self.prefixed_podman_name(name);
                     Expected::Other
                 }
                 _ => expected,

@@ -1,5 +1,8 @@
 //! Adds the prefix of a namespace to the names of containers, pods, volumes, networks and built
 //! images.
+//!
+//! To *translate* a value is to prefix the names in it that the namespace defines. In `staging`,
+//! `Volume=data:/srv` becomes `Volume=staging--data:/srv`, while `Network=host` stays as it is.
 
 use std::collections::BTreeSet;
 
@@ -55,21 +58,23 @@ fn repository(image: &str) -> String {
 }
 
 impl Scope {
-    /// Translates an option of a Quadlet's own section. Its other paths are those of the container.
+    /// Translates an option of a Quadlet's own section. Paths inside the container stay as they are.
     pub(super) fn podman_value(&self, option: &UnitOption) -> String {
         let value = option.value.trim_matches('"');
         let translated = match option.name.as_str() {
-            "ContainerName" | "PodName" | "VolumeName" | "NetworkName" => self.podman_name(value),
-            "ServiceName" => self.own(value),
-            "Pod" => self.if_own(self.has_unit(value), value),
-            "Image" | "ImageTag" if option.section != "Image" => self.image(value),
-            "Network" => self.network(value),
-            "EnvironmentFile" | "Device" | "Rootfs" => self.paths(value),
+            "ContainerName" | "PodName" | "VolumeName" | "NetworkName" => {
+                self.prefixed_podman_name(value)
+            }
+            "ServiceName" => self.prefixed(value),
+            "Pod" => self.prefixed_if(self.is_unit_of_namespace(value), value),
+            "Image" | "ImageTag" if option.section != "Image" => self.translate_image(value),
+            "Network" => self.translate_network(value),
+            "EnvironmentFile" | "Device" | "Rootfs" => self.translate_paths(value),
             "Volume" => match value.split_once(':') {
-                Some((source, rest)) => format!("{}:{rest}", self.mount_source(source)),
+                Some((source, rest)) => format!("{}:{rest}", self.translate_mount_source(source)),
                 None => value.to_owned(),
             },
-            "Mount" => self.mount(value),
+            "Mount" => self.translate_mount(value),
             _ => return option.value.clone(),
         };
         option.value.replacen(value, &translated, 1)
@@ -81,66 +86,68 @@ impl Scope {
         let [file, service, name] = words.as_slice() else {
             return value.to_owned();
         };
-        let name = match QuadletName::parse(file).filter(|_| self.has_unit(file)) {
+        let name = match QuadletName::parse(file).filter(|_| self.is_unit_of_namespace(file)) {
             None => return value.to_owned(),
             Some(source) if source.kind == QuadletKind::Image => (*name).to_owned(),
-            Some(source) if source.kind == QuadletKind::Build => self.image(name),
-            Some(_) => self.podman_name(name),
+            Some(source) if source.kind == QuadletKind::Build => self.translate_image(name),
+            Some(_) => self.prefixed_podman_name(name),
         };
-        format!("{} {} {name}", self.own(file), self.own(service))
+        format!("{} {} {name}", self.prefixed(file), self.prefixed(service))
     }
 
     /// Adds the prefix to a name in podman. `db` becomes `staging--db`, but `systemd-db` becomes
     /// `systemd-staging--db`, as podman would derive it from the renamed Quadlet.
-    pub(super) fn podman_name(&self, name: &str) -> String {
+    pub(super) fn prefixed_podman_name(&self, name: &str) -> String {
         match name.strip_prefix(DERIVED) {
-            Some(stem) => format!("{DERIVED}{}", self.own(stem)),
-            None => self.own(name),
+            Some(stem) => format!("{DERIVED}{}", self.prefixed(stem)),
+            None => self.prefixed(name),
         }
     }
 
-    fn image(&self, image: &str) -> String {
+    fn translate_image(&self, image: &str) -> String {
         if self.podman.images.contains(&repository(image)) {
             let (path, name) = image.split_at(image.rfind('/').map_or(0, |slash| slash + 1));
-            format!("{path}{}", self.own(name))
+            format!("{path}{}", self.prefixed(name))
         } else {
-            self.if_own(self.units.contains(image), image)
+            self.prefixed_if(self.units.contains(image), image)
         }
     }
 
-    fn network(&self, value: &str) -> String {
+    fn translate_network(&self, value: &str) -> String {
         let (name, options) = value.split_at(value.find(':').unwrap_or(value.len()));
         let container = options.strip_prefix(':').filter(|_| name == "container");
         match container {
             Some(container) if self.podman.containers.contains(container) => {
-                format!("container:{}", self.podman_name(container))
+                format!("container:{}", self.prefixed_podman_name(container))
             }
-            None if self.podman.networks.contains(name) => self.podman_name(name) + options,
-            _ => self.if_own(self.has_unit(name), name) + options,
+            None if self.podman.networks.contains(name) => {
+                self.prefixed_podman_name(name) + options
+            }
+            _ => self.prefixed_if(self.is_unit_of_namespace(name), name) + options,
         }
     }
 
-    fn mount(&self, value: &str) -> String {
+    fn translate_mount(&self, value: &str) -> String {
         let is_image = value.split(',').any(|field| field == "type=image");
         let fields = value.split(',').map(|field| match field.split_once('=') {
             Some((key @ ("source" | "src"), source)) if is_image => {
-                format!("{key}={}", self.image(source))
+                format!("{key}={}", self.translate_image(source))
             }
             Some((key @ ("source" | "src"), source)) => {
-                format!("{key}={}", self.mount_source(source))
+                format!("{key}={}", self.translate_mount_source(source))
             }
             _ => field.to_owned(),
         });
         Vec::from_iter(fields).join(",")
     }
 
-    fn mount_source(&self, source: &str) -> String {
+    fn translate_mount_source(&self, source: &str) -> String {
         if self.podman.volumes.contains(source) {
-            self.podman_name(source)
-        } else if self.has_unit(source) {
-            self.own(source)
+            self.prefixed_podman_name(source)
+        } else if self.is_unit_of_namespace(source) {
+            self.prefixed(source)
         } else {
-            self.paths(source)
+            self.translate_paths(source)
         }
     }
 }

@@ -104,14 +104,14 @@ impl Scope {
     /// Adds the prefix to the name and the link in `NAME[:LINK[:FLAGS]]`.
     pub(super) fn directory(&self, word: &str) -> String {
         let fields = word.splitn(3, ':').enumerate();
-        Vec::from_iter(fields.map(|(index, field)| self.if_own(index < 2, field))).join(":")
+        Vec::from_iter(fields.map(|(index, field)| self.prefixed_if(index < 2, field))).join(":")
     }
 
     /// Translates the paths in a text.
-    pub(super) fn paths(&self, text: &str) -> String {
+    pub(super) fn translate_paths(&self, text: &str) -> String {
         let mut translated = text.to_owned();
         for (start, _, name) in self.directories.find(text).into_iter().rev() {
-            translated.replace_range(start..start + name.len(), &self.own(name));
+            translated.replace_range(start..start + name.len(), &self.prefixed(name));
         }
         translated
     }

@@ -123,7 +123,7 @@ impl RootShell {
             .stdin(Stdio::piped())
             .stderr(Stdio::piped())
             .start_interactive()?;
-        let _guard = Guard::of(&child)?;
+        let _child_ends_with_this_process = Guard::of(&child)?;
         let pipes = child.stdin.take().zip(child.stdout.take());
         let (stdin, stdout) = pipes.ok_or(io::ErrorKind::BrokenPipe)?;
         let (output, ended) = tokio::try_join!(

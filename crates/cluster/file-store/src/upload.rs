@@ -156,7 +156,7 @@ impl Contents {
             let done = gathered.insert(CancellationToken::new()).clone();
             let (contents, manifest, missing) = (self.clone(), manifest.clone(), missing.to_vec());
             tokio::spawn(async move {
-                let _done = done.drop_guard();
+                let _signal_done_on_exit = done.drop_guard();
                 // ignore a failure: the client sends whatever is still missing
                 _ = contents
                     .fetch_from(&sources, digest, &manifest, missing)

@@ -3,6 +3,8 @@
 //! fleetd only writes the zone to a file. Processes of their own answer from it, on sockets that
 //! belong to systemd, so queries depend neither on fleetd nor on a leader.
 //!
+//! Each row shows the clients, the socket that they ask, and what it answers:
+//!
 //! ```text
 //! systemd-resolved, other resolvers ─▶ fleet-names.socket        the zone; refuses other names
 //! units that use the names          ─▶ fleet-names-relay.socket  their view of the zone; relays others

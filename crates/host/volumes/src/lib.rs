@@ -3,7 +3,7 @@
 //!
 //! rsync, btrfs and restic handle the data. fleetd has no right to mount or to change owners, so they run
 //! in [tasks](task): short services of systemd. A task reaches another machine through a *session*, which
-//! the two fleetds carry over the cluster's TLS:
+//! the two fleetds carry over the cluster's TLS (`─` is within a machine, `═` between machines):
 //!
 //! ```text
 //! task ─ socket ─ fleetd ═ TLS ═ fleetd ─ pipes ─ task

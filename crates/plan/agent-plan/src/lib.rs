@@ -4,13 +4,20 @@
 //! wait, and the time of the next plan. The crate `agent` observes and acts. This crate has no clock
 //! and no I/O.
 //!
-//! A unit reaches its intent through these actions; those that it does not need are left out:
+//! A unit reaches its intent through one of these sequences of [`Action`]s, without those that it
+//! does not need. An arrow means "then"; actions with commas between them are one batch.
 //!
 //! ```text
-//! Prepare ─▶ Fetch ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
-//! Prepare ─▶ Fetch ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
-//!                     Stop ─▶ RemoveFile ─▶ Release
+//! start or replace:  Prepare ─▶ Fetch ─▶ Stop ─▶ Ask ─▶ WriteFile, Claim, Restart, Resume ─▶ Start
+//! update in place:   Prepare ─▶ Fetch ─▶ WriteFile, KeepRunning ─▶ ReloadUnit
+//! remove:            Stop ─▶ RemoveFile ─▶ Release
 //! ```
+//!
+//! `Prepare` reads the new unit file, and `Fetch` gets the files that it needs. `Ask` reads the
+//! records, for example whether another machine still runs the unit. `Claim` and `Release` take and
+//! give up the right to run a fenced unit. `Resume` reads how far a job or timer has come elsewhere.
+//!
+//! The planner has a module for each stage:
 //!
 //! | stage | question |
 //! |---|---|

@@ -1,5 +1,7 @@
 //! How far fleetd has taken a unit on one machine.
 //!
+//! Each arrow leads from one phase to the next, and names the event that causes the change:
+//!
 //! ```text
 //!              FileWritten          StartQueued             StartEnded
 //!   (no file) ────────────▶ Loaded ────────────▶ Starting ────────────▶ Launched

@@ -3,6 +3,8 @@
 //! As in the rest of the scheduler, each call of [`DeploymentPlanner::plan`] compares the complete
 //! records, so that a new leader continues where the previous one was interrupted.
 //!
+//! The states of a deployment, and below them the states of each of its groups:
+//!
 //! ```text
 //! Preparing ─► Running ─► Pruning ─► Succeeded, Failed
 //!               ▲   ▼

@@ -4,6 +4,8 @@
 //! rest of the scheduler, each call compares the complete records, so that a new leader continues
 //! where the previous one was interrupted.
 //!
+//! The states of a rollout, and below them the states of each of its targets:
+//!
 //! ```text
 //! Requested ─► Running ──────────────────────────► Succeeded
 //!                 │ a target fails

@@ -6,7 +6,8 @@
 //!
 //! A move, a failover, a restore and the first start all end in the same way. The machine gets a complete
 //! directory, notes a claim on the next generation, writes the record, and installs the directory. The
-//! write of the record decides. A move has these steps before it:
+//! write of the record decides. A move has these steps before it, from left to right, with a row for
+//! each machine:
 //!
 //! ```text
 //! next machine   copies ─▶ writes "copied"                        ─▶ copies the rest ─▶ claims

@@ -90,7 +90,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     os::file::widen_pipe(io::stdout(), MAX_FRAME_BYTES);
     let input = command.input();
     let terminal = has_terminal.then(|| RawTerminal::new(input.clone()));
-    let _terminal = terminal
+    let _raw_mode = terminal
         .transpose()
         .context("Error preparing the terminal")?;
     let status = tokio::select! {

@@ -60,7 +60,7 @@ impl Build<'_> {
             .current_dir(self.project)
             .stdout(io::stderr());
         let mut child = build.start_interactive()?;
-        let _guard = Guard::of(&child)?;
+        let _child_ends_with_this_process = Guard::of(&child)?;
         let status = child.wait().await?;
         ensure!(
             status.success(),

@@ -2,6 +2,13 @@
 //!
 //! The *permit* is a file without which systemd does not start the volume's units. The *guard* (the
 //! crate `fence-guard`) pauses their writes when the machine's lease ends.
+//!
+//! The guard notes a pause for the volume, and one for each of its units. With a new lease, they
+//! end in this order:
+//!
+//! 1. The keeper confirms that this machine is still the holder, and the guard resumes the volume.
+//! 2. The keeper writes the permit, because systemd may be restarting one of the units.
+//! 3. The agent sees the open volume and lets the units continue (`agent/src/fence/pauses.rs`).
 
 use std::time::Duration;
 
@@ -47,15 +54,16 @@ impl Keeper {
         if !fence.is_volume_paused(name) {
             return Ok(fence.guard_volume(name, &directory, &membership).await?);
         }
-        // permit starts before the units continue, because systemd may be restarting one of them
-        let _held = fence.hold_paused_units().await;
+        // this lock delays step 3 until the function returns
+        let _units_stay_paused = fence.hold_paused_units().await;
         fence.guard_volume(name, &directory, &membership).await?;
         let resumed = async {
             while fence.is_volume_paused(name) {
                 sleep(RESUME_INTERVAL).await;
             }
         };
-        // continue after a timeout too: the guard may need the space that the rest of the step frees
+        // A timeout is not an error: the guard may need disk space to resume the volume, and the
+        // caller frees space next.
         if timeout(RESUME_TIMEOUT, resumed).await.is_ok() && fence.guards_volume(name) {
             Shared::set_permit(name, true);
         }

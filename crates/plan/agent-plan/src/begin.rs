@@ -97,7 +97,7 @@ fn begin_action(unit: &mut Unit, action: &Action, then_start: bool, now: Time) {
             if let Some(check) = unit.file.health_check() {
                 unit.health.begin_restart(check, now);
             }
-            unit.seen.is_outdated = true;
+            unit.seen.predates_start = true;
             Operation::RestartUnhealthy
         }
         Action::ExplainCrash(_) => {

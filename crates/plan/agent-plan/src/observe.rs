@@ -172,7 +172,7 @@ fn observe_unit(state: &mut State, name: &UnitName, event: UnitEvent, now: Time)
         } => unit.health.name_checked(run, name, has_passed),
         UnitEvent::Redirected(run, redirect) => unit.health.redirected(run, redirect),
         UnitEvent::RestartQueued => {
-            unit.seen.is_outdated = true;
+            unit.seen.predates_start = true;
             unit.attempt.succeed();
         }
         UnitEvent::CrashExplained(reason) => {
@@ -398,7 +398,7 @@ fn changed(
 
 fn start_queued(unit: &mut Unit) {
     unit.advance(Transition::StartQueued);
-    unit.seen.is_outdated = true;
+    unit.seen.predates_start = true;
     unit.restart_backoff.started();
     unit.wait = None;
     unit.attempt.succeed();
@@ -435,5 +435,5 @@ fn lease_expired(state: &mut State, name: UnitName) {
 
 fn stopped_with_lease(unit: &mut Unit) {
     unit.advance(Transition::LeaseExpired);
-    unit.seen.is_outdated = false;
+    unit.seen.predates_start = false;
 }

@@ -285,7 +285,7 @@ impl Unit {
         let is_watched = self.launch.at.is_some() && self.launch.crash == Crash::None;
         let is_first_crash = is_watched
             && self.is_settled()
-            && !self.seen.is_outdated
+            && !self.seen.predates_start
             && (has_failed || self.is_restarting() || self.launch.was_restarted_early(now));
         if is_first_crash {
             self.launch.crash = Crash::Noticed;

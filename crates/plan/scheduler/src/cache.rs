@@ -227,7 +227,7 @@ impl Cache {
     }
 
     fn update_machine(&mut self, cluster: &Cluster, id: &MachineId) {
-        self.work.changed_machines.insert(id.clone());
+        self.work.machines_to_confirm.insert(id.clone());
         self.update_departed(cluster, id);
         let machine = self.snapshot.machines.find_or_add(id);
         let previous_protocol = self.snapshot.machines[machine].network_protocol();
@@ -344,7 +344,7 @@ impl Cache {
             self.work.units.insert(unit);
         }
         self.work.reopened_machines.extend(change.writable_machines);
-        for machine in change.silent_machines {
+        for machine in change.former_reporters {
             self.forget_machine_if_unused(machine);
         }
     }
@@ -377,7 +377,7 @@ impl Cache {
         self.work
             .machines
             .extend(self.waits.keys().map(|(machine, _)| machine));
-        self.work.changed_machines = outcome.unconfirmed_machines;
+        self.work.machines_to_confirm = outcome.unconfirmed_machines;
         self.work.unit_files = outcome.retained_files;
         for &unit in &outcome.changed_units {
             self.compare_placement(unit);

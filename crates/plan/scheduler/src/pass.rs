@@ -63,7 +63,7 @@ pub(crate) struct Work {
     /// Units whose records may have to change.
     pub(crate) units: BTreeSet<UnitKey>,
     /// Machines whose schedule may have to be confirmed.
-    pub(crate) changed_machines: BTreeSet<MachineId>,
+    pub(crate) machines_to_confirm: BTreeSet<MachineId>,
     /// Unit files that may be unused.
     pub(crate) unit_files: BTreeSet<Hash>,
 }
@@ -115,7 +115,7 @@ impl<'a> Pass<'a> {
             placements: self.placements,
             checked_machines: self.checked_machines,
             changed_units: self.work.units,
-            unconfirmed_machines: self.work.changed_machines,
+            unconfirmed_machines: self.work.machines_to_confirm,
             retained_files: self.work.unit_files,
         }
     }

@@ -99,7 +99,7 @@ impl Stamp {
     }
 
     /// Returns the state that includes all writes of this generation.
-    pub(crate) fn end(self, branch: u64) -> State {
+    pub(crate) fn with_all_writes(self, branch: u64) -> State {
         State {
             origin: self.origin,
             generation: self.generation,
@@ -121,7 +121,7 @@ impl Custody {
 
     /// The state of the machine's directory.
     pub fn state(self) -> Option<State> {
-        self.held.map(|stamp| stamp.end(self.branch))
+        self.held.map(|stamp| stamp.with_all_writes(self.branch))
     }
 
     /// Adds a claim on the generation after all that the machine knows of. For example, if

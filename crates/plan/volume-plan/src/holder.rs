@@ -27,7 +27,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
         let access = Access::Waiting("correcting its restored record".to_owned());
         return Plan::new(
             access,
-            Step::Write(situation.record_for(held.end(custody.branch), None)),
+            Step::Write(situation.record_for(held.with_all_writes(custody.branch), None)),
         );
     };
     if record.machine != *situation.machine || Stamp::of(record) != held {
@@ -48,7 +48,7 @@ pub(crate) fn plan(situation: &Situation<'_>, held: Stamp) -> Plan {
         // the record was restored to a time before the release
         (false, true) => wait_for_next_holder(),
         // units are assigned here again, so take the volume back
-        (true, _) if situation.demand.mode.is_some() => {
+        (true, _) if situation.demand.has_assigned_units() => {
             let access = Access::Waiting("ending its move".to_owned());
             Plan::new(access, situation.claim_in_place())
         }
@@ -121,7 +121,7 @@ fn retire(situation: &Situation<'_>, record: &VolumeRecord, held: Stamp) -> Plan
     let Custody {
         released, branch, ..
     } = *situation.custody;
-    let is_copied = released && record.lineage().includes(held.end(branch));
+    let is_copied = released && record.lineage().includes(held.with_all_writes(branch));
     let kind = if is_copied {
         OldKind::Moved
     } else {
@@ -141,6 +141,7 @@ fn keep(situation: &Situation<'_>, record: &VolumeRecord) -> Plan {
         .transfer
         .as_ref()
         .is_some_and(|transfer| transfer.copied);
+    // `has_units` outlasts the assignment: it is true until the unit files are removed
     if !demand.has_units && next_holder_has_copy {
         let released = VolumeRecord {
             released: true,
@@ -211,7 +212,7 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     } else if let Some(replicas) = situation.replicas {
         next.replicas.clone_from(replicas);
     }
-    if situation.demand.mode.is_some() {
+    if situation.demand.has_assigned_units() {
         next.keep_replaced = situation.demand.keep_replaced;
     }
     let next_machine = record.transfer.as_ref().map(|transfer| &transfer.to);

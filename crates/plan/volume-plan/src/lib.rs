@@ -109,7 +109,8 @@ fn finish_claim(situation: &Situation<'_>, claim: Claim) -> Plan {
         },
         // the claim can still succeed: write the record
         _ => {
-            let mut next = situation.record_for(claim.stamp.end(claim.branch), claim.base);
+            let mut next =
+                situation.record_for(claim.stamp.with_all_writes(claim.branch), claim.base);
             next.is_copy = claim.reason == Reason::Copy;
             if claim.reason != Reason::Choice {
                 next.in_sync = record.and_then(|previous| in_sync::inherit(previous, &next));

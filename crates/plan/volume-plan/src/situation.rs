@@ -70,6 +70,13 @@ pub struct Demand {
     pub is_up: bool,
 }
 
+impl Demand {
+    /// Whether the schedule assigns any of the volume's units to the machine.
+    pub(crate) fn has_assigned_units(self) -> bool {
+        self.mode.is_some()
+    }
+}
+
 /// What a machine has of another machine's directory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Copied {

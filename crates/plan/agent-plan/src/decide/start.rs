@@ -252,7 +252,9 @@ pub(super) fn socket_service<'a>(
         || service.attempt.failure.is_some();
     let is_busy = service.attempt.operation.is_some() || draft.changes(name);
     match service.seen.state() {
-        _ if service.seen.is_outdated || service.attempt.is_starting() => SocketService::Changing,
+        _ if service.seen.predates_start || service.attempt.is_starting() => {
+            SocketService::Changing
+        }
         Some(ActiveState::Deactivating) => SocketService::Changing,
         Some(ActiveState::Active | ActiveState::Activating) if is_busy => SocketService::Changing,
         Some(ActiveState::Active | ActiveState::Activating) if !must_stay => {

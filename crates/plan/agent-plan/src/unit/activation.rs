@@ -16,7 +16,7 @@ impl Unit {
     pub(crate) fn watch_activation(&mut self, now: Time) {
         self.launch.watch_again(now);
         self.launch.activation = Activation::Awaited;
-        self.seen.is_outdated = true;
+        self.seen.predates_start = true;
     }
 
     /// Takes the latest status of the unit.

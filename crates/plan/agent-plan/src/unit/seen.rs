@@ -11,7 +11,7 @@ pub(crate) struct Seen {
     /// The Unix time since which the unit has this active state.
     pub(crate) since: Option<Duration>,
     /// Whether the status is older than the latest start.
-    pub(crate) is_outdated: bool,
+    pub(crate) predates_start: bool,
 }
 
 impl Seen {
@@ -31,9 +31,9 @@ impl Seen {
             _ => Some(unix_now),
         };
         // a start can be over before any other state of the unit was read
-        self.since = self.since.or(self.is_outdated.then_some(unix_now));
+        self.since = self.since.or(self.predates_start.then_some(unix_now));
         self.status = Some(status);
-        self.is_outdated = false;
+        self.predates_start = false;
     }
 
     pub(crate) fn state(&self) -> Option<ActiveState> {
@@ -42,22 +42,22 @@ impl Seen {
 
     /// Returns the state, unless a start may have changed it since.
     pub(crate) fn current_state(&self) -> Option<ActiveState> {
-        self.state().filter(|_| !self.is_outdated)
+        self.state().filter(|_| !self.predates_start)
     }
 
     /// Whether systemd has a start in its queue or in progress.
     pub(crate) fn is_starting(&self) -> bool {
-        self.is_outdated || self.status.as_ref().is_some_and(|status| status.starting)
+        self.predates_start || self.status.as_ref().is_some_and(|status| status.starting)
     }
 
     /// Whether the unit is a timer that has no next time at present.
     pub(crate) fn has_elapsed(&self) -> bool {
-        !self.is_outdated && self.status.as_ref().is_some_and(Status::has_elapsed)
+        !self.predates_start && self.status.as_ref().is_some_and(Status::has_elapsed)
     }
 
     /// Whether the unit is known to be active, starting or stopping.
     pub(crate) fn is_up(&self) -> bool {
-        self.is_outdated || self.status.as_ref().is_some_and(Status::is_up)
+        self.predates_start || self.status.as_ref().is_some_and(Status::is_up)
     }
 }
 
@@ -76,7 +76,7 @@ mod tests {
         let (mut seen, now) = (Seen::default(), Duration::from_secs(100));
         seen.update(failed(), None, now);
         assert_eq!(seen.since, None, "it may have failed long ago");
-        seen.is_outdated = true;
+        seen.predates_start = true;
         seen.update(failed(), None, now);
         assert_eq!(seen.since, Some(now));
     }

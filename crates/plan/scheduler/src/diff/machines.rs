@@ -124,11 +124,11 @@ impl Pass<'_> {
     /// and stays unconfirmed.
     pub(super) fn confirmations(&mut self, cluster: &Cluster) -> Vec<Change> {
         let unresponsive = &self.snapshot.unresponsive_machines;
-        let changed_machines = std::mem::take(&mut self.work.changed_machines);
-        let (postponed, responsive): (BTreeSet<_>, BTreeSet<_>) = changed_machines
+        let machines_to_confirm = std::mem::take(&mut self.work.machines_to_confirm);
+        let (postponed, responsive): (BTreeSet<_>, BTreeSet<_>) = machines_to_confirm
             .into_iter()
             .partition(|id| unresponsive.contains(id));
-        self.work.changed_machines = postponed;
+        self.work.machines_to_confirm = postponed;
         responsive
             .iter()
             .filter_map(|id| cluster.machines.get(id))

@@ -41,7 +41,7 @@ impl Pass<'_> {
     /// changed, or the machines themselves.
     fn machines_with_changed_references(&self, cluster: &Cluster) -> BTreeSet<MachineKey> {
         let (units, machines) = (&self.snapshot.units, &self.snapshot.machines);
-        let registered = self.work.changed_machines.iter();
+        let registered = self.work.machines_to_confirm.iter();
         let mut changed: BTreeSet<MachineKey> =
             registered.filter_map(|id| machines.find(id)).collect();
         // a unit may have left without a trace in the records

@@ -26,7 +26,7 @@ pub(crate) struct ReportChange {
     /// Machines that can write all their unit files again.
     pub(crate) writable_machines: Vec<MachineKey>,
     /// Machines that no longer report the unit.
-    pub(crate) silent_machines: Vec<MachineKey>,
+    pub(crate) former_reporters: Vec<MachineKey>,
 }
 
 /// The states of one unit, by machine.
@@ -245,14 +245,14 @@ impl Snapshot {
             self.update_recorded_units(unit, machine);
         }
         set_membership(&mut self.unassigned_units, unit, !copies.is_empty());
-        let silent_machines = previous
+        let former_reporters = previous
             .iter()
             .map(|report| report.machine)
             .filter(|&machine| !self.units[unit].is_reported_by(machine));
         ReportChange {
             unassigned_copies: copies_before != copies,
             writable_machines: Vec::new(),
-            silent_machines: silent_machines.collect(),
+            former_reporters: former_reporters.collect(),
         }
     }
 

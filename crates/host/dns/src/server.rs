@@ -220,7 +220,9 @@ impl Server {
         stream.set_nodelay(true).ok()?;
         let client = stream.peer_addr().ok()?;
         let server = ipv4(stream.local_addr().ok()?.ip()).filter(|_| self.role == Role::Relay);
-        self.serves(Ends { client, server }).then_some(())?;
+        if !self.serves(Ends { client, server }) {
+            return None;
+        }
         let address = server.and_then(RelayAddress::of);
         loop {
             let query = timeout(CLIENT_TIMEOUT, read_message(&mut stream))

@@ -240,7 +240,10 @@ fn follow_order(
         }
     }
     let serial = unit.orders.take_note();
-    serial.map(|serial| note(Note::Order(serial))).is_some()
+    if let Some(serial) = serial {
+        note(Note::Order(serial));
+    }
+    serial.is_some()
 }
 
 /// Notes when a unit no longer needs a reload to read its new files. Returns whether it has gone

@@ -201,8 +201,9 @@ impl Cache {
                     let states = cluster.unit_states.get(&self.snapshot.units[unit].name);
                     let state =
                         states.and_then(|states| states.get(&self.snapshot.machines[machine].id));
-                    running_apart
-                        .extend(state.filter(|state| state.active == "active").map(|_| unit));
+                    if state.is_some_and(|state| state.active == "active") {
+                        running_apart.insert(unit);
+                    }
                 }
                 None => self.look_for_machines(unit),
             }

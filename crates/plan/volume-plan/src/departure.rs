@@ -15,7 +15,8 @@ pub fn announce(record: &VolumeRecord, machine: &MachineId) -> Option<VolumeReco
     let has_data = record.machine == *machine || record.replicas.contains(machine);
     let is_replicated = record.has_image() && !record.ended;
     let mut next = record.clone();
-    (has_data && is_replicated && next.departed.insert(machine.clone())).then_some(next)
+    let is_new = next.departed.insert(machine.clone());
+    (has_data && is_replicated && is_new).then_some(next)
 }
 
 /// Returns the machines that still count as departed. `cluster` must have their registrations.

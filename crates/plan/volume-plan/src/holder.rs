@@ -98,9 +98,10 @@ fn find_directory(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Pl
             Access::Waiting(format!("its directory has disappeared; {WAYS_OUT}")),
             record_loss(true),
         ),
+        Directory::Present | Directory::Misplaced if !record.lost => return None,
         Directory::Present | Directory::Misplaced => (
             Access::Waiting("recording that its data is back".to_owned()),
-            Some(record_loss(false)?),
+            record_loss(false),
         ),
     };
     Some(Plan {

@@ -13,9 +13,12 @@ impl View<'_> {
     /// volume managed, and the units that these follow.
     pub(super) fn place_for_sharers(self, unit: UnitKey) -> Option<(AffinityGroup, MachineKey)> {
         let snapshot = self.snapshot;
-        snapshot
+        let has_pending_sharer = snapshot
             .sharers(unit)
-            .find(|&other| !self.placements.is_placed(other))?;
+            .any(|other| !self.placements.is_placed(other));
+        if !has_pending_sharer {
+            return None;
+        }
         let all = self.pending_group_of(unit);
         let managers = all
             .iter()

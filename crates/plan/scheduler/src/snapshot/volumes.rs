@@ -29,8 +29,9 @@ impl VolumeIndex {
         {
             self.users.entry(name.clone()).or_default().insert(unit);
         }
-        self.managed_units
-            .extend(requirements.managed_volumes().map(|_| unit));
+        if requirements.managed_volumes().is_some() {
+            self.managed_units.insert(unit);
+        }
     }
 
     pub(crate) fn remove(&mut self, unit: UnitKey, requirements: &Requirements) {

@@ -37,7 +37,9 @@ pub fn begin(
         target.clone_into(&mut record.history.settled_target);
     }
     let series = &mut record.history.series;
-    series.extend(series.is_empty().then(|| random.to_owned()));
+    if series.is_empty() {
+        series.push(random.to_owned());
+    }
     Position {
         series: series.last().cloned().unwrap_or_default(),
         number: highest_number(record, present).saturating_add(1),

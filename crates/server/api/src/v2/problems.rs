@@ -135,8 +135,10 @@ impl Api {
             let lists = lists.await.unwrap_or_default().into_iter().take(MAX_ASKED);
             join_all(lists.map(|(machine, checks)| self.ask_to_check(machine, checks))).await
         };
-        // return without a note if all machines answer in time
-        timeout(patience, ask_all).await.err()?;
+        let is_in_time = timeout(patience, ask_all).await.is_ok();
+        if is_in_time {
+            return None;
+        }
         let message = "Not all machines have finished their checks yet; some results are older.";
         Some(ProblemKind::Cluster.with(Severity::Pending, message.to_owned()))
     }

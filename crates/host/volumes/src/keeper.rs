@@ -130,6 +130,7 @@ impl Keeper {
         self.pulling.publish(volumes, name).await;
         let is_connected = self.pulling.next_check().is_some();
         if let Some(is_down) = self.peers.look(volumes, name, is_connected).await {
+            // the holder's state changes the replica's possible loss, so publish that again
             self.pulling.note_holder(is_down);
             self.pulling.publish(volumes, name).await;
         }

@@ -63,6 +63,7 @@ impl Volumes {
     #[boxed::future]
     pub async fn hand_over(&self, are_down: bool) {
         if are_down {
+            // the keepers release a volume only when the machine has none of its units
             self.link.users.send_replace(Some(Vec::new()));
         }
         let names = self.held_replicated().into_keys();

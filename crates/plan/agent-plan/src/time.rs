@@ -7,7 +7,8 @@ use std::time::Duration;
 pub struct Time {
     /// The time on a clock that never jumps. All pauses and deadlines refer to it.
     pub monotonic: Duration,
-    /// The time since the Unix epoch. It is only reported.
+    /// The time since the Unix epoch. It is reported, and compared with the times of systemd, the
+    /// journal and other machines.
     pub unix: Duration,
 }
 

@@ -228,6 +228,7 @@ impl Cache {
     }
 
     fn update_machine(&mut self, cluster: &Cluster, id: &MachineId) {
+        // a machine that registers again needs its schedule confirmed, even if nothing else differs
         self.work.machines_to_confirm.insert(id.clone());
         self.update_departed(cluster, id);
         let machine = self.snapshot.machines.find_or_add(id);
@@ -307,6 +308,7 @@ impl Cache {
         if entry.spec.is_some() {
             self.work.machines.extend(entry.recorded_machines().iter());
             self.look_for_machines(unit);
+            // the new spec may relate the unit to other units than the old spec did
             self.check_related_units(unit);
         }
     }

@@ -218,8 +218,8 @@ fn maintain(situation: &Situation<'_>, record: &VolumeRecord) -> Option<Step> {
     }
     let next_machine = record.transfer.as_ref().map(|transfer| &transfer.to);
     // `rebuilding` is the one machine that may delete its snapshots to make room for a full copy.
-    // End its turn only once replicas have been chosen without it: it may not have heard of a
-    // restore yet.
+    // Its turn ends when it is neither a replica nor the next holder. An empty list of replicas
+    // does not count: a restore clears the list, and the machine may not have seen that yet.
     next.rebuilding.take_if(|machine| {
         !next.replicas.is_empty()
             && !next.replicas.contains(machine)

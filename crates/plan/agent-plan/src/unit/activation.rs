@@ -49,6 +49,8 @@ impl Unit {
             (ActiveState::Failed | ActiveState::Restarting, _) => true,
             (ActiveState::Active, _) => {
                 launch.activation = Activation::ActiveAt(now.unix);
+                // A crash is looked up in the journal from `unix` on, so skip the earlier runs.
+                // `monotonic` stays, because it limits how long the service is watched.
                 launch.at = launch.at.map(|at| Time {
                     unix: now.unix,
                     ..at

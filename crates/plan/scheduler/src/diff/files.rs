@@ -20,6 +20,7 @@ impl Pass<'_> {
         for file in cluster.rollouts.values().flat_map(Rollout::unit_files) {
             candidates.remove(&file);
         }
+        // a unit that waits for the disruption budget keeps its assigned version
         for &(machine, unit) in self.waits.keys() {
             if let Some(kept) = self.snapshot.units[unit].assignment(machine) {
                 candidates.remove(&kept.hash);
@@ -31,6 +32,7 @@ impl Pass<'_> {
         let orphaned = cluster.orphans().map(|(_, _, state)| state.hash);
         let needed: BTreeSet<Hash> = orphaned.filter(|file| candidates.contains(file)).collect();
         candidates.retain(|file| !needed.contains(file));
+        // the next plan checks these files again
         self.work.unit_files = needed;
         candidates
             .into_iter()

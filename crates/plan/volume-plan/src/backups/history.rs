@@ -71,6 +71,7 @@ pub fn restored(record: &mut BackupRecord, backup: &Backup, all: &[Backup], targ
     if latest != Some(backup) {
         diverge(record, None);
     }
+    // a backup of another cluster becomes the latest; an older backup of this cluster does not
     let latest = if backup.is_own(record) {
         latest
     } else {

@@ -35,6 +35,7 @@ pub(super) fn choose(
             cluster.volumes.managed(&name).ok_or_else(unknown)?;
             here.clone()
         }
+        // without a unit, the list comes from the records, which every machine can read
         VolumeAction::ListBackups { unit } if unit.is_empty() => here.clone(),
         // prefer the holder, which writes the record about backups, if its release can do this
         VolumeAction::Verify { unit, .. } | VolumeAction::RemoveBackups { unit, .. } => {
@@ -46,6 +47,7 @@ pub(super) fn choose(
             let online = holder.filter(|id| cluster.machines.get(*id).is_some_and(is_able));
             selected.unwrap_or_else(|| online.unwrap_or(here).clone())
         }
+        // a unit that does not exist has no requirements by which to choose a machine
         VolumeAction::Restore { unit, .. } if !cluster.units.contains_key(unit.as_str()) => {
             selected.unwrap_or_else(|| here.clone())
         }

@@ -7,7 +7,9 @@ use tokio::sync::{Mutex, watch};
 /// The requests for a round. One round serves all requests that precede its start.
 #[derive(Default)]
 pub(crate) struct CheckRequests {
+    /// The number of requests so far.
     pub(crate) asked: watch::Sender<u64>,
+    /// The value of `asked` at the start of the latest finished round.
     pub(crate) served: watch::Sender<u64>,
     /// Whether the next round includes the backups whose results still stand.
     pub(crate) is_forced: AtomicBool,

@@ -26,6 +26,7 @@ pub(crate) struct Entry {
     /// Whether that unit is still assigned to the machine.
     pub(crate) is_in_use: bool,
     pub(crate) layout: Layout,
+    /// Which generation of the volume the machine holds or claims.
     pub(crate) custody: Custody,
     /// Whether the machine may have an incoming directory or snapshots.
     pub(crate) has_copy: bool,
@@ -42,7 +43,7 @@ pub(crate) struct Ledger {
 }
 
 impl Entry {
-    /// Whether the volume needs a keeper because of the notes.
+    /// Whether the notes call for a keeper, the loop that plans and takes the steps of a volume.
     pub(crate) fn is_managed(&self) -> bool {
         self.custody != Custody::default() || self.has_copy
     }

@@ -1,4 +1,7 @@
 //! Waits until replicas have a state of a volume: before the machine leaves, and after a restore.
+//!
+//! The *ledger* has the machine's notes. A volume's *custody* in the ledger says which generation
+//! the machine holds or claims.
 
 use std::time::Duration;
 

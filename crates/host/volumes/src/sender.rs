@@ -1,4 +1,7 @@
 //! Sends snapshots to the replicas while fleetd is down. It reads the machine's notes, and changes none.
+//!
+//! The *ledger* has the machine's notes. A volume's *custody* in the ledger says which generation
+//! the machine holds or claims.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

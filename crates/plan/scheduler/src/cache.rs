@@ -21,6 +21,7 @@
 //!
 //! A *member* here is a registered machine. A unit's *spec* is what it asks of its machines; it has
 //! none if it should run nowhere. A *reopened* machine is one that is offered again.
+//! `work.machines` are the machines whose units the next plan checks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -341,6 +342,8 @@ impl Cache {
         }
     }
 
+    /// Takes in the states that machines report for a unit. Reopens the machines that can write all
+    /// their unit files again.
     fn update_reports(&mut self, cluster: &Cluster, unit: UnitKey) {
         let change = self.snapshot.update_reports(cluster, unit);
         if change.unassigned_copies {

@@ -2,7 +2,8 @@
 //!
 //! The *generation* rises whenever another directory becomes the valid one. The machine compares
 //! the generation in its *custody*, a note on its own disk, with that in the cluster's record. For
-//! a move, it *releases* the volume: first in the record, and then in its custody.
+//! a move, it *releases* the volume: first in the record, and then in its custody. The custody's
+//! *branch* tells apart two generations that restored records have given the same number.
 //!
 //! A replicated volume is *packed* into an image, and only then has a size. Units may use it once
 //! it is *open*: writable, and under the guard. Each plan also says what the units may do:

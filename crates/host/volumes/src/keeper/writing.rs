@@ -9,6 +9,9 @@
 //! 1. The keeper confirms that this machine is still the holder, and the guard resumes the volume.
 //! 2. The keeper writes the permit, because systemd may be restarting one of the units.
 //! 3. The agent sees the open volume and lets the units continue (`agent/src/fence/pauses.rs`).
+//!
+//! The *ledger* has the machine's notes. A volume's *custody* in the ledger says which generation
+//! the machine holds or claims.
 
 use std::time::Duration;
 

@@ -150,6 +150,8 @@ pub(super) fn candidates(cluster: &Cluster, unit: &str) -> Result<VolumeCandidat
             .managed(name)
             .map(|record| record.lineage())
             .unwrap_or_default();
+        // Old data is `previous` if the latest restore, adoption or failover has replaced it. The
+        // origin tells this volume from one with the same name in another cluster.
         let replaced = lineage
             .replaced_generation()
             .map(|generation| (lineage.tip().origin, generation));

@@ -154,18 +154,44 @@ fn restore_secrets(service: &mut Node, secrets: &[(&str, &str)]) {
     }
 }
 
-/// In each text below `node`, replaces the longest secret that occurs there with its `${NAME}`.
+/// In each text below `node`, replaces each secret with its `${NAME}`.
 fn restore_variables(node: &mut Node, secrets: &[(&str, &str)]) {
     if let Value::Text(text) = &mut node.value {
-        let printed = secrets
-            .iter()
-            .map(|(name, value)| (name, value.replace('$', "$$")));
-        let found = printed.filter(|(_, value)| text.contains(value));
-        if let Some((name, value)) = found.max_by_key(|(_, value)| value.len()) {
-            *text = text.replace(&value, &format!("${{{name}}}"));
-        }
+        *text = with_variables(text, secrets);
     }
     for child in node.children_mut() {
         restore_variables(child, secrets);
+    }
+}
+
+/// Replaces the longest secret first, because it may contain a shorter one, and then searches the
+/// text around it.
+fn with_variables(text: &str, secrets: &[(&str, &str)]) -> String {
+    let printed = secrets
+        .iter()
+        .map(|(name, value)| (name, value.replace('$', "$$")));
+    let found = printed.filter(|(_, value)| !value.is_empty() && text.contains(value));
+    let Some((name, longest)) = found.max_by_key(|(_, value)| value.len()) else {
+        return text.to_owned();
+    };
+    let around = text
+        .split(&longest)
+        .map(|part| with_variables(part, secrets));
+    Vec::from_iter(around).join(&format!("${{{name}}}"))
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn every_secret_of_a_command_becomes_its_variable() {
+        let secrets = [
+            ("PASSWORD", "hunter2"),
+            ("TOKEN", "hunter2$x"),
+            ("KEY", "TOK"),
+        ];
+        assert_eq!(
+            super::with_variables("app hunter2 hunter2$$x hunter2", &secrets),
+            "app ${PASSWORD} ${TOKEN} ${PASSWORD}"
+        );
     }
 }

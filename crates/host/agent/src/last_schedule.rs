@@ -63,6 +63,7 @@ pub(crate) async fn keep_last_schedule(
     mut assigned: watch::Receiver<UnitsToSave>,
 ) {
     let mut saved = LastSchedule::read(&files.directories, &machine);
+    let mut is_failing = false;
     while assigned.changed().await.is_ok() {
         let units = assigned.borrow_and_update().clone().unwrap_or_default();
         let (files, previous, machine) = (Arc::clone(files), saved.clone(), machine.clone());
@@ -73,13 +74,22 @@ pub(crate) async fn keep_last_schedule(
             }
             Ok::<_, FileError>(schedule)
         });
-        match written.await {
-            Ok(Ok(schedule)) => saved = schedule,
-            Ok(Err(error)) => {
-                tracing::warn!(error = %with_causes(&error), "cannot save the schedule");
+        let error = match written.await {
+            Ok(Ok(schedule)) => {
+                saved = schedule;
+                None
             }
-            Err(error) => tracing::warn!(%error, "cannot save the schedule"),
+            Ok(Err(error)) => Some(with_causes(&error)),
+            Err(error) => Some(error.to_string()),
+        };
+        if let Some(error) = &error {
+            if !is_failing {
+                tracing::warn!(%error, "cannot save the schedule");
+            }
+            // try again, or a boot without the cluster would start units that are long gone
+            assigned.mark_changed();
         }
+        is_failing = error.is_some();
         sleep(SAVE_INTERVAL).await;
     }
     std::future::pending().await

@@ -18,6 +18,12 @@ impl Agent {
     /// Makes sure that the shipped files in `manifest` are unpacked in their directory, the *tree*,
     /// and sets their modification time. Contents are fetched only if the tree is missing or
     /// damaged.
+    ///
+    /// Browsers compare the modification time, so it never goes back. Files get the time of their
+    /// submission. If those of 10:00 return in a rollback from those of 11:00, they get 11:00:01.
+    ///
+    /// `reservation` is the tree's lock. It holds the time at which the latest successful
+    /// verification began.
     pub(crate) async fn fetch_tree(
         &self,
         spec: &UnitSpec,
@@ -34,21 +40,23 @@ impl Agent {
             return Ok(());
         }
         let (tree, began) = (trees.tree(manifest), Instant::now());
-        let (present, previous) = (tree.clone(), trees.tree_of(unit));
-        let current_time = tree.time();
-        let mut time = current_time;
-        if previous.as_ref() != Some(&tree) {
+        let previous = trees.tree_of(unit);
+        let current_mtime = tree.time();
+        let mut mtime = current_mtime;
+        let is_new_for_unit = previous.as_ref() != Some(&tree);
+        if is_new_for_unit {
             let submitted = Box::pin(time::submitted(&self.registry, unit, manifest)).await;
-            // after a rollback, the earlier files must look newer than those that they replace
-            let replaced = previous
+            let after_previous = previous
                 .as_ref()
                 .and_then(|tree| tree.time()?.checked_add(Duration::from_secs(1)));
-            time = time.max(submitted).max(replaced);
+            mtime = mtime.max(submitted).max(after_previous);
         }
-        let time = time.unwrap_or_else(SystemTime::now);
-        if blocking(move || present.verify()).await? {
-            if current_time != Some(time) {
-                blocking(move || tree.set_time(time))
+        let mtime = mtime.unwrap_or_else(SystemTime::now);
+        let to_verify = tree.clone();
+        let is_intact = blocking(move || to_verify.verify()).await?;
+        if is_intact {
+            if current_mtime != Some(mtime) {
+                blocking(move || tree.set_time(mtime))
                     .await?
                     .map_err(file_failure)?;
             }
@@ -64,7 +72,7 @@ impl Agent {
         let unpacked = blocking(move || {
             let began = Instant::now();
             tree.unpack(&manifest, previous.as_ref(), &*source)?;
-            tree.set_time(time)?;
+            tree.set_time(mtime)?;
             *verified_at = Some(began);
             Ok(())
         });

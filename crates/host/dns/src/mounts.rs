@@ -59,19 +59,22 @@ pub async fn follow_resolv_conf(tools: Tools, files: NameFiles) -> io::Result<In
     }
 }
 
-/// Derives the resolver's two files from the machine's resolv.conf. `resolver_conf` always names
-/// the resolver. `resolv_conf` is what services get: the same while the resolver is in use, and
-/// otherwise a copy of the machine's. It is changed in place, because mounts refer to its inode.
+/// Derives two files from the machine's resolv.conf:
+///
+/// - `resolver_conf` is a template, which always names the resolver.
+/// - `resolv_conf` is mounted in services. It equals the template while the resolver is in use, and
+///   otherwise the machine's file. It is changed in place, because mounts refer to its inode.
 async fn update_resolver_files(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     let machine_conf = fs::read(PATH).unwrap_or_default();
     let with_resolver = resolv_conf::with_servers(&machine_conf, &[LOOPBACK]).into_bytes();
     if fs::read(files.resolver_conf()).ok().as_ref() != Some(&with_resolver) {
         replace(&files.resolver_conf(), &with_resolver)?;
     }
-    let Ok(present) = fs::read(files.resolv_conf()) else {
+    let Ok(mounted) = fs::read(files.resolv_conf()) else {
         return Ok(());
     };
-    let wanted = if present == with_resolver || tools.is_up(RESOLVER_SOCKET).await? {
+    let is_resolver_in_use = mounted == with_resolver || tools.is_up(RESOLVER_SOCKET).await?;
+    let wanted = if is_resolver_in_use {
         with_resolver
     } else {
         machine_conf
@@ -79,8 +82,8 @@ async fn update_resolver_files(tools: &Tools, files: &NameFiles) -> io::Result<(
     overwrite(&files.resolv_conf(), &wanted)
 }
 
-/// Mounts the file in all services again if the machine's is another one than before, even if that
-/// has happened while fleetd did not run.
+/// Restores the mounts of services if the machine's resolv.conf was replaced. The identity of that
+/// file is saved on disk, so that a replacement is noticed even if fleetd did not run at the time.
 async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
     let Ok(metadata) = fs::metadata(PATH) else {
         return Ok(());
@@ -92,27 +95,35 @@ async fn restore_mounts(tools: &Tools, files: &NameFiles) -> io::Result<()> {
         metadata.ino(),
         metadata.created().ok()
     );
-    let previous = fs::read_to_string(files.mount_point()).ok();
+    let identity_file = files.mount_point();
+    let previous = fs::read_to_string(&identity_file).ok();
     if previous.as_ref() == Some(&identity) {
         return Ok(());
     }
     // no mount can be lost at the first look, or before the machine has used the names
     if previous.is_some() && files.demand().exists() {
-        let mount = |unit: String| async move {
-            if let Err(error) = tools.bind_again(&unit, Path::new(PATH)).await
-                && tools.is_up(&unit).await.unwrap_or(true)
-            {
-                tracing::warn!(unit, %error, "unit cannot resolve the cluster's names until its next start");
-            }
-        };
-        let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
-        services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
-        // drop-ins of release 1.3.0 want the service under its former name
-        let former = crate::units::former_name(RELAY_LINK_SERVICE);
-        services.extend(tools.wanted_by(&former).await?);
-        stream::iter(services)
-            .for_each_concurrent(PARALLEL_MOUNTS, mount)
-            .await;
+        mount_in_services(tools).await?;
     }
-    replace(&files.mount_point(), identity.as_bytes())
+    replace(&identity_file, identity.as_bytes())
+}
+
+/// Mounts fleetd's resolv.conf again in each service that has `Wants=` on the relay or the
+/// resolver.
+async fn mount_in_services(tools: &Tools) -> io::Result<()> {
+    let mount = |unit: String| async move {
+        if let Err(error) = tools.bind_again(&unit, Path::new(PATH)).await
+            && tools.is_up(&unit).await.unwrap_or(true)
+        {
+            tracing::warn!(unit, %error, "unit cannot resolve the cluster's names until its next start");
+        }
+    };
+    let mut services = BTreeSet::from_iter(tools.wanted_by(RELAY_LINK_SERVICE).await?);
+    services.extend(tools.wanted_by(RESOLVER_SOCKET).await?);
+    // drop-ins of release 1.3.0 want the service under its former name
+    let former = crate::units::former_name(RELAY_LINK_SERVICE);
+    services.extend(tools.wanted_by(&former).await?);
+    stream::iter(services)
+        .for_each_concurrent(PARALLEL_MOUNTS, mount)
+        .await;
+    Ok(())
 }

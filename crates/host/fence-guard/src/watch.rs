@@ -3,6 +3,11 @@
 //! The guard takes each *resource*, a fenced unit or a replicated volume, out of use when the
 //! machine's lease ends. A *paused* resource is frozen and may continue. A *revoked* one is
 //! stopped, and then *closed*: no new process can use it.
+//!
+//! fleetd and the guard communicate through [`GuardFiles`]: the end of the lease, and a *mark* for
+//! each paused or revoked resource. All times are uptimes. For example, m1 loses contact while it
+//! holds a volume, and the guard pauses the writers. When contact returns, fleetd *confirms* the
+//! volume if m1 still holds it, and the writers continue. If m2 has taken over, they are killed.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -58,22 +63,24 @@ pub trait Host: Send + Sync {
 #[boxed::future]
 pub async fn watch(files: GuardFiles, host: Arc<dyn Host>) {
     let (mut tasks, mut in_progress) = (JoinSet::new(), BTreeSet::new());
-    let (mut systemd_start, mut earlier_end) = (None, None);
+    let (mut systemd_start, mut legacy_lease_end) = (None, None);
     loop {
         // a fleetd before 1.5.0 announces the end of its lease with a timer instead of a file
         if let Some(timer) = files.earlier_timer() {
             if systemd_start.is_none() {
                 systemd_start = host.systemd_start().await;
             }
-            earlier_end = systemd_start.map(|start| start + timer);
+            legacy_lease_end = systemd_start.map(|start| start + timer);
         }
         let now = host.uptime();
-        let lease_end = files.lease_end().max(earlier_end).unwrap_or(now);
+        let lease_end = files.lease_end().max(legacy_lease_end).unwrap_or(now);
         let mut revoked = files.revoked();
         if lease_end <= now {
             for resource in files.unconfirmed(now) {
-                // if the mark cannot be written, treat the resource as revoked
-                if files.expire(&resource, lease_end).is_err() || files.is_revoked(&resource) {
+                // `expire` marks the resource as paused or revoked; without a mark it counts as
+                // revoked
+                let marked = files.expire(&resource, lease_end);
+                if marked.is_err() || files.is_revoked(&resource) {
                     revoked.entry(resource).or_insert(lease_end);
                 }
             }
@@ -106,7 +113,7 @@ async fn withhold(
     host: Arc<dyn Host>,
 ) -> Resource {
     if files.is_paused(&resource) {
-        if hold(&files, &resource, &*host).await == Pause::Resume {
+        if pause_until_decided(&files, &resource, &*host).await == Pause::Resume {
             let _ = files.end_pause(&resource);
             return resource;
         }
@@ -119,13 +126,13 @@ async fn withhold(
         }
         let _ = files.end_pause(&resource);
     }
-    end(&resource, since, files.stop_time(&resource), &*host).await;
+    stop_and_close(&resource, since, files.stop_time(&resource), &*host).await;
     let _ = files.finish(&resource);
     resource
 }
 
 /// Pauses a resource until its processes have continued, or must be killed.
-async fn hold(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause {
+async fn pause_until_decided(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause {
     host.pause(resource).await;
     loop {
         let is_still = host.keep_paused(resource).await;
@@ -150,14 +157,20 @@ async fn hold(files: &GuardFiles, resource: &Resource, host: &dyn Host) -> Pause
 ///
 /// The clean stop has `stop_time`, counted from `since`. When it is complete or late, the step is
 /// `Close`: new processes are locked out, and the present ones are killed until none is left.
-async fn end(resource: &Resource, since: Duration, stop_time: Duration, host: &dyn Host) {
+async fn stop_and_close(
+    resource: &Resource,
+    since: Duration,
+    stop_time: Duration,
+    host: &dyn Host,
+) {
     let (mut stop, mut lock_out) = (host.stop(resource), host.lock_out(resource));
     let (mut is_stopping, mut is_closed) = (true, false);
     loop {
         let elapsed = host.uptime().saturating_sub(since);
-        // A search can take long, and must not delay the kill. So search only to see whether a stop
-        // has succeeded in time, or whether a closed resource is empty. Otherwise assume processes.
-        let is_worth_a_search = is_closed || (!is_stopping && elapsed < stop_time);
+        // A search for processes can take long, and must not delay the kill. So search only where
+        // the answer can change the step, and otherwise assume that processes exist.
+        let has_stop_ended_in_time = !is_stopping && elapsed < stop_time;
+        let is_worth_a_search = is_closed || has_stop_ended_in_time;
         let has_processes = !is_worth_a_search || host.has_processes(resource).await;
         let step = decide(Revoked {
             elapsed,

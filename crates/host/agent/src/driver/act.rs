@@ -25,9 +25,8 @@ use crate::task_result::TaskResult;
 /// The actions of a plan, grouped into the tasks that carry them out.
 #[derive(Default)]
 struct Work {
-    /// The unit files to read from the records, for `Action::Prepare`. `Action::Fetch` is not
-    /// collected here.
-    fetches: Vec<(UnitName, Hash)>,
+    /// The versions whose unit files must be read from the records.
+    preparations: Vec<(UnitName, Hash)>,
     questions: BTreeMap<Question, Vec<UnitName>>,
     stops: Vec<Stop>,
     batch: FileBatch,
@@ -67,12 +66,14 @@ impl Driver {
             .machine
             .versions()
             .filter(|(_, version)| version.spec.requirements.fence);
-        let (fence, ended) = (&self.agent.fence, self.agent.fence.take_ended());
-        let is_barred = |unit: &&UnitName| {
-            ended.contains(&fence_guard::Resource::Unit((*unit).clone()))
+        let fence = &self.agent.fence;
+        let ended_since_last_plan = fence.take_ended();
+        let has_lost_right = |unit: &&UnitName| {
+            ended_since_last_plan.contains(&fence_guard::Resource::Unit((*unit).clone()))
                 || fence.is_barred(unit, self.machine.may_be_up(unit))
         };
-        for unit in Vec::from_iter(fenced.map(|(unit, _)| unit).filter(is_barred).cloned()) {
+        let expired = Vec::from_iter(fenced.map(|(unit, _)| unit).filter(has_lost_right).cloned());
+        for unit in expired {
             if self.machine.is_launched(&unit) && self.agent.claims.holds(&unit) {
                 tracing::warn!(%unit, "unit stopped: the machine's lease was not renewed in time");
             }
@@ -86,7 +87,7 @@ impl Driver {
         let batch = &mut work.batch;
         let version = self.machine.version(&name).cloned();
         match action {
-            Action::Prepare(hash) => work.fetches.push((name, hash)),
+            Action::Prepare(hash) => work.preparations.push((name, hash)),
             Action::Fetch(version) => self.start_fetch(name, &version),
             Action::Ask(question) => work.questions.entry(question).or_default().push(name),
             Action::Stop { may_return } => {
@@ -126,10 +127,12 @@ impl Driver {
         }
     }
 
-    /// Spawns a task for each group of actions that is not empty.
+    /// Spawns a task for each group of actions that is not empty. Stops and starts each take a
+    /// *turn*, a place in a queue, so that systemd gets the jobs of one plan before those of the
+    /// next.
     fn start_work(&mut self, work: Work, intents: &Intents) {
         let Work {
-            fetches,
+            preparations,
             questions,
             stops,
             batch,
@@ -142,23 +145,8 @@ impl Driver {
         {
             tracing::warn!(error = %with_causes(&error), "cannot save the revision of the store");
         }
-        if !fetches.is_empty() {
-            let known = self.known_files.clone();
-            // check the credentials now for the units that are up, so that none is stopped for a
-            // version that cannot start
-            let must_run =
-                |name: &UnitName| matches!(intents.units.get(name), Some(Intent::Run { .. }));
-            let mut running = Vec::from_iter(fetches.iter().map(|(name, _)| name.clone()));
-            running.retain(|name| must_run(name) && self.machine.may_be_up(name));
-            self.run(|agent| async move {
-                let mut prepared = fetch_files(&agent.registry, fetches, known).await;
-                for (name, event) in &mut prepared {
-                    if running.contains(name) {
-                        agent.require_credentials(event).await;
-                    }
-                }
-                TaskResult::of_units(prepared)
-            });
+        if !preparations.is_empty() {
+            self.start_preparations(preparations, intents);
         }
         for (question, units) in questions {
             let asker = Asker {
@@ -186,6 +174,25 @@ impl Driver {
             let (jobs, turn) = (self.start_stop(), self.starts.take());
             self.spawn(async move { jobs.start_units(starts, related, turn).await });
         }
+    }
+
+    /// Reads unit files from the records. For a unit that is up and must keep running, also checks
+    /// the credentials: version 1 is not stopped for a version 2 whose password is missing.
+    fn start_preparations(&mut self, preparations: Vec<(UnitName, Hash)>, intents: &Intents) {
+        let known = self.known_files.clone();
+        let must_run =
+            |name: &UnitName| matches!(intents.units.get(name), Some(Intent::Run { .. }));
+        let mut running = Vec::from_iter(preparations.iter().map(|(name, _)| name.clone()));
+        running.retain(|name| must_run(name) && self.machine.may_be_up(name));
+        self.run(|agent| async move {
+            let mut prepared = fetch_files(&agent.registry, preparations, known).await;
+            for (name, event) in &mut prepared {
+                if running.contains(name) {
+                    agent.require_credentials(event).await;
+                }
+            }
+            TaskResult::of_units(prepared)
+        });
     }
 
     pub(super) fn start_stop(&self) -> StartStop {

@@ -27,7 +27,7 @@ pub(super) struct Reload {
     pub(super) new_links: Vec<PathBuf>,
     /// Units that an earlier batch may have changed without a reload.
     pub(super) maybe_changed: Vec<UnitName>,
-    /// Units that must not go on if the reload fails, beside the changed ones.
+    /// Unchanged units that need the reload. If it fails, they fail like the changed units.
     pub(super) waiting: Vec<UnitName>,
 }
 
@@ -91,13 +91,15 @@ async fn needs_reload(
     }
     // usually no changed unit is in memory, and no further call is needed
     let in_memory = systemd.in_memory(&changed).await?;
-    let has_earlier_text = |(name, status): (&UnitName, &Status)| {
-        // systemd looks again for the missing file of a unit that is down
-        let has_missed_file = status.load != "loaded" && status.is_up();
-        has_missed_file || (status.load != "not-found" && results.is_written(name))
+    let is_outdated = |(name, status): (&UnitName, &Status)| {
+        // only a unit that is up counts: for the others, systemd looks for the file at the next
+        // start
+        let runs_without_file = status.load != "loaded" && status.is_up();
+        let has_read_earlier_file = status.load != "not-found" && results.is_written(name);
+        runs_without_file || has_read_earlier_file
     };
     let names = Vec::from_iter(in_memory.keys().cloned());
-    Ok(in_memory.iter().any(has_earlier_text)
+    Ok(in_memory.iter().any(is_outdated)
         || !systemd.need_reload(&names).await?.is_empty()
         || has_unnoticed_links(systemd, new_links).await?)
 }

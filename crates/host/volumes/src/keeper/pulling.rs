@@ -1,4 +1,5 @@
-//! Runs the copy from the holder beside the keeper, and publishes what a replica has.
+//! Copies a volume from its holder in the background, and publishes what this machine's replica
+//! has.
 //!
 //! The *holder* is the machine with the valid data of a volume. A *pull* copies that data to this
 //! machine: in passes of rsync, or for a replicated volume as a stream of snapshots.
@@ -36,7 +37,7 @@ pub(super) struct Pulling {
     /// Estimates the period of writes that a failover to this replica would lose.
     loss: LossMeter,
     /// The instant from which the times in `loss` are measured.
-    epoch: Instant,
+    clock_origin: Instant,
     /// When the holder last sent or confirmed a snapshot.
     heard_at: Option<Instant>,
     published: Option<Published>,
@@ -66,12 +67,14 @@ struct Published {
 
 struct Running {
     pull: Pull,
-    /// The reports, and then the end.
-    news: mpsc::Receiver<Result<Option<Report>>>,
+    news: mpsc::Receiver<Result<News>>,
     is_obstructed: bool,
     progress: Option<String>,
     _task: AbortOnDropHandle<()>,
 }
+
+/// A report of the pull, or `None` when the pull has completed.
+type News = Option<Report>;
 
 impl Pulling {
     pub(super) fn new(has_copy: bool) -> Pulling {
@@ -88,7 +91,7 @@ impl Pulling {
             receiving: None,
             is_incomplete: false,
             loss: LossMeter::default(),
-            epoch: Instant::now(),
+            clock_origin: Instant::now(),
             heard_at: None,
             published: None,
         }
@@ -136,7 +139,7 @@ impl Pulling {
 
     /// Notes what the records have just said about the holder.
     pub(super) fn note_holder(&mut self, is_down: bool) {
-        self.loss.note_holder(is_down, self.epoch.elapsed());
+        self.loss.note_holder(is_down, self.clock_origin.elapsed());
     }
 
     /// Starts a pull, unless it runs.
@@ -176,20 +179,29 @@ impl Pulling {
 
     /// Ends the pull. A replica then falls behind.
     pub(super) fn abandon(&mut self) {
-        if self
-            .task
-            .take()
-            .is_some_and(|task| task.pull.size.is_some())
-        {
+        let abandoned = self.task.take().map(|task| task.pull);
+        let is_replicated = abandoned.is_some_and(|pull| pull.size.is_some());
+        if is_replicated {
             self.copied = Copied::Leftovers;
         }
-        self.heard_at = None;
-        self.replica
-            .iter_mut()
-            .for_each(|replica| replica.current = false);
+        self.mark_not_current();
     }
 
-    /// Waits for news of the pull. Returns whether data has arrived. Cancel safe.
+    fn mark_not_current(&mut self) {
+        self.heard_at = None;
+        if let Some(replica) = &mut self.replica {
+            replica.current = false;
+        }
+    }
+
+    fn clear_problem(&mut self) {
+        if let Some(replica) = &mut self.replica {
+            replica.problem.clear();
+        }
+    }
+
+    /// Waits for news of the pull. Returns the pull, and whether it has just completed or caught up
+    /// with the holder. Cancel safe.
     pub(super) async fn next_news(&mut self) -> (Pull, Result<bool>) {
         let Some(task) = &mut self.task else {
             return std::future::pending().await;
@@ -200,7 +212,7 @@ impl Pulling {
             .await
             .unwrap_or_else(|| Err(anyhow::anyhow!("the task has ended")));
         let pull = task.pull.clone();
-        let has_data = matches!(news, Ok(None | Some(Report::CaughtUp)));
+        let has_caught_up = matches!(news, Ok(None | Some(Report::CaughtUp)));
 
         match news {
             Ok(Some(Report::Progress(text))) => task.progress = Some(text),
@@ -212,31 +224,16 @@ impl Pulling {
             }
             Ok(Some(Report::Replica(replica))) => {
                 self.is_incomplete = false;
+                // `pull.replica` names the machine that sends in place of a lost holder
                 let is_from_holder = pull.replica.is_none();
                 self.note_replica(replica, is_from_holder);
             }
             Ok(Some(Report::Found(replica))) => self.note_replica(replica, false),
-            Ok(Some(Report::Receiving)) => {
-                self.is_incomplete = true;
-                // clear the problem when a new kind of attempt begins, as after a restore, because
-                // it says nothing about the long copy that follows; a mere retry keeps its problem
-                let attempt = Some(Attempt {
-                    generation: pull.generation,
-                    may_drop: pull.may_drop,
-                });
-                if self.receiving < attempt {
-                    self.receiving = attempt;
-                    self.replica
-                        .iter_mut()
-                        .for_each(|replica| replica.problem.clear());
-                }
-            }
+            Ok(Some(Report::Receiving)) => self.note_receiving(&pull),
             Ok(Some(Report::Obstructed)) => task.is_obstructed = true,
             Ok(Some(Report::CaughtUp)) => {
                 self.copied = Copied::Generation(pull.generation, Pass::Live);
-                self.replica
-                    .iter_mut()
-                    .for_each(|replica| replica.problem.clear());
+                self.clear_problem();
             }
             Ok(Some(_)) => {}
             Ok(None) => {
@@ -255,7 +252,24 @@ impl Pulling {
                 return (pull, Err(error));
             }
         }
-        (pull, Ok(has_data))
+        (pull, Ok(has_caught_up))
+    }
+
+    /// Notes that a snapshot begins to arrive.
+    ///
+    /// If the pull of generation 3 has failed, its problem stays visible during retries. It is
+    /// cleared when a restore begins generation 4, or when the machine may now delete its replica,
+    /// because it says nothing about the long copy that follows.
+    fn note_receiving(&mut self, pull: &Pull) {
+        self.is_incomplete = true;
+        let attempt = Some(Attempt {
+            generation: pull.generation,
+            may_drop: pull.may_drop,
+        });
+        if self.receiving < attempt {
+            self.receiving = attempt;
+            self.clear_problem();
+        }
     }
 
     /// Records the state of the replica. For an unchanged snapshot it keeps the later
@@ -270,7 +284,7 @@ impl Pulling {
             // use the absolute difference: a snapshot from the future shows that the clock was set
             // back, and may be of any age
             let age = crate::unix_time().abs_diff(replica.complete_until);
-            self.loss.note_news(age, self.epoch.elapsed());
+            self.loss.note_news(age, self.clock_origin.elapsed());
         }
         self.heard_at = is_from_holder.then(Instant::now);
         if let Some(known) = self.replica.take() {
@@ -291,21 +305,18 @@ impl Pulling {
     /// Writes the record of the replica if it is outdated. An idle volume causes no writes.
     pub(super) async fn publish(&mut self, volumes: &Volumes, name: &VolumeName) {
         if self.next_check().is_some_and(|time| time <= Instant::now()) {
-            self.heard_at = None;
-            self.replica
-                .iter_mut()
-                .for_each(|replica| replica.current = false);
+            self.mark_not_current();
         }
         let Ok(membership) = volumes.membership() else {
             return;
         };
-        let vouched = volumes
+        let loss_limit_from_holder = volumes
             .record(name)
             .and_then(|record| record.vouched_loss(&volumes.machine, volumes.registry.epoch()));
-        let loss = self.loss.loss(membership.ttl, vouched);
-        self.replica
-            .iter_mut()
-            .for_each(|replica| replica.loss = loss);
+        let loss = self.loss.loss(membership.ttl, loss_limit_from_holder);
+        if let Some(replica) = &mut self.replica {
+            replica.loss = loss;
+        }
         // leave the time of a current replica out of the comparison, or each confirmation by the
         // holder would cause a write
         let significant = self.replica.clone().map(|replica| Replica {
@@ -320,8 +331,8 @@ impl Pulling {
             membership_generation: membership.generation,
             replica: significant,
         });
-        let could_exist = self.copied != Copied::Nothing || self.published.is_some();
-        if could_exist && wanted != self.published {
+        let record_may_exist = self.copied != Copied::Nothing || self.published.is_some();
+        if record_may_exist && wanted != self.published {
             match membership.put_replica(name, self.replica.as_ref()).await {
                 Ok(true) => self.published = wanted,
                 Ok(false) => {}

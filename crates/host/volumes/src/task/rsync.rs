@@ -38,7 +38,8 @@ const MAX_LIVE_PASSES: usize = 3;
 /// How far the times of files may lag behind the clock on some file systems.
 pub(super) const TIME_GRANULARITY: Duration = Duration::from_secs(1);
 
-/// The holder's first line. The paths of the changed files follow, each with a NUL.
+/// The holder's first line. The paths of the changed files follow, each with a NUL. An empty path
+/// ends the list.
 #[derive(Serialize, Deserialize)]
 struct Changes {
     /// The time after which all writes show in the times of inodes.
@@ -91,7 +92,8 @@ pub(super) fn send(place: &Place, arguments: &[String]) -> Result<()> {
     )
 }
 
-/// Brings the directory `incoming` up to date.
+/// Brings the directory `incoming` up to date. `since` is the holder's time at which the previous
+/// pass began, or zero if there was none.
 pub(super) fn pull(place: &Place, layout: Layout, pull: &Pull, mut since: Duration) -> Result<()> {
     prepare::require_replaceable(place)?;
     let incoming = prepare::create_work(place)?.join(directory::INCOMING);
@@ -137,15 +139,14 @@ fn prepare_pass(place: &Place, incoming: &Path, pull: &Pull, since: Duration) ->
 
 /// Changes the time of a copied file, so that the next pass of rsync compares its content.
 pub(super) fn make_rsync_compare(path: &Path) -> Result<()> {
-    let metadata = fs::symlink_metadata(path)
-        .ok()
-        .filter(fs::Metadata::is_file);
-    // skip a path that leads through a link, which an earlier pass may have copied in the place of
-    // a directory
-    let Some(metadata) = metadata.filter(|_| fs::canonicalize(path).is_ok_and(|real| real == path))
-    else {
+    let Ok(metadata) = fs::symlink_metadata(path) else {
         return Ok(());
     };
+    // an earlier pass may have copied a symbolic link in the place of a parent directory
+    let is_free_of_links = || fs::canonicalize(path).is_ok_and(|real| real == path);
+    if !metadata.is_file() || !is_free_of_links() {
+        return Ok(());
+    }
     let result = if metadata.nlink() > 1 {
         // delete a file with hard links: the holder may have separated them, and rsync would write
         // to all of them
@@ -191,5 +192,6 @@ fn copy(place: &Place, layout: Layout, pull: &Pull, incoming: &Path) -> Result<(
             report(&Report::Progress(format!("{percent} %")))?;
         }
     }
-    finish(process, if pull.pass == Pass::Live { VANISHED } else { 0 }).map(drop)
+    let tolerated_exit_code = if pull.pass == Pass::Live { VANISHED } else { 0 };
+    finish(process, tolerated_exit_code).map(drop)
 }

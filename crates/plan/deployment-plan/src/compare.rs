@@ -2,6 +2,10 @@
 //!
 //! A *set* is the named group of units that `apply` manages. A request replaces the set's
 //! deployment in progress, and *inherits* the units that it leaves unfinished.
+//!
+//! For example, deployment 5 is updating `web` from v1 to v2 when a request for v2 replaces it. The
+//! record of `web` has v2 already, but v2 has not proved healthy. Deployment 6 therefore repeats
+//! the action of deployment 5, and its rollback would restore v1.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -129,18 +133,22 @@ impl Comparison<'_> {
         }
     }
 
-    /// What becomes of a unit that the request does not ask for.
+    /// What becomes of a unit that the request does not ask for. `None` if the deployment has
+    /// nothing to do with it.
     fn unrequested(&mut self, unit: &Unit) -> Option<DeployedUnit> {
         let request = self.request;
         let is_member = unit.set.as_ref() == Some(&request.set);
-        if unit.is_stand_in() || (!is_member && unit.set.is_some()) {
+        let is_in_other_set = !is_member && unit.set.is_some();
+        if unit.is_stand_in() || is_in_other_set {
             return None;
         }
         let template = unit.name.template().filter(|_| !unit.name.is_template());
         let template = template.and_then(|name| Some(&request.units.get(&name)?.file));
         let outside = !is_member;
         if outside {
-            let hash = self.instance_version(&unit.name, template?);
+            // a unit without a set matters only as an instance of a requested template
+            let template = template?;
+            let hash = self.instance_version(&unit.name, template);
             return Some(self.change(unit, hash, unit.desired, outside));
         }
         let inherited = self.inherited.get(&unit.name).copied();
@@ -195,23 +203,27 @@ impl Comparison<'_> {
         let is_current = hash == unit.hash || self.file(unit.hash).zip(file).is_some_and(is_same);
         let hash = if is_current { unit.hash } else { hash };
         let rollout = self.cluster.rollouts.get(&Rollout::service(&unit.name));
-        let has_file = is_current
-            && rollout
-                .and_then(|rollout| rollout.next_version(&unit.name))
-                .is_none();
+        let is_about_to_change = rollout
+            .and_then(|rollout| rollout.next_version(&unit.name))
+            .is_some();
+        let keeps_version = is_current && !is_about_to_change;
         let kind = file.map_or(Kind::Other, |file| Kind::of(&unit.name, file));
 
         let mut planned = DeployedUnit::new(unit.name.clone(), hash, state);
         planned.outside = outside;
         // Decide whether a unit that was started by hand may keep running. A changed job must not
         // run before its time, nor may a changed service whose timer, socket or path unit is new.
-        let may_run = has_file || (!kind.is_job() && self.activated.contains(&unit.name));
+        let may_run = keeps_version || (!kind.is_job() && self.activated.contains(&unit.name));
         let is_started_by_hand =
             (state, unit.desired) == (DesiredState::Loaded, DesiredState::Launched);
         planned.keeps_running = is_started_by_hand
             && may_run
             && states(self.cluster, unit).any(UnitState::occupies_machine);
-        planned.action = self.action(unit, &planned, has_file, &kind);
+        planned.action = if keeps_version {
+            self.action_for_same_version(unit, &planned, &kind)
+        } else {
+            self.action_for_new_version(unit, &planned, &kind)
+        };
 
         let inherited = self.inherited.get(&unit.name);
         if planned.action == Action::Retry {
@@ -233,38 +245,45 @@ impl Comparison<'_> {
         planned
     }
 
-    /// Chooses the action for an existing unit. `has_file` says that the unit has the planned
-    /// version already, and that no rollout is about to change it.
-    fn action(&self, unit: &Unit, planned: &DeployedUnit, has_file: bool, kind: &Kind) -> Action {
-        let desired = planned.desired();
-        let is_launched = desired == DesiredState::Launched;
-        let is_requested = self.request.units.get(&unit.name);
-        let is_requested = is_requested.is_some_and(|requested| requested.state.is_some());
-        // `unit.desired` is the state before the deployment; `desired` and `is_launched` are after.
-        if !has_file {
-            return match unit.desired {
-                _ if is_launched && kind.is_job() => Action::Run,
-                _ if self.stays_running(unit, desired, kind) => self.update(unit, planned.hash),
-                DesiredState::Launched if kind.is_job() && self.request.undoes.is_some() => {
-                    Action::Load
-                }
-                DesiredState::Launched => Action::Restart,
-                _ if is_launched => Action::Start,
-                state if state == desired => Action::Change,
-                _ => Action::Load,
+    fn action_for_new_version(&self, unit: &Unit, planned: &DeployedUnit, kind: &Kind) -> Action {
+        let (before, after) = (unit.desired, planned.desired());
+        if kind.is_job() && after == DesiredState::Launched {
+            return Action::Run;
+        }
+        if self.stays_running(unit, after, kind) {
+            return self.update(unit, planned.hash);
+        }
+        let is_undo_of_job = kind.is_job() && self.request.undoes.is_some();
+        match (before, after) {
+            (DesiredState::Launched, _) if is_undo_of_job => Action::Load,
+            (DesiredState::Launched, _) => Action::Restart,
+            (_, DesiredState::Launched) => Action::Start,
+            _ if before == after => Action::Change,
+            _ => Action::Load,
+        }
+    }
+
+    fn action_for_same_version(&self, unit: &Unit, planned: &DeployedUnit, kind: &Kind) -> Action {
+        let (before, after) = (unit.desired, planned.desired());
+        if before != after {
+            let is_finished_job = before == DesiredState::Loaded
+                && !unit.may_be_global()
+                && self.has_run(planned, kind);
+            return match after {
+                DesiredState::Launched if is_finished_job => Action::Unchanged,
+                DesiredState::Launched => Action::Start,
+                DesiredState::Loaded | DesiredState::Inactive => Action::Load,
             };
         }
-        match unit.desired {
-            DesiredState::Loaded
-                if is_launched && !unit.may_be_global() && self.has_run(planned, kind) =>
-            {
-                Action::Unchanged
-            }
-            state if state != desired && is_launched => Action::Start,
-            state if state != desired => Action::Load,
-            _ if is_requested && is_down(self.cluster, unit) => Action::Retry,
-            _ if !planned.outside && unit.set.as_ref() != Some(&self.request.set) => Action::Adopt,
-            _ => Action::Unchanged,
+        let requested = self.request.units.get(&unit.name);
+        let has_requested_state = requested.is_some_and(|requested| requested.state.is_some());
+        let joins_set = !planned.outside && unit.set.as_ref() != Some(&self.request.set);
+        if has_requested_state && is_down(self.cluster, unit) {
+            Action::Retry
+        } else if joins_set {
+            Action::Adopt
+        } else {
+            Action::Unchanged
         }
     }
 
@@ -287,8 +306,10 @@ impl Comparison<'_> {
         }
         // restart if the file is the same, because an unfinished rollout may have given the unit
         // another version
+        if hash == unit.hash || is_down(self.cluster, unit) {
+            return Action::Restart;
+        }
         let files = self.file(unit.hash).zip(self.file(hash));
-        let files = files.filter(|_| hash != unit.hash && !is_down(self.cluster, unit));
         match files.map(|(old, new)| UpdateAction::between(old, new)) {
             Some(UpdateAction::Keep) => Action::Change,
             Some(UpdateAction::Reload) => Action::Reload,

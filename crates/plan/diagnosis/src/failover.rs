@@ -160,28 +160,7 @@ fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Sev
         FailoverOutcome::Sticky => {
             Some((Severity::Limit, "would wait for it (Sticky=yes)".to_owned()))
         }
-        FailoverOutcome::Refused(refusals) => {
-            let is_lack =
-                |refusal: &Refusal| matches!(refusal, Refusal::Lacks(_) | Refusal::NoPodman(..));
-            Some(
-                match refusals.iter().find(|(_, refusal)| is_lack(refusal)) {
-                    Some((id, lack)) => (
-                        Severity::Fault,
-                        format!(
-                            "would stay down: {} {lack}, and no other machine can take over",
-                            machine(id)
-                        ),
-                    ),
-                    None => (
-                        Severity::Limit,
-                        format!(
-                            "would stay down: {}",
-                            pending_reason(refusals, refusals.len())
-                        ),
-                    ),
-                },
-            )
-        }
+        FailoverOutcome::Refused(refusals) => Some(judge_refusals(refusals)),
         FailoverOutcome::Moves(machines) if machines.len() < failures => Some((
             Severity::Limit,
             format!(
@@ -200,6 +179,21 @@ fn judge(cluster: &Cluster, failover: &Failover, failures: usize) -> Option<(Sev
     }
 }
 
+/// Judges units that all other machines would refuse. It is a fault if m2 lacks something that can
+/// be installed, such as Podman. It is only a limit of the cluster if m2 has the wrong metadata.
+fn judge_refusals(refusals: &[(MachineId, Refusal)]) -> (Severity, String) {
+    let is_lack = |refusal: &Refusal| matches!(refusal, Refusal::Lacks(_) | Refusal::NoPodman(..));
+    if let Some((id, lack)) = refusals.iter().find(|(_, refusal)| is_lack(refusal)) {
+        let text = format!(
+            "would stay down: {} {lack}, and no other machine can take over",
+            machine(id)
+        );
+        return (Severity::Fault, text);
+    }
+    let reason = pending_reason(refusals, refusals.len());
+    (Severity::Limit, format!("would stay down: {reason}"))
+}
+
 /// Returns a need of the units, such as a program, that the machine `next` is not known to have. A
 /// need is uncertain if the unit may work without it, for example because it installs the program
 /// itself. Such a need is ignored if the present machine lacks it too.
@@ -216,9 +210,11 @@ fn unconfirmed_need<'a>(
         .flat_map(|unit| &unit.needs)
         .find(|need| {
             let found_on = |id| cluster.condition(id, &need.subject);
-            !found_on(next).is_some_and(Condition::is_true)
-                && !cluster.supplies(&need.subject)
-                && (need.is_certain || !found_on(&failover.from).is_some_and(Condition::is_false))
+            let is_confirmed =
+                found_on(next).is_some_and(Condition::is_true) || cluster.supplies(&need.subject);
+            let works_without =
+                !need.is_certain && found_on(&failover.from).is_some_and(Condition::is_false);
+            !is_confirmed && !works_without
         })
         .map(|need| &need.subject)
 }
@@ -232,22 +228,28 @@ fn describe_path(cluster: &Cluster, probe: &PathProbe<'_>) -> Option<String> {
     });
     let (taken, blocked): (Vec<_>, Vec<_>) =
         failures.partition(|(_, found)| found.cause() == Cause::PortTaken);
-    let port = match probe.address.port() {
-        ANY_AUTO_PORT => format!(
+    let number = probe.address.port();
+    if number != ANY_AUTO_PORT && !taken.is_empty() {
+        return Some(format!(
+            "another program has port {number} there; \"ss -ltnp\" names it"
+        ));
+    }
+    if blocked.is_empty() {
+        return None;
+    }
+    let port = if number == ANY_AUTO_PORT {
+        format!(
             "a port from {} to {}",
             AUTO_PORT_RANGE.start,
             AUTO_PORT_RANGE.end - 1
-        ),
-        number if taken.is_empty() => format!("port {number}"),
-        number => {
-            return Some(format!(
-                "another program has port {number} there; \"ss -ltnp\" names it"
-            ));
-        }
+        )
+    } else {
+        format!("port {number}")
     };
     let clients = listed(blocked.iter().map(|(id, _)| machine(id)));
-    (!blocked.is_empty())
-        .then(|| format!("{clients} cannot connect to {port} there; {FIREWALL_REMEDY}"))
+    Some(format!(
+        "{clients} cannot connect to {port} there; {FIREWALL_REMEDY}"
+    ))
 }
 
 /// The services that could move to a machine on which their port is taken or blocked.

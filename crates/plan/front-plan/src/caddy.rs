@@ -71,18 +71,15 @@ impl Edition {
     }
 }
 
-/// The whole configuration, with the parts of these host names. A site whose directives are not among them
-/// answers with an error.
+/// Builds the whole configuration. `parts` lists the certificates and directives to include, each
+/// with its host name. A site whose directives are left out answers with 503.
 pub fn configuration(sites: &Sites, parts: &[(&str, Part)], edition: Edition) -> Value {
     let (mut certificates, mut policies, mut directives) =
         (Vec::new(), Vec::new(), BTreeMap::new());
     for (host, part) in parts {
         if let Part::Directives(handler) = part {
-            complete_proxies(
-                directives.entry(*host).or_insert(handler.clone()),
-                &sites.settings,
-                edition,
-            );
+            let handler = directives.entry(*host).or_insert(handler.clone());
+            complete_proxies(handler, &sites.settings, edition);
         } else if let Some(certificate) = &sites.hosts[*host].certificate {
             // select the certificate by a tag, because the certificate of another site may name
             // this host too
@@ -134,7 +131,7 @@ struct Server<'a> {
     sites: &'a Sites,
     directives: &'a BTreeMap<&'a str, Value>,
     edition: Edition,
-    /// The policies of the port for HTTPS.
+    /// The TLS connection policies on the HTTPS port; `None` on the HTTP port.
     tls: Option<&'a [Value]>,
 }
 
@@ -167,10 +164,15 @@ impl Server<'_> {
         server
     }
 
-    /// Returns the routes of all host names. Ordinary sites put their domain in a variable and
-    /// share their proxies, because each reload sets up every proxy again. A site with another kind
-    /// of balancing gets its own proxy: Caddy separates instances and connections by the expanded
-    /// name, but not the position in the round robin.
+    /// Returns the routes of all host names.
+    ///
+    /// Each reload sets up every proxy again, so ordinary sites share their proxies. The route of
+    /// `shop.example.com` then only sets two variables: `fleet_domain` to the DNS name of its
+    /// instances, and `fleet_kind` to whether it needs HTTPS and gRPC. A later route for each kind
+    /// proxies to `fleet_domain`.
+    ///
+    /// Only sites with `Balance::Local` can share. Caddy keeps the instances and connections of
+    /// each DNS name apart, but a proxy has only one position in the round robin.
     fn hosts(&self) -> Vec<Value> {
         let (mut routes, mut shared) = (Vec::new(), BTreeMap::new());
         for (host, site) in &self.sites.hosts {

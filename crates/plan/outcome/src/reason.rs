@@ -1,4 +1,5 @@
-//! Successes and reasons as types, and their words.
+//! What a `start` or `stop` reports about a unit: its [`Success`], or the [`Reason`] why it has not
+//! reached the requested state, its *goal*.
 
 use api_types::v2::{Extensible, MachineUnitState, UnitStatus};
 use model::{Activity, DesiredState};
@@ -152,20 +153,26 @@ fn systemd_state(status: &UnitStatus) -> String {
     };
     let is_started = state.current_state == DesiredState::Launched && state.active_state().is_up();
     let has_problem = !state.problem.is_empty();
-    let is_outdated = !state.hash.is_empty() && state.hash != status.hash;
-    match (state.starting, state.active.as_str()) {
-        (true, _) if !is_started && has_problem => format!("not started yet: {}", state.problem),
-        (true, "inactive") => "inactive, start job queued".to_owned(),
-        (true, "active") => "active, start job running".to_owned(),
-        (_, active) if has_problem => format!("{active} ({})", state.sub),
-        (_, "active") if is_outdated && state.reason().is_empty() => {
-            format!(
-                "active ({}): its previous version has not stopped yet",
-                state.sub
-            )
+    if state.starting {
+        if has_problem && !is_started {
+            return format!("not started yet: {}", state.problem);
         }
-        (_, active) => explained(format!("{active} ({})", state.sub), state.reason()),
+        match state.active.as_str() {
+            "inactive" => return "inactive, start job queued".to_owned(),
+            "active" => return "active, start job running".to_owned(),
+            _ => {}
+        }
     }
+    let states = format!("{} ({})", state.active, state.sub);
+    if has_problem {
+        // `Reason::State` has its own field for the problem
+        return states;
+    }
+    let is_outdated = !state.hash.is_empty() && state.hash != status.hash;
+    if state.active == "active" && is_outdated && state.reason().is_empty() {
+        return explained(states, "its previous version has not stopped yet");
+    }
+    explained(states, state.reason())
 }
 
 impl Success {

@@ -64,7 +64,7 @@ impl Plan {
             ..Request::default()
         };
         // settle the credentials first, because the unit files name their versions
-        let replaced =
+        let credential_warnings =
             credentials.protect_stored_values(&mut request, directory, options.keep_credentials);
         check_compose(directory)?;
         let uncompared = credentials.add_to(&mut request, directory)?;
@@ -78,7 +78,16 @@ impl Plan {
         let mut plan = Plan::new(request, cluster, credentials)?;
         check_pruning(directory, &plan.deployment.content)?;
         // the deployment is planned; the rest collects the findings about it
-        let other_directory_warning = other_directory(&plan.deployment, cluster);
+        if options.default_name {
+            // the set is named after the directory, and another directory may have the same name
+            let warning = other_directory(&plan.deployment, cluster);
+            plan.findings.extend(warning.map(Finding::from));
+        }
+        plan.findings
+            .extend(credential_warnings.into_iter().map(Finding::from));
+        let forbidden = forbidden_references(&plan.deployment, directory, options.allow_shared);
+        plan.findings.extend(forbidden);
+        // paths, ports and names that the units share with other namespaces or sets
         let boundary = Boundary {
             units: desired
                 .iter()
@@ -90,19 +99,6 @@ impl Plan {
             allow_shared: options.allow_shared,
             is_directory: true,
         };
-        let mut forbidden = Vec::from_iter(removed_networks(&plan.deployment));
-        if let Some(scope) = directory.scope().filter(|_| !options.allow_shared) {
-            let values = directory.credentials.iter();
-            forbidden
-                .extend(values.filter_map(|(name, value)| scope.refuse_credential(name, value)));
-        }
-        let first = other_directory_warning
-            .filter(|_| options.default_name)
-            .into_iter()
-            .chain(replaced);
-        plan.findings.extend(first.map(Finding::from));
-        plan.findings
-            .extend(forbidden.into_iter().map(Finding::forbidden));
         plan.findings.extend(boundary.check());
         let warnings = [
             unused_files(directory, &plan.deployment.content, cluster),
@@ -232,6 +228,22 @@ impl Plan {
             skipped: plan.skipped.iter().map(ToString::to_string).collect(),
         }
     }
+}
+
+/// Finds the Quadlets that join a network which the deployment removes, and the credentials that
+/// contain a path which the namespace renames, such as `/var/lib/db` for `/var/lib/staging--db`.
+fn forbidden_references(
+    deployment: &deployment_plan::Plan,
+    directory: &UnitDirectory,
+    allow_shared: bool,
+) -> Vec<Finding> {
+    let mut errors = Vec::from_iter(removed_networks(deployment));
+    if !allow_shared && let Some(scope) = directory.scope() {
+        for (name, value) in &directory.credentials {
+            errors.extend(scope.refuse_credential(name, value));
+        }
+    }
+    errors.into_iter().map(Finding::forbidden).collect()
 }
 
 /// Returns the files of the instances that have drop-ins of their own, such as `web@7.service.d/`.

@@ -35,21 +35,24 @@ pub fn explain_in(cluster: &Cluster, namespace: Option<&Namespace>, text: &str) 
         },
         None => cluster_name(namespace, &without_domain(text)),
     };
+    explain_name(cluster, &naming, &name)
+}
+
+/// Resolves a DNS name without the domain, such as `web`, `any.web` or `_http._tcp.web`.
+fn explain_name(cluster: &Cluster, naming: &UnitNaming<'_>, name: &str) -> Resolution {
     let zone = Zone::of(cluster);
+    let records = zone.records(name);
     // in `_http._tcp.web`, the selector is the port `http`, and the node is `web`
-    let (records, (selector, node)) = (zone.records(&name), split_selector(&name));
-    // for `any.web`, which includes the copies that are not ready, this is `web`; otherwise none
-    let ready_name = node.split_once('.').map(|(_, rest)| rest);
-    let ready_name = ready_name.filter(|rest| naming.any(rest).as_deref() == Some(node));
-    let units = named_units(
-        cluster,
-        &naming,
-        ready_name.unwrap_or(node),
-        ready_name.is_some(),
-    );
+    let (selector, node) = split_selector(name);
+    // `any.web` has the units of `web`, and lists even the copies that are not ready
+    let (name_of_units, lists_unready) = match node.split_once('.') {
+        Some((_, rest)) if naming.any(rest).as_deref() == Some(node) => (rest, true),
+        _ => (node, false),
+    };
+    let units = named_units(cluster, naming, name_of_units, lists_unready);
     let reason = match &records {
         None => "no service, socket or machine has this name".to_owned(),
-        Some(_) if ready_name.is_some() => "the units that are up, ready or not".to_owned(),
+        Some(_) if lists_unready => "the units that are up, ready or not".to_owned(),
         Some(records) => reason(records, &selector, node, &units),
     };
     let Records { addresses, targets } = records.unwrap_or_default();

@@ -2,6 +2,10 @@
 //!
 //! The leader stops and loads the units. A volume's holder, the machine with its valid data,
 //! carries out the other steps.
+//!
+//! The functions are called in every round of planning. They request the writes that are still
+//! needed, and return true only when the records show the result. Desired states are ordered
+//! `Inactive < Loaded < Launched`, so `min` never starts or loads a unit.
 
 use model::DesiredState::{Inactive, Launched, Loaded};
 use model::deployment::{DataTask, GroupState, StepOutcome, UnitBackup};
@@ -17,27 +21,30 @@ impl Run<'_, '_> {
         let Some((index, step)) = self.deployment.open_step() else {
             return true;
         };
-        let (step, done) = (step.clone(), StepOutcome::Done(String::new()));
-        let outcome = match (&step.task, step.task.backup()) {
-            // A step that is open but no longer due has failed for good. With all groups skipped,
-            // the deployment runs to its end and fails without changing a service.
-            (_, Some(backup)) if self.deployment.due_step().is_none() => {
+        let step = step.clone();
+        let outcome = if let Some(backup) = step.task.backup() {
+            // a failed restore stays due, because it is tried again; other steps have one attempt
+            let has_failed_for_good = self.deployment.due_step().is_none();
+            if has_failed_for_good {
+                // with all groups skipped, the deployment ends without changing a service
                 self.record_failure(failure(&backup.unit, step.describe()));
                 self.deployment.groups.fill(GroupState::Skipped);
                 self.deployment.phase = Phase::Running;
-                None
+                return false;
+            }
+            if step.is_restore() {
+                // keep the units stopped, because another client may start one meanwhile
+                self.stop_all();
             }
             // the holder records the outcome, so the leader only notices if there is no holder
-            (_, Some(backup)) => {
-                if step.is_restore() {
-                    // keep the units stopped, because another client may start one meanwhile
-                    self.stop_all();
-                }
-                self.missing_holder(backup).map(StepOutcome::Failed)
-            }
-            (DataTask::Stop, _) => (self.stop_all() && self.end_rollouts()).then_some(done),
-            (DataTask::Load, _) => self.load_all().then_some(done),
-            _ => None,
+            self.missing_holder(backup).map(StepOutcome::Failed)
+        } else {
+            let is_done = match step.task {
+                DataTask::Stop => self.stop_all() && self.end_rollouts(),
+                DataTask::Load => self.load_all(),
+                _ => false,
+            };
+            is_done.then_some(StepOutcome::Done(String::new()))
         };
         self.deployment.steps[index].outcome = outcome.or(step.outcome);
         false

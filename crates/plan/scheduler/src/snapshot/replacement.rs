@@ -4,6 +4,9 @@
 //! evicted unit. Units that could evict one another in a circle would never come to rest, so they do
 //! not replace one another at all. The circles are the strongly connected components of a graph of
 //! units and patterns, in which each pattern stands once for all the units that it matches.
+//!
+//! For example, `a` has `Replaces=b`, `c` has `MachineOf=b` and `Replaces=a`. The edges a → b → c →
+//! a form a circle, so neither `Replaces=` has an effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,9 +51,9 @@ impl Snapshot {
     /// The strongly connected components of all units that replacing units may evict.
     pub(super) fn find_replacement_components(&self) -> Components {
         let replacers = self.replacing_units.iter().copied().map(Node::Unit);
-        let nodes = Vec::from_iter(reachable(replacers, |node| self.evicted_by(node)));
+        let nodes = Vec::from_iter(reachable(replacers, |node| self.may_evict(node)));
         let edges = nodes.iter().map(|&node| {
-            let evicted = self.evicted_by(node).into_iter();
+            let evicted = self.may_evict(node).into_iter();
             evicted.flat_map(|key| nodes.binary_search(&key)).collect()
         });
         let graph = Graph {
@@ -70,14 +73,15 @@ impl Snapshot {
         if self.replacing_units.is_empty() {
             return BTreeSet::new();
         }
-        let mut related = self.reachable(unit, |node| self.evicted_by(node));
-        related.extend(self.reachable(unit, |node| self.evicting(node)));
+        let mut related = self.reachable(unit, |node| self.may_evict(node));
+        related.extend(self.reachable(unit, |node| self.may_be_evicted_by(node)));
         related.retain(|&unit| self.takes_part_in_replacing(unit));
         related
     }
 
-    /// What placing a unit may evict: the units that it replaces, and the followers of those.
-    fn evicted_by(&self, node: Node) -> Vec<Node> {
+    /// The edges from a node. A unit leads to the units that it replaces, and to its own followers,
+    /// which must leave when it is evicted. A pattern leads to the units that it stands for.
+    fn may_evict(&self, node: Node) -> Vec<Node> {
         let Node::Unit(unit) = node else {
             return self.units_of(node);
         };
@@ -93,15 +97,15 @@ impl Snapshot {
         replaced.chain(followers).collect()
     }
 
-    /// The reverse of [`evicted_by`](Self::evicted_by).
-    fn evicting(&self, node: Node) -> Vec<Node> {
+    /// The reverse of [`may_evict`](Self::may_evict).
+    fn may_be_evicted_by(&self, node: Node) -> Vec<Node> {
         let Node::Unit(unit) = node else {
             return self.units_of(node);
         };
         let Some(spec) = &self.units[unit].spec else {
             return Vec::new();
         };
-        let peers = spec
+        let followed = spec
             .peers
             .iter()
             .flatten()
@@ -111,7 +115,7 @@ impl Snapshot {
             .iter()
             .filter(|&&pattern| !self.patterns[pattern].replacers.is_empty())
             .map(|&pattern| Node::Replacers(pattern));
-        peers.chain(replacers).collect()
+        followed.chain(replacers).collect()
     }
 
     fn units_of(&self, node: Node) -> Vec<Node> {

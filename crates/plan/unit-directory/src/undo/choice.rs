@@ -1,5 +1,8 @@
 //! Which version each unit of a service returns to. An instance may have drop-ins of its own, so each
 //! returns to a version of its own.
+//!
+//! One unit is the *reference*, preferably the template. Its versions stand for the whole service
+//! in the result, and the other units are compared with it.
 
 use std::collections::BTreeSet;
 
@@ -85,6 +88,10 @@ impl History {
 ///
 /// A unit has had the change if its own last change has the same time or the same lines. If `web@1`
 /// got a new `ExecStart=` at noon and `web@2` the same one a minute later, both return.
+///
+/// A unit may have the new file without having had the change, such as a `web@3` that was created
+/// afterwards. It follows the reference to its previous version if the reference is the template,
+/// or if there is no template and the unit has never changed.
 pub(super) fn previous(histories: &[History]) -> Option<Undo> {
     let changes: Vec<(&History, Option<Change<'_>>)> = histories
         .iter()
@@ -95,42 +102,66 @@ pub(super) fn previous(histories: &[History]) -> Option<Undo> {
         .filter_map(|(unit, change)| Some((*unit, change.as_ref()?)));
     let latest = changed.clone().max_by_key(|(_, change)| change.time)?;
     let (_, latest_change) = latest;
-    let is_part = |change: &Change<'_>| {
+    let is_latest_change = |change: &Change<'_>| {
         change.time == latest_change.time || change.lines == latest_change.lines
     };
-    let template = changed
+    let changed_template = changed
         .clone()
-        .find(|(unit, change)| unit.is_template() && is_part(change));
-    // the `model` stands for the service in the result, and lends its previous version to units
-    // that have the same file but have not had the change themselves
-    let (model, model_change) = template.unwrap_or(latest);
+        .find(|(unit, change)| unit.is_template() && is_latest_change(change));
+    let (reference, reference_change) = changed_template.unwrap_or(latest);
     let has_template = histories.iter().any(History::is_template);
     let files = changes.iter().map(|(unit, change)| {
-        let has_file_of_model = unit.present().plain == model.present().plain;
-        // follow a changed template; without a template, only a unit that never changed follows
-        let may_follow = template.is_some() || (!has_template && change.is_none());
-        let follows = has_file_of_model && may_follow;
+        let has_same_file = unit.present().plain == reference.present().plain;
+        let has_never_changed = change.is_none();
+        let may_follow = if has_template {
+            changed_template.is_some()
+        } else {
+            has_never_changed
+        };
         unit.returning_to(match change {
-            Some(change) if is_part(change) => change.previous,
-            _ if follows => model_change.previous,
+            Some(change) if is_latest_change(change) => change.previous,
+            _ if has_same_file && may_follow => reference_change.previous,
             _ => unit.present(),
         })
     });
     Some(Undo::new(
-        &model.present().version,
-        &model_change.previous.version,
+        &reference.present().version,
+        &reference_change.previous.version,
         files.collect(),
     ))
 }
 
-/// Returns a service to the time of the version whose hash begins so. `None` if there is none.
+/// Returns the version of `unit` that corresponds to `target`, a version of `reference`.
 ///
-/// The hash belongs to one unit, and each other unit needs a counterpart. If `web@2` differs from its
-/// template by `MemoryMax=1G`, it gets the version that differs from the template's old one by that
-/// line. Without such a version, the time of the submission decides.
+/// If `web@2` differs from its template by `MemoryMax=1G`, it gets the version that differs from
+/// the template's old one by that line. Without such a version, the time of the submission decides.
+fn counterpart<'a>(
+    unit: &'a History,
+    reference: &History,
+    target: &'a Version,
+) -> Option<&'a Version> {
+    if unit.name == reference.name {
+        return Some(target);
+    }
+    let versions = || unit.versions.iter();
+    let drop_in_lines = unit.present().lines_unlike(reference.present());
+    if let Some(exact) = versions().find(|it| it.lines_unlike(target) == drop_in_lines) {
+        return Some(exact);
+    }
+    if drop_in_lines.is_empty() {
+        return Some(target);
+    }
+    let submitted_together = versions().filter(|it| it.version.time == target.version.time);
+    let most_similar = submitted_together.min_by_key(|it| it.lines_unlike(target).len());
+    let latest_before = versions().find(|it| it.version.time <= target.version.time);
+    most_similar.or(latest_before)
+}
+
+/// Returns a service to the time of the version whose hash begins with `hash`. `None` if there is
+/// none. The unit with that version is the reference.
 pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, UndoError>> {
     let template_first = histories.iter().filter(|history| history.is_template());
-    let (model, target) = template_first.chain(histories).find_map(|unit| {
+    let (reference, target) = template_first.chain(histories).find_map(|unit| {
         let mut versions = unit.versions.iter();
         Some((
             unit,
@@ -138,29 +169,13 @@ pub(super) fn version(histories: &[History], hash: &str) -> Option<Result<Undo, 
         ))
     })?;
     let files = histories.iter().map(|unit| {
-        let versions = || unit.versions.iter();
-        let simultaneous =
-            versions().filter(|candidate| candidate.version.time == target.version.time);
-        // what the drop-ins of the instance add
-        let own_lines = unit.present().lines_unlike(model.present());
-        // Take the first that applies:
-        // 1. the target, for the unit that it belongs to;
-        // 2. the version that differs from the target by exactly `own_lines`;
-        // 3. the target, for a unit without lines of its own;
-        // 4. the most similar version that was submitted together with the target;
-        // 5. the latest version from before the target.
-        let chosen = (unit.name == model.name)
-            .then_some(target)
-            .or_else(|| versions().find(|candidate| candidate.lines_unlike(target) == own_lines))
-            .or(own_lines.is_empty().then_some(target))
-            .or_else(|| simultaneous.min_by_key(|candidate| candidate.lines_unlike(target).len()))
-            .or_else(|| versions().find(|candidate| candidate.version.time <= target.version.time));
-        let chosen = chosen.ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
+        let chosen = counterpart(unit, reference, target)
+            .ok_or_else(|| UndoError::NoCounterpart(unit.name.clone()))?;
         Ok(unit.returning_to(chosen))
     });
     Some(
         files
             .collect::<Result<_, _>>()
-            .map(|files| Undo::new(&model.present().version, &target.version, files)),
+            .map(|files| Undo::new(&reference.present().version, &target.version, files)),
     )
 }

@@ -145,8 +145,14 @@ impl RootShell {
         }
     }
 
-    /// Sends the password and the input, and returns the output. Write errors are ignored, because
-    /// the script's own error explains why it has stopped reading.
+    /// Talks to the script, and returns all output:
+    ///
+    /// 1. fleetctl sends the password, if any. sudo may or may not read it.
+    /// 2. The script prints [`BEGINNING`], and discards its input up to the same line.
+    /// 3. If there is `input`, fleetctl answers with [`BEGINNING`], followed by `input`.
+    ///
+    /// Write errors are ignored, because the script's own error explains why it has stopped
+    /// reading.
     async fn converse(
         &self,
         mut stdin: ChildStdin,

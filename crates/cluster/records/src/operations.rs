@@ -76,7 +76,7 @@ impl Registry {
         loop {
             let key = self.keyspace.key::<Operation>(&known.key());
             let response = self.etcd.get("reading an operation", key).await?;
-            let Some(stored) = self.later_state(known, response.kvs().first()) else {
+            let Some(stored) = self.decode_same_operation(known, response.kvs().first()) else {
                 return Ok(None);
             };
             let (mut changed, revision) = (stored.clone(), Some(stored.revision));
@@ -106,7 +106,8 @@ impl Registry {
                 continue;
             }
             let present = update.changes.last().filter(|change| !change.deleted);
-            let operation = self.later_state(known, present.map(|change| &change.record))?;
+            let operation =
+                self.decode_same_operation(known, present.map(|change| &change.record))?;
             if condition(&operation) {
                 return Some(operation);
             }
@@ -115,7 +116,11 @@ impl Registry {
 
     /// Decodes a record if it still belongs to the `known` operation. Restored records may give its
     /// key to another operation.
-    fn later_state(&self, known: &Operation, record: Option<&KeyValue>) -> Option<Operation> {
+    fn decode_same_operation(
+        &self,
+        known: &Operation,
+        record: Option<&KeyValue>,
+    ) -> Option<Operation> {
         let operation = self
             .keyspace
             .decode::<Operation>(record?)?
@@ -144,7 +149,8 @@ impl Registry {
 
 impl Leadership {
     /// Makes a write that was planned for `cluster`. Returns the revision, or `None` if nothing was
-    /// written: a client has changed a record, or another machine leads.
+    /// written: a client has changed a record, or another machine leads. [`Write::Discard`] always
+    /// returns `None`.
     ///
     /// # Errors
     /// Fails if etcd does not answer in time.
@@ -204,7 +210,9 @@ impl Leadership {
         for (machine, cordon) in &edit.cordons {
             let key = || keyspace.key::<Cordon>(machine);
             when.push(compare::written_until(key(), cluster.revision));
-            when.extend(cluster.cordons.get(machine).map(|_| compare::exists(key())));
+            if cluster.cordons.contains_key(machine) {
+                when.push(compare::exists(key()));
+            }
             writes.push(registry.put_or_delete(machine, cordon.as_ref()));
         }
         for (unit, machine) in &edit.moves {
@@ -226,19 +234,18 @@ impl Leadership {
         }
         let events = EventBatch::new(registry, &self.machine, edit.events.clone());
         writes.extend(events.map(|batch| batch.put(registry)));
-        // keep these labels, which the metrics of earlier releases have
-        let label = match edit {
-            Edit {
-                operation: Some(_), ..
-            } => "advancing an operation",
-            Edit {
-                reboot: None,
-                displaced,
-                cordons,
-                ..
-            } if displaced.is_empty() && !cordons.is_empty() => "hastening a drain",
-            _ => "advancing maintenance",
-        };
-        self.write_if(label, when, writes).await
+        self.write_if(metric_label(edit), when, writes).await
+    }
+}
+
+/// The name of an edit in the metrics. These names must stay, because earlier releases have them.
+fn metric_label(edit: &Edit) -> &'static str {
+    let is_maintenance = edit.reboot.is_some() || !edit.displaced.is_empty();
+    if edit.operation.is_some() {
+        "advancing an operation"
+    } else if !is_maintenance && !edit.cordons.is_empty() {
+        "hastening a drain"
+    } else {
+        "advancing maintenance"
     }
 }

@@ -62,7 +62,7 @@ pub(crate) fn next_change(
     })
 }
 
-/// The voters, if there are enough members for a complete set.
+/// The members that should vote. `None` if too few are eligible, so that the present voters stay.
 fn wanted_voters(
     leader: u64,
     members: &[Candidate<'_>],
@@ -73,15 +73,18 @@ fn wanted_voters(
         .iter()
         .filter(|member| voters.contains(&member.id) || (member.is_online && member.is_current))
         .collect();
-    let most = match members.len() {
+    let ideal_count = match members.len() {
         0..=2 => 1,
         3..=4 => 3,
         _ => max_voters,
     };
-    // Take the largest odd number that the eligible members can fill. It may be below the present
-    // number of voters only if `most` is.
-    let fewest = most.min(voters.len());
-    let mut counts = (fewest..=most).rev().filter(|count| count % 2 == 1);
+    // Take the largest odd number that the eligible members can fill, but give up no vote for a
+    // lack of them. If voter m3 is removed while standby m4 is behind, m1 does not become the only
+    // voter: nothing changes until m4 has caught up.
+    let min_count = ideal_count.min(voters.len());
+    let mut counts = (min_count..=ideal_count)
+        .rev()
+        .filter(|count| count % 2 == 1);
     let count = counts.find(|count| *count <= eligible.len())?;
     // Choose one voter at a time, because each choice makes its zone less attractive. Prefer, in
     // this order: an online member, the zone with the fewest chosen voters, the leader, a present

@@ -68,9 +68,9 @@ pub(crate) async fn disconnect(files: Option<NetworkFiles>) {
 /// Returns this machine's mesh if it is newer than the network in `list`, which means that the
 /// records have lost the network.
 ///
-/// Returns `None` if the machine has joined a cluster again, which shows in a new key and other
-/// members: it then follows that cluster. As the only member it has founded the cluster, and keeps
-/// its units and so its network.
+/// A machine that has joined a cluster again follows that cluster, and gets `None`. It has a new
+/// key, and `list` has other members. A machine with a new key that is the only member has founded
+/// the cluster instead: it keeps its units, and therefore its network.
 pub(crate) fn lost_network(
     files: NetworkFiles,
     list: &AccessList,
@@ -105,14 +105,16 @@ impl MeshWriter {
     async fn write(&mut self, list: &AccessList) -> io::Result<()> {
         let files = self.files;
         let recorded = list.network.zip(list.peer(&self.machine));
-        let mesh = match (lost_network(files, list, &self.certificate_key), recorded) {
-            (Some(kept), _) => kept,
-            (None, Some((network, own))) => self.mesh(list, network, own).await,
-            _ if list.network.is_none() && list.members.contains_key(&self.machine) => {
-                self.is_installed = false;
-                return network::uninstall(files).await;
-            }
-            _ => return Ok(()),
+        let is_disabled = list.network.is_none() && list.members.contains_key(&self.machine);
+        let mesh = if let Some(kept) = lost_network(files, list, &self.certificate_key) {
+            kept
+        } else if let Some((network, own)) = recorded {
+            self.mesh(list, network, own).await
+        } else if is_disabled {
+            self.is_installed = false;
+            return network::uninstall(files).await;
+        } else {
+            return Ok(());
         };
         NetworkKey::load_or_derive(files.key(), &self.certificate_key).map_err(io::Error::other)?;
         files.receipts().write(&self.receipts)?;
@@ -124,6 +126,8 @@ impl MeshWriter {
         Ok(())
     }
 
+    /// Derives the mesh from the access list. A member that has no WireGuard key yet is *awaited*.
+    /// A member whose name cannot be resolved keeps its endpoint from the previous mesh.
     async fn mesh(&self, list: &AccessList, network: Network, own: &Peer) -> Mesh {
         let previous = self.files.mesh().read().ok().flatten();
         let unchanged = previous.as_ref().filter(|mesh| mesh.network == network);

@@ -116,7 +116,24 @@ fn selected_address(member: &ThisMember, config: &Config, machine: &Machine) -> 
         .map(|it| it.to_string())
 }
 
+/// Returns the first that exists: the source address of connections to other members, the address
+/// of the registration, or any address of the machine.
+fn detect_address(member: &ThisMember, machine: &Machine, own: &OwnAddress) -> Option<String> {
+    let towards_members = member.connector.addresses().own().map(|it| it.to_string());
+    if let Some(source) = towards_members.filter(|it| own.is_own(it)) {
+        return Some(source);
+    }
+    if !machine.address.is_empty() {
+        return Some(machine.address.clone());
+    }
+    first_address(&own.reader).map(|it| it.to_string())
+}
+
 /// Sets the address at which the others reach the member, and that of the newly described `machine`.
+///
+/// A selected address wins. Otherwise the published address stays while the machine has it, and is
+/// then replaced by a detected one. For example, m1 has 203.0.113.9 on its default route, and the
+/// members reach it at 10.0.0.1. It registers 203.0.113.9 until an administrator selects 10.0.0.1.
 pub(crate) fn choose_addresses(
     member: &ThisMember,
     config: &Config,
@@ -137,15 +154,9 @@ pub(crate) fn choose_addresses(
             .unwrap_or_default(),
         reader: AddressReader(Arc::new(read)),
     };
-    // prefer the address used towards other members, then the machine's, then any own address
-    let towards_members = member.connector.addresses().own().map(|it| it.to_string());
-    let detected = towards_members.filter(|it| address.is_own(it));
-    let detected = detected.or_else(|| match machine.address.as_str() {
-        "" => first_address(&address.reader).map(|it| it.to_string()),
-        address => Some(address.to_owned()),
-    });
-    address.detected = detected.unwrap_or_default();
-    let chosen = address.choose(&member.access_list.host(&machine.id).unwrap_or_default());
+    address.detected = detect_address(member, machine, &address).unwrap_or_default();
+    let published = member.access_list.host(&machine.id).unwrap_or_default();
+    let chosen = address.choose(&published);
     let is_ipv6_only = machine.address.is_empty() && chosen.parse::<Ipv6Addr>().is_ok();
     if is_ipv6_only || !address.configured.is_empty() {
         machine.address = chosen;

@@ -1,5 +1,9 @@
 //! The life of the process: starts the daemon, handles signals, and stops the daemon as systemd
 //! intends.
+//!
+//! `member` is `None` on a machine that has no certificate of a cluster. A machine whose disk was
+//! cloned from a member has the identity of that member, its *original*, and must stay out of the
+//! cluster. Variables such as `_watchdog` keep a background task alive until they are dropped.
 
 mod restart;
 mod stop;
@@ -59,10 +63,11 @@ pub struct Process {
     pub paths: Paths,
 }
 
-/// The way to the records, and the tasks that begin with it.
+/// The connection to the registry, and the tasks that begin with it.
 struct Connection {
     registry: Registry,
     store: Option<EmbeddedStore>,
+    /// Renews the lease of the previous fleetd while this one starts.
     early_renewal: AbortOnDropHandle<()>,
     _mesh: Option<AbortOnDropHandle<Infallible>>,
 }
@@ -97,7 +102,6 @@ impl Process {
         let listeners = sockets::listeners(&self.paths.api_socket).await?;
         if let Some(member) = &member {
             choose_addresses(member, &config, &mut machine, &self.paths.machine_facts());
-            // a machine that was cloned from a member, its original, must stay out of the cluster
             if self.is_first_start() {
                 member.look_for_original(&machine_id).await;
             }
@@ -219,7 +223,9 @@ impl Process {
             mesh::follow(&self.paths.directories, &machine.id, member).await
         };
         let mut mesh = pin!(maybe_done(mesh));
-        // after a restart the network is up already, and the lease cannot wait for systemd
+        // After a boot, the store may need the network, so the mesh comes first. After a restart
+        // the network is up already, and both run at once: the lease could expire while systemd is
+        // busy.
         if self.is_first_start() {
             mesh.as_mut().await;
         }
@@ -230,11 +236,8 @@ impl Process {
                 None
             };
             let registry = registry_connection::connect(config, store.as_ref()).await?;
-            anyhow::Ok((
-                self.renew_inherited_lease(&registry, machine),
-                registry,
-                store,
-            ))
+            let early_renewal = self.renew_inherited_lease(&registry, machine);
+            anyhow::Ok((early_renewal, registry, store))
         };
         let ((early_renewal, registry, store), ()) =
             tokio::try_join!(connect, mesh.as_mut().map(Ok))?;

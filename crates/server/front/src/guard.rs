@@ -48,6 +48,9 @@ pub async fn serve(names: &NameFiles) -> io::Result<()> {
     }
 }
 
+/// Closes Caddy's connections to `former` instances, which have lately left the routes, if they
+/// would never end: the instance's machine has lost power, or it sends a stream of events. Other
+/// requests may finish.
 async fn close_connections(peers: &mut Peers, former: &BTreeSet<SocketAddr>) -> io::Result<()> {
     let filter = Vec::from_iter(former.iter().map(|peer| format!("dst {peer}"))).join(" or ");
     let open = command!("ss", "-Htne", "state", "established", filter)

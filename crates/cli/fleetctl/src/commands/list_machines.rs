@@ -92,9 +92,9 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         units: 0,
     }));
     if listing.is_for_people() && fields.is_none() {
-        show(client, table, rows).await?;
+        print_overview(client, table, rows).await?;
     } else {
-        print(listing, rows, table.full);
+        print_fields(listing, rows, table.full);
     }
     // a server without API v2 lists no duplicates
     for duplicate in client.duplicate_machines().await.unwrap_or_default() {
@@ -111,7 +111,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
 }
 
 /// Prints the list of fleet 1.0. Without the field `state`, notes say what needs attention.
-fn print(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
+fn print_fields(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
     rows.retain(|row| row.machine.live || row.retaining().is_some());
     if listing.has("state") {
         // scripts get only the ID of a lost machine
@@ -138,7 +138,11 @@ fn print(mut listing: Listing<'_, Row>, mut rows: Vec<Row>, full: bool) {
 }
 
 /// Prints all machines for people, first those that need attention.
-async fn show(client: &Client, table: &TableOptions, mut rows: Vec<Row>) -> anyhow::Result<()> {
+async fn print_overview(
+    client: &Client,
+    table: &TableOptions,
+    mut rows: Vec<Row>,
+) -> anyhow::Result<()> {
     for state in client.unit_states(None).await.map_err(explain_failure)? {
         if let Ok(index) =
             rows.binary_search_by(|row| row.machine.machine_id.cmp(&state.machine_id))
@@ -172,15 +176,22 @@ impl Row {
 /// The text of the column `state`. `usual` is the text for a machine that is simply online.
 fn state(row: &Row, usual: &str) -> String {
     let machine = &row.machine;
-    match (row.retaining(), &machine.cordon, machine.unstable) {
-        (Some(lost), ..) if !machine.live => format!("lost, {}", retained_units(lost)),
-        _ if !machine.live && row.lost.is_some() => "lost".to_owned(),
-        (_, Some(cordon), _) => cordon_state(cordon, None),
-        _ if machine.witness => "witness".to_owned(),
-        _ if !machine.live => "off".to_owned(),
-        (.., unstable) => {
-            unstable.map_or_else(|| usual.to_owned(), |instability| instability.to_string())
-        }
+    if !machine.live && row.lost.is_some() {
+        return match row.retaining() {
+            Some(lost) => format!("lost, {}", retained_units(lost)),
+            None => "lost".to_owned(),
+        };
+    }
+    if let Some(cordon) = &machine.cordon {
+        cordon_state(cordon, None)
+    } else if machine.witness {
+        "witness".to_owned()
+    } else if !machine.live {
+        "off".to_owned()
+    } else if let Some(instability) = machine.unstable {
+        instability.to_string()
+    } else {
+        usual.to_owned()
     }
 }
 

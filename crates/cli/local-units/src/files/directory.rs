@@ -44,13 +44,13 @@ impl DirectoryFiles {
         sources: &mut Vec<SourceFile>,
     ) -> DirectoryFiles {
         let mut found = DirectoryFiles::default();
-        let is_concerned = |source: &SourceFile| {
+        let may_name_files = |source: &SourceFile| {
             let text = unitfile::decode_lossy(&source.content);
             [FILES, PROJECT, DIRECTORY]
                 .iter()
                 .any(|word| text.contains(word))
         };
-        if !sources.iter().any(is_concerned) {
+        if !sources.iter().any(may_name_files) {
             return found;
         }
         let Ok(directory) = UnitDirectory::new(sources) else {
@@ -60,22 +60,26 @@ impl DirectoryFiles {
             top: Some(root.to_owned()),
             ..LocalTrees::default()
         };
-        let mut named = BTreeSet::new();
+        let mut shipped_paths = BTreeSet::new();
         for (name, parent) in units_with_directories(sources) {
             let Ok(Some(file)) = directory.unit_file(&name) else {
                 continue;
             };
             let paths = named_paths(&file);
             if check_named_paths(&name, &paths).is_ok() {
-                named.extend(paths.iter().map(|path| parent.join(path)));
+                shipped_paths.extend(paths.iter().map(|path| parent.join(path)));
                 trees.keep_stored(client, &root.join(&parent), &file).await;
                 let tree = (!paths.is_empty()).then(|| trees.read(&root.join(parent), &file));
                 found.units.insert(name, UnitFiles { file, tree });
             }
         }
         sources.retain(|source| {
-            source.kind != FileKind::Other
-                || !source.path.ancestors().any(|parent| named.contains(parent))
+            let is_shipped = source.kind == FileKind::Other
+                && source
+                    .path
+                    .ancestors()
+                    .any(|parent| shipped_paths.contains(parent));
+            !is_shipped
         });
         sources.extend(found.units.keys().filter_map(|name| found.drop_in(name)));
         found
@@ -101,12 +105,14 @@ impl DirectoryFiles {
             // a dummy digest lets the other checks proceed
             Err(_) => Some(Digest::of(&[])),
         };
+        let own = digest(name);
+        let inherited = name.template().and_then(|template| digest(&template));
+        if own.is_none() && inherited.is_none() {
+            return None;
+        }
         let mut text = format!("[{SECTION}]\n{FILES_VERSION}=\n");
-        if let Some(digest) = digest(name) {
+        if let Some(digest) = own {
             text += &format!("{FILES_VERSION}={digest}\n");
-        } else {
-            // return `None` unless the template has a digest to clear
-            let _inherited = digest(&name.template()?)?;
         }
         let file = SourceFile::new(format!("{name}.d/{DROP_IN}").into()).ok()?;
         let content = text.into_bytes();

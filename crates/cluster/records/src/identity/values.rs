@@ -56,8 +56,11 @@ impl CaReplacementRecord {
 
     /// The earliest generation of CAs whose certificates are accepted.
     pub fn earliest_generation(&self) -> u32 {
-        self.generation
-            .saturating_sub(u32::from(!self.has_revoked()))
+        if self.has_revoked() {
+            self.generation
+        } else {
+            self.generation.saturating_sub(1)
+        }
     }
 }
 
@@ -136,11 +139,13 @@ impl MemberRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UserRecord {
-    /// The fingerprint of the user's certificate.
+    /// The fingerprint of the user's certificate. Empty for a [limited](Self::limited_to) user, so
+    /// ask [`has_certificate`](Self::has_certificate).
     pub fingerprint: String,
     /// What the user may do.
     pub role: Role,
     /// When the certificate expires, in seconds since the Unix epoch; `None` if it never does.
+    /// 0 for a limited user, so ask [`expiry`](Self::expiry).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires: Option<u64>,
     /// The generation of the CA that has signed the certificate.

@@ -38,6 +38,32 @@ pub(super) async fn run(client: &Arc<Client>) -> Infallible {
     }
 }
 
+/// A link over which a copy has answered.
+struct OpenLink {
+    link: Arc<Link>,
+    /// What the copy knows about the cluster: its leader and its copies.
+    view: Arc<View>,
+    /// How soon the copy answers.
+    pace: Pace,
+}
+
+impl OpenLink {
+    /// The facts by which the copy is ranked.
+    fn offer(&self, is_in_use: bool) -> Offer {
+        let OpenLink { link, view, pace } = self;
+        Offer {
+            pace: *pace,
+            is_behind: view
+                .copies
+                .iter()
+                .any(|it| it.name == link.name && it.is_behind),
+            term: view.leader.is_some().then_some(view.term),
+            leads: view.leader.as_ref() == Some(&link.name),
+            is_in_use,
+        }
+    }
+}
+
 struct Search<'a> {
     client: &'a Arc<Client>,
     /// By the name of the copy.
@@ -77,7 +103,8 @@ impl<'a> Search<'a> {
                 Ok(()) = place.changed() => {
                     let latest = place.borrow_and_update().address.clone();
                     // connections from the previous address are dead
-                    if std::mem::replace(&mut address, latest) != address {
+                    if latest != address {
+                        address = latest;
                         self.close_links(|_| true);
                     }
                 }
@@ -86,28 +113,22 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Chooses a copy, and opens and closes links. Returns whether all copies need links.
+    /// Chooses a copy, and opens and closes links. Returns whether the client is wary.
+    ///
+    /// For example, the client uses m1, which stops answering. It opens links to m2 and m3. When it
+    /// chooses m2, it closes the link to m1 at once, so that the watches move. The link to m3 stays
+    /// until m2 has led without trouble for `LINGER`.
     fn step(&mut self) -> bool {
         let now = Instant::now();
         self.forget_ended_links(now);
-        let open = self.open_links();
+        let open = self.usable_links();
         let in_use = self.client.links.borrow().chosen.clone();
         let is_in_use = |link: &Arc<Link>| in_use.as_ref().is_some_and(|it| Arc::ptr_eq(it, link));
-        let offers = open.iter().map(|(link, view, pace)| Offer {
-            pace: *pace,
-            is_behind: view
-                .copies
-                .iter()
-                .any(|it| it.name == link.name && it.is_behind),
-            term: view.leader.is_some().then_some(view.term),
-            leads: view.leader.as_ref() == Some(&link.name),
-            is_in_use: is_in_use(link),
-        });
-        let offers: Vec<Offer> = offers.collect();
+        let offers = Vec::from_iter(open.iter().map(|it| it.offer(is_in_use(&it.link))));
         let best = choose(&offers);
         let chosen = best.map(|index| &open[index]);
         let is_chosen =
-            |link: &Arc<Link>| chosen.is_some_and(|(chosen, ..)| Arc::ptr_eq(chosen, link));
+            |link: &Arc<Link>| chosen.is_some_and(|chosen| Arc::ptr_eq(&chosen.link, link));
 
         let is_troubled = best.is_none_or(|index| !offers[index].is_ideal());
         let was_troubled = std::mem::replace(&mut self.is_troubled, is_troubled);
@@ -115,17 +136,19 @@ impl<'a> Search<'a> {
             self.wary_until = now + LINGER;
         }
         let is_wary = now < self.wary_until;
-        // close the previously used link even while wary, so that its watches move to the chosen
-        // one
-        self.close_links(|link| !is_chosen(link) && (is_in_use(link) || !is_wary));
-        self.publish_view(chosen.map(|(_, view, pace)| (&**view, *pace)), now);
-        let usable = open.iter().map(|(link, ..)| Arc::clone(link));
+        if is_wary {
+            self.close_links(|link| is_in_use(link) && !is_chosen(link));
+        } else {
+            self.close_links(|link| !is_chosen(link));
+        }
+        self.publish_view(chosen.map(|it| (&*it.view, it.pace)), now);
+        let usable = open.iter().map(|it| Arc::clone(&it.link));
         self.publish_links(Links {
-            chosen: chosen.map(|(link, ..)| Arc::clone(link)),
+            chosen: chosen.map(|it| Arc::clone(&it.link)),
             all: usable.filter(|link| !link.closing.is_cancelled()).collect(),
         });
         if is_wary {
-            self.open_missing_links(open.iter().map(|(_, view, _)| &**view), now);
+            self.open_missing_links(open.iter().map(|it| &*it.view), now);
         } else {
             self.hints.clear();
         }
@@ -159,16 +182,20 @@ impl<'a> Search<'a> {
 
     /// Returns the links that are open and lead to the cluster that this client follows. After a
     /// recovery or restore, copies of the earlier cluster may still answer.
-    fn open_links(&self) -> Vec<(Arc<Link>, Arc<View>, Pace)> {
+    fn usable_links(&self) -> Vec<OpenLink> {
         let open = self.links.values().filter_map(|link| match link.state() {
-            LinkState::Open(view, pace) => Some((Arc::clone(link), view, pace)),
+            LinkState::Open(view, pace) => Some(OpenLink {
+                link: Arc::clone(link),
+                view,
+                pace,
+            }),
             _ => None,
         });
         let mut open: Vec<_> = open.collect();
         let known = self.client.known.borrow();
-        let offered = Vec::from_iter(open.iter().map(|(_, view, _)| &**view));
+        let offered = Vec::from_iter(open.iter().map(|it| &*it.view));
         let cluster = choose_cluster(&known.view, known.without_leader(), &offered);
-        open.retain(|(_, view, _)| belongs_to(view, cluster));
+        open.retain(|it| belongs_to(&it.view, cluster));
         open
     }
 
@@ -207,7 +234,9 @@ impl<'a> Search<'a> {
                 known.leaderless_since = now;
             }
             known.refused_by.clone_from(&self.refused_by);
-            std::mem::replace(&mut known.view, view) != known.view
+            let has_changed = known.view != view;
+            known.view = view;
+            has_changed
         });
     }
 
@@ -215,7 +244,9 @@ impl<'a> Search<'a> {
         let pointers =
             |links: &Links| Vec::from_iter(links.chosen.iter().chain(&links.all).map(Arc::as_ptr));
         self.client.links.send_if_modified(|known| {
-            pointers(&std::mem::replace(known, links)) != pointers(known)
+            let has_changed = pointers(known) != pointers(&links);
+            *known = links;
+            has_changed
         });
     }
 }

@@ -68,29 +68,27 @@ pub(crate) async fn get(
         return Ok(respond(ask.await?, &reach));
     }
     // the summary of the whole cluster is cached, and concurrent requests wait for one measurement
-    let mut summary = api.load.summary.lock().await;
-    summary.take_if(|(measured, load)| measured.elapsed() >= summary_lifetime(load));
-    let (_, load) = match &mut *summary {
-        Some(recent) => recent,
-        outdated => {
-            let load = ask.await?;
-            outdated.insert((Instant::now(), load))
-        }
-    };
-    Ok(respond(load.clone(), &reach))
+    let mut cached = api.load.summary.lock().await;
+    if let Some((measured, load)) = &*cached
+        && measured.elapsed() < summary_lifetime(load)
+    {
+        return Ok(respond(load.clone(), &reach));
+    }
+    let load = ask.await?;
+    *cached = Some((Instant::now(), load.clone()));
+    Ok(respond(load, &reach))
 }
 
 /// How long a summary is used again. Each open web page asks for it at every change of the cluster.
 fn summary_lifetime(summary: &Load) -> Duration {
-    let is_all_well = summary.errors.is_empty()
-        && summary.nearly_full_disks().next().is_none()
-        && summary
-            .machines
-            .iter()
-            .all(|machine| machine.units.is_empty());
+    // a summary lists only the units that are at their memory limit
+    let has_unit_at_limit = summary.units().next().is_some();
+    let has_full_disk = summary.nearly_full_disks().next().is_some();
+    let is_all_well = summary.errors.is_empty() && !has_full_disk && !has_unit_at_limit;
     shared_for(summary.machines.len(), is_all_well)
 }
 
+/// Leaves out the units and volumes outside of `reach`, the namespaces that the user may see.
 fn respond(mut load: Load, reach: &Reach) -> Json<Load> {
     for machine in &mut load.machines {
         machine.units.retain(|load| reach.contains(&load.unit));

@@ -88,7 +88,7 @@ pub(crate) async fn get(
     Ok(Json::of(&status))
 }
 
-/// Returns `None` for a machine that is neither a member nor cordoned.
+/// Returns `None` for a machine that is neither registered nor cordoned.
 fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
     let (cluster, explainer) = snapshot.explain();
     let live = cluster.machines.contains_key(id);
@@ -135,7 +135,7 @@ fn status(snapshot: &mut Snapshot, id: &MachineId) -> Option<MachineStatus> {
     })
 }
 
-/// The machine's address, or an empty string if it is not a member.
+/// The machine's address, or an empty string if it is not registered.
 pub(super) fn address(cluster: &Cluster, id: &MachineId) -> String {
     let machine = cluster.machines.get(id);
     machine.map_or_else(String::new, |machine| machine.address.clone())

@@ -191,7 +191,7 @@ fn foreign_claim(cluster: &Cluster, name: &UnitName) -> Option<FenceClaim> {
     let lost = cluster.lost_machines.get(&claim.machine);
     let time_left = match lost {
         Some(lost) if !live => lost.time_left(claim.stopped_after, clock::unix_time()),
-        // the machine is a member, or it was lost too long ago to have a record: this is an upper
+        // the machine is registered, or it was lost too long ago to have a record: this is an upper
         // bound
         _ => claim.stopped_after,
     };

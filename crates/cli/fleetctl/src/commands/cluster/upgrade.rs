@@ -39,6 +39,15 @@ journalctl --unit=fleet.service --lines=10 --output=cat >&2; exit 1"#;
 /// How long a restarted fleetd may take to catch up.
 const RETURN_LIMIT: Duration = Duration::from_secs(120);
 
+/// The upgrade of one machine.
+struct Turn<'a> {
+    /// The machine's state before the command began.
+    member: &'a Member,
+    host: &'a Host,
+    installation: Installation<'a>,
+    version: String,
+}
+
 pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
     let before = members(client).await?;
     let hosts = match options.hosts.as_slice() {
@@ -57,19 +66,31 @@ pub(super) async fn run(client: &Client, options: &Options) -> Result<()> {
         let version = package.version.clone();
         let directory = options.packages.directory();
         let installation = Installation::of_upgrade(host, package, directory, has_front);
-        Ok((member, host, installation, version))
+        Ok(Turn {
+            member,
+            host,
+            installation,
+            version,
+        })
     });
     let mut turns = hosts::all_or_errors(turns.collect())?;
     hosts::remember(&hosts);
     // Begin with the machines that an earlier attempt may have broken: those that are down, then
     // those that have the package already. The leader follows the others, so that the lead moves
     // only once.
-    turns.sort_by_key(|(member, _, installation, _)| {
-        let needs_package = installation.has_package();
-        (is_up(member), needs_package, member.leader)
+    turns.sort_by_key(|turn| {
+        let needs_package = turn.installation.has_package();
+        (is_up(turn.member), needs_package, turn.member.leader)
     });
-    for (_, host, installation, version) in turns {
-        if installation.has_package() {
+    for Turn {
+        host,
+        installation,
+        version,
+        ..
+    } in turns
+    {
+        let restarts_fleetd = installation.has_package();
+        if restarts_fleetd {
             require_others(client, host).await?;
         }
         installation.carry_out().await?;

@@ -100,7 +100,8 @@ impl Keeper {
             if !self.volumes.managed_names().contains(&self.name) {
                 self.volumes.set_access(&self.name, None);
                 self.volumes.fence.forget_volume(&self.name);
-                self.pulling.forget(false);
+                let has_copy = false;
+                self.pulling.forget(has_copy);
                 self.pulling.publish(&self.volumes, &self.name).await;
                 return self.name;
             }
@@ -170,16 +171,16 @@ impl Keeper {
         let demand = self.demand().await;
         let record = self.volumes.record(&self.name);
         let Plan { access, step } = self.plan(record.as_ref(), demand);
+        // forget the failure of a step that is no longer planned
         self.failure
             .take_if(|failure| Some(&failure.step) != step.as_ref());
         if matches!(access, Some(Access::Revoked(_))) {
             self.volumes.fence.give_up_if_paused(&self.name);
         }
-        // plan again after a change of access, because a unit may have started just before it
-        if self.volumes.set_access(
-            &self.name,
-            access.map(|access| self.with_details(access)).as_ref(),
-        ) {
+        let access = access.map(|access| self.with_details(access));
+        let has_access_changed = self.volumes.set_access(&self.name, access.as_ref());
+        if has_access_changed {
+            // plan again, because a unit may have started just before the change
             return true;
         }
         if !matches!(step, Some(Step::Write(_) | Step::Pull(_))) {
@@ -193,6 +194,7 @@ impl Keeper {
             return false;
         };
         match self.carry_out(&step, record.as_ref()).await {
+            // a pull has only started; `run` waits for its news
             Ok(()) if matches!(step, Step::Pull(_)) => return false,
             Ok(()) => self.failure = None,
             Err(error) => self.note_failure(step, &error),
@@ -226,14 +228,22 @@ impl Keeper {
     }
 
     fn directory(&self, is_packed: bool) -> Directory {
-        match Place::find(&self.volumes.ledger.volume(&self.name)) {
-            _ if is_packed && (self.is_broken || images::has_failed(&self.name)) => {
-                Directory::Broken
-            }
-            Ok(place) if !is_packed && place.directory.is_dir() => Directory::Present,
-            Ok(place) if place.has_subvolume() && self.is_misplaced(&place) => Directory::Misplaced,
-            Ok(place) if place.has_subvolume() => Directory::Present,
-            _ => Directory::Missing,
+        if is_packed && (self.is_broken || images::has_failed(&self.name)) {
+            return Directory::Broken;
+        }
+        let Ok(place) = Place::find(&self.volumes.ledger.volume(&self.name)) else {
+            return Directory::Missing;
+        };
+        if !is_packed && place.directory.is_dir() {
+            return Directory::Present;
+        }
+        if !place.has_subvolume() {
+            return Directory::Missing;
+        }
+        if self.is_misplaced(&place) {
+            Directory::Misplaced
+        } else {
+            Directory::Present
         }
     }
 
@@ -256,6 +266,8 @@ impl Keeper {
     /// Adds the latest failure, or the progress of the copy, to the reason why units may not run.
     fn with_details(&self, mut access: Access) -> Access {
         if let Access::Waiting(reason) | Access::Revoked(reason) = &mut access {
+            // Without a holder or a newer replica to copy from, a pull is bound to fail, and its
+            // error would add nothing.
             let has_source = matches!(
                 self.peers.succession(),
                 Succession::HolderOnline | Succession::Behind(_)
@@ -301,9 +313,12 @@ impl Keeper {
                 let claim = history.custody.claim;
                 let event = events::of_claim(volumes, name, record, claim, self.pulling.replica());
                 let is_failover = claim.is_some_and(|claim| claim.reason == Reason::Failover);
-                return match record.filter(|record| is_failover && !record.lost) {
-                    Some(previous) => self.take_over(next, &previous.machine, event).await,
-                    None => self.write(next, event).await,
+                // a holder that has `lost` its data may be online, and is replaced all the same
+                return match record {
+                    Some(previous) if is_failover && !previous.lost => {
+                        self.take_over(next, &previous.machine, event).await
+                    }
+                    _ => self.write(next, event).await,
                 };
             }
             Step::Note(_) => None,
@@ -326,12 +341,15 @@ impl Keeper {
         if let Some(change) = change {
             tracing::info!(volume = %name, ?change, "changing a volume");
             Task::Change(volume, change, history).run().await?;
-            (self.is_broken, self.has_opened) = (false, *step == Step::Open);
+            self.is_broken = false;
+            self.has_opened = *step == Step::Open;
             self.has_surviving_writers = false;
         }
         let noted = volumes.ledger.update(name, |entry| {
             entry.custody = entry.custody.after(step, record, unix_time());
-            entry.has_copy &= *step != Step::Discard;
+            if *step == Step::Discard {
+                entry.has_copy = false;
+            }
         });
         noted.await?;
         if has_changed_files {
@@ -411,59 +429,69 @@ impl Keeper {
             _ => longest,
         };
         let earlier = self.failure.take().filter(|failure| failure.step == step);
-        let (attempts, mut backoff) = earlier
-            .map_or((0, Backoff::new(shortest, longest)), |failure| {
-                (failure.attempts, failure.backoff)
-            });
-        self.is_broken |= step == Step::Mount && attempts + 1 >= MAX_ATTEMPTS;
+        let (attempts, mut backoff) = match earlier {
+            Some(earlier) => (earlier.attempts + 1, earlier.backoff),
+            None => (1, Backoff::new(shortest, longest)),
+        };
+        if step == Step::Mount && attempts >= MAX_ATTEMPTS {
+            self.is_broken = true;
+        }
         let retry_at = Instant::now() + backoff.next_delay();
         self.failure = Some(Failure {
             step,
             problem,
-            attempts: attempts + 1,
+            attempts,
             backoff,
             retry_at,
         });
     }
 
-    /// Notes the result of a pull; `Ok(true)` means that data has arrived. A move that keeps failing
-    /// is given up, so that the units can return to the holder.
+    /// Notes the result of a pull; `Ok(true)` means that data has arrived.
     async fn pulled(&mut self, pull: Pull, result: Result<bool>) {
         let error = match result {
-            Ok(has_data) => return drop(self.failure.take_if(|_| has_data)),
+            Ok(has_data) => {
+                if has_data {
+                    self.failure = None;
+                }
+                return;
+            }
             Err(error) => error,
         };
         self.note_failure(Step::Pull(pull), &error);
-        let is_hopeless = self
+        let keeps_failing = self
             .failure
             .as_ref()
-            .is_some_and(|failure| failure.attempts >= MAX_ATTEMPTS)
-            && *self.peers.succession() == Succession::HolderOnline;
+            .is_some_and(|failure| failure.attempts >= MAX_ATTEMPTS);
+        if keeps_failing && *self.peers.succession() == Succession::HolderOnline {
+            self.give_up_move(&error).await;
+        }
+    }
+
+    /// Cancels the move of the volume to this machine, if there is one.
+    ///
+    /// For example, m1 holds the volume, and the disk of m2 is too small for the copy. m2 notes its
+    /// failure in the record, so that the units return to m1 and avoid m2 for [`FAILURE_PAUSE`].
+    async fn give_up_move(&self, error: &anyhow::Error) {
         let machine = &self.volumes.machine;
-        let is_moving = |record: &VolumeRecord| {
-            record
-                .transfer
-                .as_ref()
-                .is_some_and(|transfer| transfer.to == *machine)
+        let Some(mut record) = self.volumes.record(&self.name) else {
+            return;
         };
-        if let Some(mut record) = self
-            .volumes
-            .record(&self.name)
-            .filter(|record| is_hopeless && is_moving(record))
-        {
-            let problem = format!("{error:#}");
-            let event = events::of_failure(&self.volumes, &self.name, &problem);
-            record.transfer = None;
-            record.failures.insert(
-                machine.clone(),
-                CopyFailure {
-                    problem,
-                    until: unix_time() + FAILURE_PAUSE,
-                },
-            );
-            if let Err(error) = self.write(&record, Some(event)).await {
-                tracing::debug!(%error, "cannot record a failed copy");
-            }
+        let is_moving_here = record
+            .transfer
+            .as_ref()
+            .is_some_and(|transfer| transfer.to == *machine);
+        if !is_moving_here {
+            return;
+        }
+        let problem = format!("{error:#}");
+        let event = events::of_failure(&self.volumes, &self.name, &problem);
+        let until = unix_time() + FAILURE_PAUSE;
+        record.transfer = None;
+        record
+            .failures
+            .insert(machine.clone(), CopyFailure { problem, until });
+        if let Err(error) = self.write(&record, Some(event)).await {
+            tracing::debug!(%error, "cannot record a failed copy");
         }
     }
 }

@@ -171,28 +171,13 @@ impl Place {
         // list a dangling link only while its image is unmounted; otherwise the image has been lost
         let is_unmounted = || images::may_exist(&self.name) && !images::is_mounted(&self.name);
         let entries = entries.filter(|entry| entry.path().exists() || is_unmounted());
-        let mut all = Vec::from_iter(entries.filter_map(|entry| {
-            let name = entry.file_name();
-            let (kind, since) = name.to_str()?.split_once('-')?;
-            let mut kinds = [OldKind::Moved, OldKind::Replaced].into_iter();
-            let Label {
-                state,
-                written,
-                since: first,
-            } = Label::read(&entry.path()).unwrap_or_default();
-            Some(OldDirectory {
-                state,
-                written,
-                path: entry.path().to_str()?.to_owned(),
-                kind: kinds.find(|known| known.as_str() == kind)?,
-                since: first.or(since.parse().ok())?,
-            })
-        }));
+        let mut all = Vec::from_iter(entries.filter_map(|entry| read_old_directory(&entry.path())));
         all.sort_by_key(|old| old.since);
         all
     }
 
-    /// A name for a directory that is set aside now.
+    /// A name for a directory that is set aside now. Its time is later than in all existing names,
+    /// even within one second or after the clock was set back.
     pub(crate) fn old_name(&self, kind: OldKind) -> String {
         let time_in_name = |old: &OldDirectory| old.path.rsplit('-').next()?.parse::<u64>().ok();
         let next = self
@@ -209,6 +194,20 @@ impl Place {
     }
 }
 
+/// Describes an entry of the work directory. `None` unless it is `moved-TIME` or `replaced-TIME`.
+fn read_old_directory(path: &Path) -> Option<OldDirectory> {
+    let (kind, time_in_name) = path.file_name()?.to_str()?.split_once('-')?;
+    let mut kinds = [OldKind::Moved, OldKind::Replaced].into_iter();
+    let label = Label::read(path).unwrap_or_default();
+    Some(OldDirectory {
+        state: label.state,
+        written: label.written,
+        path: path.to_str()?.to_owned(),
+        kind: kinds.find(|known| known.as_str() == kind)?,
+        since: label.since.or(time_in_name.parse().ok())?,
+    })
+}
+
 /// Whether a directory belongs to the `Files=` of units, which are deleted with their versions. Links or
 /// mounts may give them any path.
 fn is_among_shipped_files(directory: &Path) -> bool {
@@ -218,15 +217,21 @@ fn is_among_shipped_files(directory: &Path) -> bool {
         .any(|it| os::file::is_same(it, &trees))
 }
 
-/// Redirects a missing state directory to `/var/lib/private`, where it is or will be until systemd
-/// creates the link to it.
+/// Turns a missing `/var/lib/db` into `/var/lib/private/db`, if the data is there or `DynamicUser=`
+/// will put it there. systemd creates the link between the two only when it starts the unit.
 fn with_private(path: PathBuf, layout: Layout) -> PathBuf {
-    let below = path.strip_prefix(STATE_DIRECTORY).ok();
-    let below = below.filter(|_| !path.starts_with(PRIVATE_DIRECTORY) && !path.exists());
-    let private = below.map(|relative| Path::new(PRIVATE_DIRECTORY).join(relative));
-    private
-        .filter(|private| layout.is_private || private.exists())
-        .unwrap_or(path)
+    if path.starts_with(PRIVATE_DIRECTORY) || path.exists() {
+        return path;
+    }
+    let Ok(relative) = path.strip_prefix(STATE_DIRECTORY) else {
+        return path;
+    };
+    let private = Path::new(PRIVATE_DIRECTORY).join(relative);
+    if layout.is_private || private.exists() {
+        private
+    } else {
+        path
+    }
 }
 
 /// Resolves the links in a path, and refuses links that root does not own. Otherwise a user who

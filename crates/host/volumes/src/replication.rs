@@ -61,8 +61,8 @@ impl std::fmt::Display for Replaced {
 }
 
 impl Volumes {
-    /// Gives the last writes of the replicated volumes to other machines, unless these have left first. If
-    /// the units `are_down`, the volumes move.
+    /// Gives the last writes of the replicated volumes to other machines before this machine
+    /// leaves. The volumes also move there if this machine's units `are_down`.
     #[boxed::future]
     pub async fn hand_over(&self, are_down: bool) {
         if are_down {
@@ -75,14 +75,15 @@ impl Volumes {
 
     /// Waits for another machine to ask for a volume, sends the last writes, and waits for the
     /// transfer to end. Returns early if the volume has left, or no machine remains to take it.
+    ///
+    /// For example, m1 shuts down and db is assigned to m2. m2 asks by setting `transfer` in the
+    /// volume's record, receives m1's last snapshot, and becomes the holder. Only that snapshot is
+    /// essential, so the timeouts of the waits before and after it are no errors.
     async fn hand_over_volume(&self, name: VolumeName) {
         let may_be_written = self.demand(&name).is_up;
         let wait = async {
-            let _ = timeout(
-                ASK_TIMEOUT,
-                self.until_gone_or(&name, |record| record.transfer.is_some()),
-            )
-            .await;
+            let asked = self.until_gone_or(&name, |record| record.transfer.is_some());
+            let _ = timeout(ASK_TIMEOUT, asked).await;
             timeout(
                 LAST_WRITES_TIMEOUT,
                 self.send_last_writes(&name, may_be_written),
@@ -91,11 +92,8 @@ impl Volumes {
             .context("the replicas are too slow")??;
             // report running units only now, because the snapshot above still limits the loss
             ensure!(!may_be_written, "its units are not known to have stopped");
-            let _ = timeout(
-                TAKE_TIMEOUT,
-                self.until_gone_or(&name, |record| record.transfer.is_none()),
-            )
-            .await;
+            let taken = self.until_gone_or(&name, |record| record.transfer.is_none());
+            let _ = timeout(TAKE_TIMEOUT, taken).await;
             anyhow::Ok(())
         };
         tokio::select! {
@@ -189,17 +187,22 @@ impl Volumes {
             return Ok(0);
         };
         let cluster = self.read_volume(name).await?;
-        let is_up = cluster.machines.contains_key(&record.machine);
+        if !cluster.machines.contains_key(&record.machine) {
+            return Ok(0);
+        }
         // also count a replica with a problem or an earlier generation, because it is about to
         // catch up
         let replicas = cluster.volumes.replicas.get(name).into_iter().flatten();
         Ok(replicas
-            .filter(|(_, replica)| is_up && replica.state().is_some())
+            .filter(|(_, replica)| replica.state().is_some())
             .count())
     }
 
     /// Waits until `wanted` replicas have the generation `held`, even if the volume moves meanwhile.
-    /// The error is [`Unprotected`] if the volume still has that data.
+    /// `held` is `None` if the volume has left this machine before the call.
+    ///
+    /// Too few replicas only cause a warning. The error is [`Unprotected`] if the wait fails
+    /// without any replica, and [`Replaced`] if the volume itself no longer has that data.
     pub(crate) async fn await_protection(
         &self,
         name: &VolumeName,
@@ -222,20 +225,16 @@ impl Volumes {
         if result.as_ref().is_err_and(anyhow::Error::is::<Replaced>) {
             return result;
         }
-        match self
+        let count = self
             .read_volume(name)
             .await
-            .map_or(0, |cluster| cluster.volumes.replicas_of(name).count())
-        {
-            0 => return result.context(Unprotected(name.clone())),
-            count if count < wanted => {
-                progress
-                    .say(format!(
-                        "WARNING: only {count} of {wanted} replicas have the new data"
-                    ))
-                    .await
-            }
-            _ => {}
+            .map_or(0, |cluster| cluster.volumes.replicas_of(name).count());
+        if count == 0 {
+            return result.context(Unprotected(name.clone()));
+        }
+        if count < wanted {
+            let warning = format!("WARNING: only {count} of {wanted} replicas have the new data");
+            progress.say(warning).await;
         }
         Ok(())
     }
@@ -256,15 +255,11 @@ impl Volumes {
             let waiting_since = Instant::now();
             drop(self.lock([Lock::Custody(name.clone())]).await);
             progressed_at += waiting_since.elapsed();
+            let has_lease = || self.membership().is_ok_and(|own| !own.is_overdue());
             let replication = match self.read_volume(name).await {
                 Ok(cluster) => Replication::judge(&cluster.volumes, name, state, wanted),
-                Err(_)
-                    if self
-                        .membership()
-                        .is_ok_and(|membership| !membership.is_overdue()) =>
-                {
-                    Replication::Failing
-                }
+                // while the lease is being renewed, the store is likely to answer again
+                Err(_) if has_lease() => Replication::Failing,
                 Err(_) => Replication::Impossible,
             };
             match replication {

@@ -1,4 +1,7 @@
-//! Restores, exports and verifies a backup. An empty `id` leaves the choice to the catalog.
+//! Restores, exports and verifies a backup.
+//!
+//! The *catalog* lists a unit's backups, each of which is a restic *snapshot*. An empty `id` leaves
+//! the choice to the catalog. The *subject* of a restore is the unit with its managed volumes.
 
 use anyhow::{Context, Result, bail, ensure};
 use api_types::v2::VolumeReply;
@@ -55,12 +58,10 @@ impl Volumes {
             .registry
             .snapshot(&[RecordKind::Units, RecordKind::Files])
             .await?;
-        let subject = match cluster
-            .units
-            .get(unit)
-            .map(|unit| unit.requirements.as_deref())
-        {
-            Some(requirements) => requirements
+        let subject = match cluster.units.get(unit) {
+            Some(existing) => existing
+                .requirements
+                .as_deref()
                 .and_then(|requirements| Subject::new(unit, requirements))
                 .context("it has no managed volume")?,
             None if unit == from => future_subject(&cluster, unit, snapshot)?,
@@ -79,13 +80,15 @@ impl Volumes {
         let task = repository.task(ResticTask::Restore(snapshot.clone(), subject.volumes()));
         let sources = Vec::from_iter(prepared(task.run().await?).map(|source| (source, None)));
         is_wanted.await?;
-        // Step 3. If the holder restores one of the unit's own backups, `restored` alone decides:
-        // it exempts the backups from expiry unless the latest one was restored.
+        // Step 3. `keep_backups` always exempts the present backups from expiry. A holder that
+        // restores its own latest backup needs no exemption, so for the holder's own backups the
+        // decision is left to `backups::restored`.
         let is_holder = self.holds(&subject);
-        if !is_holder || unit != from {
+        let is_own_backup = unit == from;
+        if !(is_holder && is_own_backup) {
             self.keep_backups(unit, is_holder).await?;
         }
-        if unit == from {
+        if is_own_backup {
             let note = |record: &mut _| {
                 backups::restored(
                     record,
@@ -140,7 +143,9 @@ impl Volumes {
     ) -> Result<String> {
         let result = self.read_back(unit, id, progress).await;
         let record = self.registry.backup_record(unit).await?;
-        let is_latest = record.backup.time != 0 && record.history.latest.starts_with(id);
+        let has_backup = record.backup.time != 0;
+        // `id` may be abbreviated or empty
+        let is_latest = has_backup && record.history.latest.starts_with(id);
         if !is_latest {
             return result;
         }

@@ -1,9 +1,8 @@
 //! Sets states of a volume aside, and deletes them.
 //!
-//! The label of a state is written first. It means nothing until the directory has its name.
-//!
 //! A *state* is one version of the data. Setting it aside keeps it as `moved-TIME` or
 //! `replaced-TIME` in the [work directory](crate::place), and its *label* says which version it is.
+//! The label is written first, and means nothing until the directory has its name.
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -99,8 +98,8 @@ pub(super) fn keep_diverged(place: &Place, pool: &Pool, successor: &Lineage) -> 
     keep_subvolume(place, pool, DIVERGED, Some(state))
 }
 
-/// Sets the plain directory aside, if it has entries. podman cannot use a volume without a directory,
-/// so it gets an empty one.
+/// Sets the directory of a volume without an image aside, if it has entries. podman cannot use a
+/// volume without a directory, so it gets an empty one.
 pub(super) fn keep_plain(
     place: &Place,
     kind: OldKind,
@@ -111,10 +110,8 @@ pub(super) fn keep_plain(
         return Ok(());
     }
     require_replaceable(place)?;
-    rename(
-        &place.directory,
-        &label_next(place, kind, label_of(&place.directory, state))?,
-    )?;
+    let kept = label_next(place, kind, label_of(&place.directory, state))?;
+    rename(&place.directory, &kept)?;
     if matches!(place.name, VolumeName::Podman(_)) {
         create_directory(&place.directory, 0o755)?;
     }
@@ -146,23 +143,23 @@ pub(super) fn move_out_of_image(place: &Place) -> Result<()> {
         .filter(|old| Path::new(&old.path).is_symlink())
     {
         command::remove(&copy)?;
-        if require_space(&place.work, survey(old.path.as_ref(), Duration::MAX)?.bytes).is_ok()
-            && copy_locally(old.path.as_ref(), &copy).is_ok()
-        {
-            rename(
-                &copy,
-                &label_next(
-                    place,
-                    old.kind,
-                    Label {
-                        state: old.state,
-                        written: old.written,
-                        since: Some(old.since),
-                    },
-                )?,
-            )?;
-            remove(place, old)?;
+        let bytes = survey(old.path.as_ref(), Duration::MAX)?.bytes;
+        if require_space(&place.work, bytes).is_err() {
+            continue;
         }
+        if copy_locally(old.path.as_ref(), &copy).is_err() {
+            continue;
+        }
+        // The copy gets a new name, so that it is listed before the original is deleted. Its label
+        // keeps the original time.
+        let label = Label {
+            state: old.state,
+            written: old.written,
+            since: Some(old.since),
+        };
+        let kept = label_next(place, old.kind, label)?;
+        rename(&copy, &kept)?;
+        remove(place, old)?;
     }
     command::remove(&copy)
 }

@@ -32,8 +32,18 @@ struct Receiver<'a> {
     pull: &'a Pull,
     /// The lineage of the holder's directory.
     lineage: &'a Lineage,
-    /// The newest snapshot, and until when it is known to have all writes.
-    confirmed: Option<(Snapshot, Duration)>,
+    /// The result of the latest round.
+    confirmed: Option<Confirmed>,
+}
+
+/// What a round has established about the replica's newest snapshot.
+#[derive(Clone, Copy)]
+struct Confirmed {
+    snapshot: Snapshot,
+    /// The snapshot has all writes before this Unix time.
+    complete_until: Duration,
+    /// Whether the holder has said that nothing was written since the snapshot.
+    is_current: bool,
 }
 
 /// Keeps this machine's replica up to date. It returns only after a final pass.
@@ -64,10 +74,15 @@ pub(super) fn replicate(place: &Place, pull: &Pull, lineage: &Lineage, size: u64
         result => result,
     };
     let pool = &receiver.pool;
-    // record now until when the replica was current; at rest, nothing is written to the disk
-    if let Some((snapshot, time)) = receiver.confirmed {
+    // save the time of the last `Message::Unchanged` only now, so that idle rounds write nothing
+    if let Some(Confirmed {
+        snapshot,
+        complete_until,
+        ..
+    }) = receiver.confirmed
+    {
         // ignore a failure, as in a full image: the replica then only seems older than it is
-        let _ = pool.accept(snapshot, &pool.note(snapshot), time);
+        let _ = pool.accept(snapshot, &pool.note(snapshot), complete_until);
     }
     if result.as_ref().is_err_and(is_full) {
         // try to grow a little, because the holder's image may be full to the last byte; the next
@@ -91,47 +106,13 @@ impl Receiver<'_> {
         let mut sender = self.connect()?;
         write_line(sender.get_mut(), &parents)?;
         loop {
-            let (newest, complete_until, current) = match read_message(&mut sender)? {
-                Message::Begin {
-                    snapshot,
-                    is_incremental,
-                    has_diverged,
-                    owners,
-                } => {
-                    let state = self.lineage.snapshot(snapshot.generation, snapshot.number);
-                    let state = state.context("the snapshot is of another history")?;
-                    self.keep_diverged((!has_diverged).then_some(snapshot))?;
-                    if !is_incremental && self.pull.may_drop {
-                        self.drop_snapshots()?;
-                    }
-                    report(&Report::Receiving)?;
-                    let time = receive_snapshot(&self.pool, &mut sender)?;
-                    let note = Note {
-                        of: state,
-                        owners,
-                        ..Note::default()
-                    };
-                    self.pool.accept(snapshot, &note, time).context(Rejected)?;
-                    // keep this snapshot as the base for a difference, in case the two machines
-                    // swap roles
-                    self.pool.pin_only(self.pull.from.as_str(), snapshot)?;
-                    write_line(sender.get_mut(), &[snapshot])?;
-                    (snapshot, time, false)
-                }
-                Message::Unchanged(snapshot) => {
-                    // check the image explicitly, because no write would reveal its failure; the
-                    // next attempt creates or mounts it again
-                    let name = &self.place.name;
-                    ensure!(
-                        Pool::exists(name) && !images::has_failed(name),
-                        "its image has disappeared or become read-only"
-                    );
-                    self.keep_diverged(Some(snapshot))?;
-                    (snapshot, unix_time(), true)
-                }
-                Message::End(_) | Message::Failed(_) => bail!("malformed message"),
-            };
-            self.confirmed = Some((newest, complete_until));
+            let confirmed = self.round(&mut sender)?;
+            self.confirmed = Some(confirmed);
+            let Confirmed {
+                snapshot: newest,
+                complete_until,
+                is_current: current,
+            } = confirmed;
             // prune at once: a failover takes the snapshot with the highest name, which must not be
             // a diverged one
             self.pool.prune(newest)?;
@@ -143,6 +124,63 @@ impl Receiver<'_> {
             if self.pull.pass == Pass::Final {
                 return Ok(());
             }
+        }
+    }
+
+    /// Handles one round of the sender: stores a new snapshot, or learns that there is none.
+    fn round(&mut self, sender: &mut Connection) -> Result<Confirmed> {
+        match read_message(sender)? {
+            Message::Begin {
+                snapshot,
+                is_incremental,
+                has_diverged,
+                owners,
+            } => {
+                let state = self.lineage.snapshot(snapshot.generation, snapshot.number);
+                let state = state.context("the snapshot is of another history")?;
+                if has_diverged {
+                    // the holder's disk has lost writes, so its lineage proves nothing
+                    old::keep_diverged(self.place, &self.pool, &Lineage::default())?;
+                } else {
+                    self.keep_diverged(snapshot)?;
+                }
+                if !is_incremental && self.pull.may_drop {
+                    self.drop_snapshots()?;
+                }
+                report(&Report::Receiving)?;
+                let time = receive_snapshot(&self.pool, sender)?;
+                let note = Note {
+                    of: state,
+                    owners,
+                    ..Note::default()
+                };
+                self.pool.accept(snapshot, &note, time).context(Rejected)?;
+                // keep this snapshot as the base for a difference, in case the two machines
+                // swap roles
+                self.pool.pin_only(self.pull.from.as_str(), snapshot)?;
+                write_line(sender.get_mut(), &[snapshot])?;
+                Ok(Confirmed {
+                    snapshot,
+                    complete_until: time,
+                    is_current: false,
+                })
+            }
+            Message::Unchanged(snapshot) => {
+                // check the image explicitly, because no write would reveal its failure; the
+                // next attempt creates or mounts it again
+                let name = &self.place.name;
+                ensure!(
+                    Pool::exists(name) && !images::has_failed(name),
+                    "its image has disappeared or become read-only"
+                );
+                self.keep_diverged(snapshot)?;
+                Ok(Confirmed {
+                    snapshot,
+                    complete_until: unix_time(),
+                    is_current: true,
+                })
+            }
+            Message::End(_) | Message::Failed(_) => bail!("malformed message"),
         }
     }
 
@@ -167,9 +205,13 @@ impl Receiver<'_> {
     }
 
     /// Sets the newest snapshot aside, unless `successor` descends from it.
-    fn keep_diverged(&self, successor: Option<Snapshot>) -> Result<()> {
-        let state = successor
-            .and_then(|snapshot| self.lineage.snapshot(snapshot.generation, snapshot.number));
+    ///
+    /// For example, this machine has snapshot 9, but the volume has failed over to a replica with
+    /// snapshot 7. The new holder's snapshots descend from 7, and lack the writes of 8 and 9.
+    fn keep_diverged(&self, successor: Snapshot) -> Result<()> {
+        let state = self
+            .lineage
+            .snapshot(successor.generation, successor.number);
         let lineage = state.map(|state| self.lineage.of(state));
         old::keep_diverged(self.place, &self.pool, &lineage.unwrap_or_default())
     }
@@ -203,14 +245,13 @@ fn receive_snapshot(pool: &Pool, sender: &mut Connection) -> Result<Duration> {
             .read_exact(&mut length)
             .context("the connection has ended")?;
         chunk.clear();
-        if sender
-            .take(u32::from_be_bytes(length).into())
-            .read_to_end(&mut chunk)?
-            == 0
-        {
+        let length = u64::from(u32::from_be_bytes(length));
+        sender.take(length).read_to_end(&mut chunk)?;
+        if chunk.is_empty() {
             break;
         }
         if let Err(error) = stream.write_all(&chunk) {
+            // prefer the error of `btrfs receive`, which says why the pipe has broken
             return finish(process, 0).and(Err(error.into())).context(Rejected);
         }
     }

@@ -60,13 +60,13 @@ pub(super) enum Message {
     Begin {
         snapshot: Snapshot,
         is_incremental: bool,
-        /// Whether the replica's newest snapshot is one that the holder should know, and does not.
+        /// Whether the holder's disk has lost writes that the replica's newest snapshot has.
         #[serde(default)]
         has_diverged: bool,
         #[serde(default)]
         owners: Owners,
     },
-    /// The stream was complete. The snapshot has this age.
+    /// The stream was complete. The snapshot has all writes that are older than this.
     End(Duration),
     /// This snapshot, which the replica has, has all writes.
     Unchanged(Snapshot),
@@ -103,7 +103,9 @@ pub(super) fn replica(volume: &VolumeName, generation: u64) -> Result<()> {
     Ok(io::copy(&mut input, &mut io::sink()).map(drop)?)
 }
 
-/// Serves [`Reading::Snapshots`](crate::sessions::Reading::Snapshots).
+/// Serves [`Reading::Snapshots`](crate::protocol::Reading::Snapshots): sends snapshots of the
+/// generation `held` to the replica on machine `to`. `takes_holes` is the replica's
+/// [`knows_holes`].
 pub(super) fn follow(
     volume: &Volume,
     held: State,
@@ -141,15 +143,25 @@ pub(super) fn follow(
 pub(super) fn take_last_snapshot(volume: &Volume, held: State) -> Result<()> {
     let (pool, _lock) = (Pool::require(&volume.name)?, lock(&volume.name)?);
     pool.flush()?;
-    let latest = pool
-        .snapshots()?
-        .pop()
-        .filter(|snapshot| snapshot.generation == held.generation);
-    if latest.map_or(Ok(true), |snapshot| pool.has_changed_since(snapshot))? {
+    let needs_snapshot = match newest_of_generation(&pool, held)? {
+        Some(snapshot) => pool.has_changed_since(snapshot)?,
+        None => true,
+    };
+    if needs_snapshot {
         let take = || pool.take_snapshot(held, owners(volume, &pool)?, &[]);
-        take().or_else(|_| pool.grow_beyond(pool.size()?).and_then(|()| take()))?;
+        if take().is_err() {
+            // the image may be full
+            pool.grow_beyond(pool.size()?)?;
+            take()?;
+        }
     }
     report(&Report::Found(pool.replica()?))
+}
+
+/// Returns the newest snapshot, unless it is of another generation than `held`.
+fn newest_of_generation(pool: &Pool, held: State) -> Result<Option<Snapshot>> {
+    let newest = pool.snapshots()?.pop();
+    Ok(newest.filter(|snapshot| snapshot.generation == held.generation))
 }
 
 /// Returns the device number of `live`, which changes when the subvolume is replaced.
@@ -176,7 +188,8 @@ struct Sender<'a> {
     with_holes: bool,
     /// The snapshots that the replica has, the oldest first.
     theirs: Vec<Snapshot>,
-    /// The last flush after which the newest snapshot still had all writes.
+    /// The last flush after which the newest snapshot still had all writes. While further flushes
+    /// equal it, a round need not compare `live` with that snapshot.
     unchanged_at: Option<Flush>,
 }
 
@@ -211,7 +224,10 @@ impl Sender<'_> {
         } = self.latest()?;
         let parent = common_parent(&self.pool, &self.theirs, snapshot)?;
         let has_diverged = self.has_diverged()?;
-        if parent != Some(snapshot) && !has_diverged {
+        let replica_has_it = parent == Some(snapshot);
+        // The pin also records what was last sent. Leave it as it is after a divergence, so that
+        // the next session detects the divergence again if this round fails.
+        if !replica_has_it && !has_diverged {
             self.pool.pin(
                 self.to.as_str(),
                 &Vec::from_iter(parent.into_iter().chain([snapshot])),
@@ -222,7 +238,7 @@ impl Sender<'_> {
             let _ = self.pool.prune(snapshot);
         }
         drop(lock);
-        if parent == Some(snapshot) {
+        if replica_has_it {
             return write_line(output, &Message::Unchanged(snapshot));
         }
         let checked = Instant::now();
@@ -249,17 +265,18 @@ impl Sender<'_> {
 
     /// Whether the replica has a snapshot of this generation that the holder has never sent. The
     /// holder's disk has then returned to an earlier state, as after the rollback of a virtual machine.
+    ///
+    /// For example, m1 sends snapshots 7 to 9 to m2, and its disk then returns to the time of 7. m2
+    /// has 9, while m1's pin says 7. m2 must set 9 aside before it accepts another snapshot.
     fn has_diverged(&self) -> Result<bool> {
-        let (ours, sent) = (
-            self.pool.snapshots()?,
-            self.pool.last_sent(self.to.as_str()),
-        );
-        let theirs = self.theirs.last().filter(|snapshot| {
-            snapshot.generation == self.held.generation && !ours.contains(snapshot)
-        });
-        Ok(theirs
-            .zip(sent)
-            .is_some_and(|(theirs, sent)| *theirs > sent))
+        let ours = self.pool.snapshots()?;
+        let last_sent = self.pool.last_sent(self.to.as_str());
+        let (Some(their_newest), Some(last_sent)) = (self.theirs.last(), last_sent) else {
+            return Ok(false);
+        };
+        Ok(their_newest.generation == self.held.generation
+            && !ours.contains(their_newest)
+            && *their_newest > last_sent)
     }
 
     fn take_snapshot(&self) -> Result<Snapshot> {
@@ -270,12 +287,7 @@ impl Sender<'_> {
     /// Returns the snapshot for this round. That is the newest existing one if it was just taken
     /// for another replica, or if the volume has not changed since. Otherwise a new one is taken.
     fn latest(&mut self) -> Result<Latest> {
-        let last = self
-            .pool
-            .snapshots()?
-            .pop()
-            .filter(|snapshot| snapshot.generation == self.held.generation);
-        if let Some(last) = last {
+        if let Some(last) = newest_of_generation(&self.pool, self.held)? {
             let is_fresh = unix_time()
                 .checked_sub(self.pool.complete_until(last))
                 .is_some_and(|age| age < SHARED_FOR);
@@ -285,13 +297,13 @@ impl Sender<'_> {
                     has_all_writes: false,
                 });
             }
-            let state = self.pool.flush()?.map(|written| Flush {
+            let flush = self.pool.flush()?.map(|written| Flush {
                 newest: last,
                 written,
             });
-            let is_disk_unchanged = state.is_some() && state == self.unchanged_at;
+            let is_disk_unchanged = flush.is_some() && flush == self.unchanged_at;
             if is_disk_unchanged || !self.pool.has_changed_since(last)? {
-                self.unchanged_at = state;
+                self.unchanged_at = flush;
                 return Ok(Latest {
                     snapshot: last,
                     has_all_writes: true,

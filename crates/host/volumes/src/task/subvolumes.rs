@@ -25,7 +25,7 @@ const PLACEHOLDER_INODE: u64 = 2;
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Nested {
-    /// For the ID of each, the transaction of btrfs in which it was captured.
+    /// The btrfs transaction in which each nested subvolume was captured, by subvolume ID.
     captured: BTreeMap<u64, u64>,
     /// Whether a copied file in the snapshot may have the same inode number as another file in
     /// `live`. Both continue from the same number: if that is 300, the first copy gets 300, and so
@@ -78,8 +78,8 @@ impl Pool {
         Ok(list.lines().filter_map(Subvolume::parse).collect())
     }
 
-    /// Whether `live` has changed since the call of [`capture`](Self::capture) with this name and this
-    /// result. Only changes on the disk count.
+    /// Whether `live` or a subvolume in it has changed since the snapshot `name`, for which
+    /// [`capture`](Self::capture) has returned `nested`. Only changes on the disk count.
     pub(super) fn differs_from(&self, name: &str, nested: &Nested) -> Result<bool> {
         let list = self.list()?;
         let live = list
@@ -87,11 +87,13 @@ impl Pool {
             .filter(|subvolume| subvolume.path == LIVE)
             .map(|subvolume| subvolume.changed)
             .max();
-        let has_changed = |subvolume: &Subvolume| {
-            subvolume.is_nested() && Some(&subvolume.changed) > nested.captured.get(&subvolume.id)
+        let has_live_changed = live.is_none_or(|changed| changed > creation(&list, name));
+        let is_new_or_changed = |subvolume: &Subvolume| {
+            let captured = nested.captured.get(&subvolume.id);
+            captured.is_none_or(|captured| subvolume.changed > *captured)
         };
-        Ok(live.is_none_or(|changed| changed > creation(&list, name))
-            || list.iter().any(has_changed))
+        let mut in_live = list.iter().filter(|subvolume| subvolume.is_nested());
+        Ok(has_live_changed || in_live.any(is_new_or_changed))
     }
 
     /// Takes a read-only snapshot of `live` with all that is in it.
@@ -123,12 +125,10 @@ impl Pool {
     /// made from a temporary snapshot named `part`, so that its files are of one moment.
     fn fill_placeholders(&self, target: &Path, part: &str) -> Result<Nested> {
         run!("btrfs", "property", "set", "-ts", target, "ro", "false")?;
-        let (mut open, mut nested) = (
-            directories_with(target, PLACEHOLDER_INODE)?,
-            Nested::default(),
-        );
-        let mut first_copy = u64::MAX;
-        while let Some(path) = open.pop() {
+        let mut placeholders = directories_with(target, PLACEHOLDER_INODE)?;
+        let mut nested = Nested::default();
+        let mut lowest_copied_inode = u64::MAX;
+        while let Some(path) = placeholders.pop() {
             let (source, copy) = (self.path(LIVE).join(&path), target.join(&path));
             let inode = fs::symlink_metadata(&source).map_or(0, |metadata| metadata.ino());
             if inode == PLACEHOLDER_INODE {
@@ -155,17 +155,18 @@ impl Pool {
                 .insert(id.trim().parse()?, creation(&self.list()?, part));
             fs::remove_dir(&copy)?;
             run!("cp", "-aT", "--reflink=auto", self.path(part), &copy)?;
-            first_copy = first_copy.min(fs::metadata(copy)?.ino());
+            lowest_copied_inode = lowest_copied_inode.min(fs::metadata(copy)?.ino());
             let inner = directories_with(&self.path(part), PLACEHOLDER_INODE)?;
-            open.extend(inner.iter().map(|relative| path.join(relative)));
+            placeholders.extend(inner.iter().map(|relative| path.join(relative)));
         }
         sync(target)?;
         run!("btrfs", "property", "set", "-ts", target, "ro", "true")?;
-        nested.shares_inodes = self.next_inode(part)? > first_copy;
+        nested.shares_inodes = self.next_inode(part)? > lowest_copied_inode;
         Ok(nested)
     }
 
-    /// The number after the highest inode of `live`: a snapshot gives it to its first new file.
+    /// Returns the number after the highest inode of `live`, by creating a file in a temporary
+    /// snapshot named `part`.
     fn next_inode(&self, part: &str) -> Result<u64> {
         self.delete(part)?;
         run!(

@@ -2,7 +2,7 @@
 //!
 //! The *target* is the destination of the backups, and `all` are the unit's backups that were found
 //! there. The *record* is what the registry remembers of them. It may be behind after a restore of
-//! the registry, and is empty in a new cluster.
+//! the registry, and is empty in a new cluster. A backup is *own* if this cluster has made it.
 
 use model::deployment::{DataTask, Deployment};
 use model::volume::BackupRecord;
@@ -48,15 +48,16 @@ pub fn to_restore<'a>(
 /// the backup that it makes before it begins. If it restores backup 3 when backups 4 and 5 exist,
 /// it also rejects these two.
 fn rejects(undo: &Deployment, backup: &Backup, all: &[Backup]) -> bool {
-    let mut done = undo
-        .steps
-        .iter()
-        .filter(|step| undo.undoes.is_some() && step.has_passed());
+    if undo.undoes.is_none() {
+        return false;
+    }
+    let mut done = undo.steps.iter().filter(|step| step.has_passed());
     done.any(|step| match &step.task {
         DataTask::Restore(restored) => {
-            let is_later =
-                |other: &Backup| other.id == restored.id && other.order() < backup.order();
-            backup.time <= undo.time && all.iter().any(is_later)
+            let is_after_restored = all
+                .iter()
+                .any(|other| other.id == restored.id && other.order() < backup.order());
+            is_after_restored && backup.time <= undo.time
         }
         task => task.new_backup().is_some_and(|made| made.id == backup.id),
     })
@@ -79,32 +80,24 @@ pub fn latest<'a>(
         .iter()
         .max_by_key(|backup| backup.order())
         .ok_or(NoChoice::None)?;
-    // an upgraded cluster continues the backups of 1.3.0 with a series
-    let numbered = all
-        .iter()
-        .filter(|backup| !backup.position.series.is_empty());
-    let precedes_series = |old: &Backup| {
-        old.position.series.is_empty() && numbered.clone().all(|backup| backup.time > old.time)
-    };
-    // the record knows of no backup, as in a new cluster
-    if record.backup.time == 0 {
-        let is_one_series = all.iter().all(|backup| {
-            backup.position.series == newest.position.series || precedes_series(backup)
-        });
-        return is_one_series.then_some(newest).ok_or(NoChoice::Ambiguous);
+    let is_record_empty = record.backup.time == 0;
+    if is_record_empty {
+        return is_one_history(all, newest)
+            .then_some(newest)
+            .ok_or(NoChoice::Ambiguous);
     }
-    // take the newest backup: restored records of 1.3.0 lack the later backups, and these cannot be
-    // told from another cluster's
-    if record.history.series.is_empty()
-        && newest.position.series.is_empty()
-        && newest.time >= record.backup.time
-    {
+    // Without series, the backups that a restored record lacks cannot be told from another
+    // cluster's, so take the newest.
+    let predates_series = record.history.series.is_empty() && newest.position.series.is_empty();
+    if predates_series && newest.time >= record.backup.time {
         return Ok(newest);
     }
     // A target is settled once this cluster has restored from it, or has found only its own backups
     // there. Until then, foreign backups make the operator choose: a new cluster may have saved an
     // empty volume beside the backups of the lost one.
-    if record.history.settled_target != target && !all.iter().all(|backup| backup.is_own(record)) {
+    let is_settled = record.history.settled_target == target;
+    let has_foreign = all.iter().any(|backup| !backup.is_own(record));
+    if has_foreign && !is_settled {
         return Err(NoChoice::Ambiguous);
     }
     // prefer a backup that is newer than the record, as after a restore of the records
@@ -118,4 +111,17 @@ pub fn latest<'a>(
         .iter()
         .find(|backup| backup.is_recorded_as_latest(record));
     unrecorded.or(recorded).ok_or(NoChoice::OutOfReach)
+}
+
+/// Whether all backups are in the series of `newest`. Backups of 1.3.0 count as its beginning if
+/// they are older than every numbered backup, as in a cluster that was upgraded.
+fn is_one_history(all: &[Backup], newest: &Backup) -> bool {
+    let numbered = all
+        .iter()
+        .filter(|backup| !backup.position.series.is_empty());
+    let precedes_series = |old: &Backup| {
+        old.position.series.is_empty() && numbered.clone().all(|backup| backup.time > old.time)
+    };
+    all.iter()
+        .all(|backup| backup.position.series == newest.position.series || precedes_series(backup))
 }

@@ -66,7 +66,8 @@ pub struct Rollout {
     /// The order that the targets get, if they keep their versions.
     #[serde(with = "lenient_option", default, skip_serializing_if = "is_default")]
     pub order: Option<Order>,
-    /// The rollouts of one order have the same `id`, and run one after the other by this number.
+    /// An order for several services, such as a restart of db and web, has one rollout for each.
+    /// These share their `id`, and run one after the other by this number.
     #[serde(default, skip_serializing_if = "is_default")]
     pub turn: u32,
     /// Whether the rollout stops at its canary, until its deployment is promoted.
@@ -86,13 +87,13 @@ pub struct Rollout {
     pub unknown_fields: UnknownFields,
 }
 
-/// How far a rollout is that gives the new version to one target only.
+/// Whether a rollout with a canary has arrived at its pause.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Pause {
-    /// The canary is not healthy yet.
+    /// The rollout will pause after the canary, which is not healthy yet.
     AfterCanary,
-    /// No further target changes, whatever becomes of the canary's machine.
+    /// The rollout has paused. No other target changes, even if the canary's machine is lost.
     Reached,
 }
 
@@ -176,7 +177,8 @@ impl Rollout {
         targets.take_while(|_| self.order.is_none())
     }
 
-    /// The targets of a unit in an unfinished rollout, which may be that of an order.
+    /// Like [`targets_of`](Self::targets_of), but also for a restart or reload. Both omit
+    /// *superseded* targets, which another client has stopped, replaced or destroyed meanwhile.
     pub fn open_targets_of<'a>(
         &'a self,
         unit: &'a UnitName,
@@ -237,19 +239,18 @@ impl Rollout {
             return;
         }
         let is_withdrawn = previous.phase == Phase::Restoring;
-        let is_part = |target: &TargetUpdate| target.state != Progress::Superseded;
-        for (id, earlier) in previous
-            .targets
-            .iter()
-            .filter(|(_, target)| is_part(target))
-        {
+        for (id, earlier) in &previous.targets {
+            if earlier.state == Progress::Superseded {
+                continue;
+            }
             let to = match self.targets.get(id) {
                 Some(target) => target.to,
                 // a withdrawn version must not return
                 None if is_withdrawn => earlier.from,
                 None => earlier.to,
             };
-            let state = if to == earlier.to && !is_withdrawn {
+            let keeps_its_goal = to == earlier.to && !is_withdrawn;
+            let state = if keeps_its_goal {
                 earlier.state
             } else {
                 Progress::Waiting

@@ -29,8 +29,8 @@ impl Disruption {
         let transition = Transition {
             before,
             after,
-            old: Dependencies::of(before),
-            new: Dependencies::of(after),
+            old_dependencies: Dependencies::of(before),
+            new_dependencies: Dependencies::of(after),
             interrupted: interrupted(before, change),
             launched: launched.collect(),
         };
@@ -46,8 +46,8 @@ impl Disruption {
 struct Transition<'a> {
     before: &'a Cluster,
     after: &'a Cluster,
-    old: Dependencies<'a>,
-    new: Dependencies<'a>,
+    old_dependencies: Dependencies<'a>,
+    new_dependencies: Dependencies<'a>,
     interrupted: BTreeSet<&'a UnitName>,
     /// The units that the request launches. One that is down starts again.
     launched: BTreeSet<&'a UnitName>,
@@ -56,9 +56,12 @@ struct Transition<'a> {
 impl<'a> Transition<'a> {
     /// Adds the stops and starts on one machine: those that the change causes directly, and those
     /// that systemd derives from them through dependencies and `Conflicts=`.
+    ///
+    /// For example, the request launches web, which wants the loaded unit cache. If cache conflicts
+    /// with db, and app requires db, then cache starts, and db and app stop.
     fn add_machine(&self, machine: &MachineId, disruption: &mut Disruption) {
         let assigned = |cluster: &'a Cluster| cluster.schedule.get(machine).into_iter().flatten();
-        let next = |unit: &UnitName| self.after.schedule.get(machine)?.get(unit);
+        let next_assignment = |unit: &UnitName| self.after.schedule.get(machine)?.get(unit);
         let is_up = |unit: &&UnitName| {
             let state = self
                 .before
@@ -67,53 +70,59 @@ impl<'a> Transition<'a> {
                 .and_then(|states| states.get(machine));
             state.is_some_and(UnitState::occupies_machine)
         };
-        // `ending` and `beginning` are the direct stops and starts. A restarting unit is in both.
-        let ending =
-            assigned(self.before).filter(|(unit, old)| !self.continues(unit, old, next(unit)));
-        let ending = BTreeSet::from_iter(ending.map(|(unit, _)| unit));
-        let beginning = assigned(self.after).filter(|(unit, new)| {
-            new.desired == DesiredState::Launched
-                && (ending.contains(unit) || (self.launched.contains(unit) && !is_up(unit)))
+        // a restarting unit is among both the direct stops and the direct starts
+        let direct_stops = assigned(self.before)
+            .filter(|(unit, old)| !self.continues(unit, old, next_assignment(unit)));
+        let direct_stops = BTreeSet::from_iter(direct_stops.map(|(unit, _)| unit));
+        let direct_starts = assigned(self.after).filter(|(unit, new)| {
+            let restarts = direct_stops.contains(unit);
+            let comes_up = self.launched.contains(unit) && !is_up(unit);
+            new.desired == DesiredState::Launched && (restarts || comes_up)
         });
-        // Each start pulls in further units and displaces conflicting ones. Each stop spreads, too.
-        let starting = reachable(beginning.map(|(unit, _)| unit), |unit| {
-            self.new
+        let all_starts = reachable(direct_starts.map(|(unit, _)| unit), |unit| {
+            self.new_dependencies
                 .of_unit(unit, Relation::Starts)
-                .filter(|other| next(other).is_some())
+                .filter(|other| next_assignment(other).is_some())
         });
-        let displaced = starting
+        let displaced = all_starts
             .iter()
-            .flat_map(|unit| self.new.of_unit(unit, Relation::Conflicts))
+            .flat_map(|unit| self.new_dependencies.of_unit(unit, Relation::Conflicts))
             .filter(is_up);
-        let stopping = reachable(ending.iter().copied().chain(displaced), |unit| {
-            self.old
+        let all_stops = reachable(direct_stops.iter().copied().chain(displaced), |unit| {
+            self.old_dependencies
                 .of_unit(unit, Relation::Stops)
                 .filter(move |other| is_up(&unit) && is_up(other))
         });
-        let is_at_rest = |unit: &&UnitName| {
-            !is_up(unit) && next(unit).is_some_and(|new| new.desired == DesiredState::Loaded)
+        let is_only_loaded = |unit: &&UnitName| {
+            !is_up(unit)
+                && next_assignment(unit).is_some_and(|new| new.desired == DesiredState::Loaded)
         };
-        disruption.stops.extend(stopping.into_iter().cloned());
+        disruption.stops.extend(all_stops.into_iter().cloned());
         disruption
             .starts
-            .extend(starting.into_iter().filter(is_at_rest).cloned());
+            .extend(all_starts.into_iter().filter(is_only_loaded).cloned());
     }
 
     /// Whether a machine leaves the processes of a unit alone.
     fn continues(&self, unit: &UnitName, old: &Assignment, new: Option<&Assignment>) -> bool {
-        let keeps_processes = |new: &Assignment| {
-            let files = self
-                .before
-                .files
-                .get(&old.hash)
-                .zip(self.after.files.get(&new.hash));
-            old.hash == new.hash
-                || files.is_some_and(|(old, new)| {
-                    UpdateAction::between(&old.file, &new.file) != UpdateAction::Restart
-                })
+        if unit.is_template() {
+            return true;
+        }
+        let Some(new) = new else {
+            return false;
         };
-        let new = new.filter(|new| [old.desired, DesiredState::Launched].contains(&new.desired));
-        unit.is_template() || (new.is_some_and(keeps_processes) && !self.interrupted.contains(unit))
+        let is_stopped = new.desired != old.desired && new.desired != DesiredState::Launched;
+        if is_stopped || self.interrupted.contains(unit) {
+            return false;
+        }
+        if old.hash == new.hash {
+            return true;
+        }
+        let old_file = self.before.files.get(&old.hash);
+        let new_file = self.after.files.get(&new.hash);
+        old_file.zip(new_file).is_some_and(|(old, new)| {
+            UpdateAction::between(&old.file, &new.file) != UpdateAction::Restart
+        })
     }
 }
 
@@ -127,12 +136,12 @@ fn interrupted<'a>(cluster: &'a Cluster, change: &'a Change) -> BTreeSet<&'a Uni
             _ => continue,
         };
     }
-    let reads_one = |unit: &&UnitName| {
+    let reads_changed_credential = |unit: &&UnitName| {
         let mut used = file(cluster, unit).into_iter().flat_map(used_credentials);
         used.any(|credential| credentials.contains(&credential.name))
     };
     if !credentials.is_empty() {
-        units.extend(cluster.units.keys().filter(reads_one));
+        units.extend(cluster.units.keys().filter(reads_changed_credential));
     }
     units
 }

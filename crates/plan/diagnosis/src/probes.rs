@@ -50,6 +50,15 @@ pub(crate) struct PathProbe<'a> {
     pub(crate) units: Vec<&'a UnitName>,
 }
 
+/// A port that services would need on their next machine.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct MovingPort {
+    /// [`ANY_AUTO_PORT`] stands for all ports of `Port=NAME:auto`.
+    number: u16,
+    /// See [`EndpointProbe::is_backend`].
+    is_backend: bool,
+}
+
 pub(crate) struct Probes<'a> {
     cluster: &'a Cluster,
     pub(crate) copies: Vec<UnitCopy<'a>>,
@@ -172,9 +181,47 @@ impl<'a> Probes<'a> {
 
     /// Returns a probe for each port that a service would use after a failover, on each machine
     /// that could take the service and has no unit on that port.
+    ///
+    /// For example, web@1 on m1 and web@2 on m2 listen on port 8080. That port is then tried on m3,
+    /// to find a firewall or a foreign listener before m1 fails. Only the [`MAX_PATHS`] highest
+    /// ports are tried.
     pub(crate) fn paths(&self) -> Vec<PathProbe<'_>> {
-        // one instance of each service, by port number and by whether the front uses that port
-        let mut users: BTreeMap<(u16, bool), BTreeMap<&str, &UnitCopy<'_>>> = BTreeMap::new();
+        let mut taken: BTreeSet<(&MachineId, u16)> = BTreeSet::new();
+        for copy in &self.copies {
+            for port in &copy.requirements.ports {
+                taken.insert((&copy.machine.id, port.number));
+            }
+        }
+        let moving_ports = self.moving_ports();
+        let mut probes = Vec::new();
+        for (port, services) in moving_ports.iter().rev().take(MAX_PATHS) {
+            for &id in &self.ring {
+                if taken.contains(&(id, port.number)) {
+                    continue;
+                }
+                let arriving = services
+                    .values()
+                    .filter(|copy| self.would_bring_port_to(copy, id));
+                let units = Vec::from_iter(arriving.map(|copy| copy.unit));
+                if !units.is_empty()
+                    && let Some(ip) = self.address_of(&self.cluster.machines[id])
+                {
+                    probes.push(PathProbe {
+                        machine: id,
+                        address: (ip, port.number).into(),
+                        clients: self.clients_of(id, port.is_backend),
+                        units,
+                    });
+                }
+            }
+        }
+        probes
+    }
+
+    /// Returns the services that would take each port along: one instance of each, by the prefix of
+    /// its name.
+    fn moving_ports(&self) -> BTreeMap<MovingPort, BTreeMap<&str, &UnitCopy<'_>>> {
+        let mut users: BTreeMap<MovingPort, BTreeMap<&str, &UnitCopy<'_>>> = BTreeMap::new();
         for copy in self
             .serving()
             .filter(|copy| takes_its_port_along(&copy.requirements))
@@ -184,44 +231,24 @@ impl<'a> Probes<'a> {
                 if !is_auto && self.only_announces(copy, port.number) {
                     continue;
                 }
-                let number = if is_auto { ANY_AUTO_PORT } else { port.number };
-                let services = users
-                    .entry((number, is_backend(&copy.requirements, &port.name)))
-                    .or_default();
+                let moving = MovingPort {
+                    number: if is_auto { ANY_AUTO_PORT } else { port.number },
+                    is_backend: is_backend(&copy.requirements, &port.name),
+                };
+                let services = users.entry(moving).or_default();
                 services.entry(copy.unit.prefix()).or_insert(copy);
             }
         }
-        let ports_of = |copy: &UnitCopy<'a>| {
-            Vec::from_iter(
-                copy.requirements
-                    .ports
-                    .iter()
-                    .map(|port| (&copy.machine.id, port.number)),
-            )
-        };
-        let taken = BTreeSet::from_iter(self.copies.iter().flat_map(ports_of));
-        let mut probes = Vec::new();
-        for (&(port, is_backend), services) in users.iter().rev().take(MAX_PATHS) {
-            for &id in self.ring.iter().filter(|id| !taken.contains(&(**id, port))) {
-                let machine = &self.cluster.machines[id];
-                let arriving = services.values().filter(|copy| {
-                    copy.machine.id != *id
-                        && self.cluster.is_suitable(machine, &copy.requirements)
-                        && self.cluster.lack(id, &copy.requirements).is_none()
-                        && !follows_unit_on(self.cluster, &copy.requirements, id)
-                });
-                let units = Vec::from_iter(arriving.map(|copy| copy.unit));
-                if let Some(ip) = self.address_of(machine).filter(|_| !units.is_empty()) {
-                    probes.push(PathProbe {
-                        machine: id,
-                        address: (ip, port).into(),
-                        clients: self.clients_of(id, is_backend),
-                        units,
-                    });
-                }
-            }
-        }
-        probes
+        users
+    }
+
+    /// Whether a copy could fail over to a machine, and would need its port to be free there.
+    fn would_bring_port_to(&self, copy: &UnitCopy<'_>, id: &MachineId) -> bool {
+        let machine = &self.cluster.machines[id];
+        copy.machine.id != *id
+            && self.cluster.is_suitable(machine, &copy.requirements)
+            && self.cluster.lack(id, &copy.requirements).is_none()
+            && !follows_unit_on(self.cluster, &copy.requirements, id)
     }
 
     /// Whether a unit's port is served by a program that would not move with it, such as the machine's own
@@ -236,7 +263,8 @@ impl<'a> Probes<'a> {
             .is_some_and(Condition::is_true);
         // only a machine that cannot tell who listens publishes `Subject::Listeners`
         let knows_listeners = !conditions.contains_key(&Subject::Listeners);
-        let mut listeners = conditions
+        // empty if the listener is no unit of the cluster, in which case it stays, too
+        let mut listening_units = conditions
             .keys()
             .filter_map(|subject| subject.listener_on(port));
         let stays = |name: &str| {
@@ -244,7 +272,7 @@ impl<'a> Probes<'a> {
             unit.and_then(|unit| unit.requirements.as_deref())
                 .is_some_and(stays_on_its_machine)
         };
-        answers && knows_listeners && listeners.all(stays)
+        answers && knows_listeners && listening_units.all(stays)
     }
 
     /// Returns the copies with ports that should answer. It includes both versions of a blue-green

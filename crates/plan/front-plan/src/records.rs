@@ -55,18 +55,18 @@ pub struct Account {
     pub thumbprint: String,
 }
 
-/// How far the replacement of the account and of the certificates' keys is. It waits until the
-/// cluster's own CA has been replaced, so that a leaked key of that CA gives no access to the new
-/// keys.
+/// How far the replacement of the ACME account and of the certificates' keys is, after
+/// `fleetctl cluster replace-ca`. The leader takes the steps in this order.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub enum KeyReplacement {
-    /// It begins when the cluster's CA of this generation has been replaced.
+    /// Waits until the cluster's own CA has a later generation than this, so that a leaked key of
+    /// the old CA gives no access to the new keys.
     AwaitsAuthority(u32),
-    /// This account is being replaced. Certificate orders wait until all fronts answer challenges
-    /// for the new account.
+    /// Replaces this old account. Certificate orders wait until all fronts answer challenges for
+    /// the new account.
     Retires(Account),
-    /// The certificates are being ordered, and the authority is yet to close this account.
+    /// Asks the ACME server to close this old account, while the new account orders certificates.
     Closes(Account),
 }
 
@@ -105,11 +105,12 @@ impl SiteOptions {
 #[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Report {
-    /// The [version](crate::Front::version) that it has tried.
+    /// The [version](crate::Front::version) of the sites that the machine has tried to serve.
     pub version: String,
-    /// Why Caddy does not serve that.
+    /// Why Caddy does not serve that version; empty if it does.
     pub problem: String,
-    /// The host names whose directives or certificate its Caddy refuses. The reason may quote a password, and is only logged.
+    /// The host names whose directives or certificate its Caddy refuses. The reason may quote a
+    /// password, and is only logged.
     pub refused: BTreeSet<String>,
 }
 
@@ -128,7 +129,7 @@ impl Key<'_> {
 }
 
 impl Records {
-    /// Adds, replaces or removes the record with a name.
+    /// Stores a record by its [name](Key::name). A missing or malformed value removes the record.
     pub fn enter(&mut self, name: &str, value: Option<&[u8]>) {
         match Vec::from_iter(name.split('/').skip(1))[..] {
             ["settings"] => self.settings = decode(value),

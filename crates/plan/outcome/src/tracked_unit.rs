@@ -3,6 +3,16 @@
 //! The first statuses after a request may still describe the time before it: a unit that failed
 //! yesterday looks failed until its machine starts it again. So most outcomes are attributed to the
 //! request only once the machine was seen to act, or after they have lasted for a while.
+//!
+//! The [`Phase`] is what one status says on its own. This file adds the history. For example, after
+//! `fleetctl start` of that unit, the phase `Failed` becomes the outcome:
+//!
+//! - at once, if the unit was seen starting in between;
+//! - after [`REPORT_DELAY`] at most, if the machine reports anything else than before;
+//! - after [`CONFIRMATION_LIMIT`], if the report is still yesterday's.
+//!
+//! A unit *settles* by staying active for its `settle_time`. If such a unit crashes, the outcome
+//! also waits up to [`EXPLANATION_LIMIT`] for the reason.
 
 use std::time::Duration;
 
@@ -37,11 +47,13 @@ pub struct TrackedUnit {
     starts_again: bool,
     /// The order that the request has given to the unit.
     pub order: Option<Order>,
-    /// What machines reported before the request; for a global unit, as long as they report it.
+    /// What machines reported before the request. For a global unit, an entry is dropped when its
+    /// machine reports anything else.
     states_before: Vec<MachineUnitState>,
-    /// Whether the cluster's records have shown the request.
+    /// Whether the cluster's records have shown the request. Before that, `Phase::Superseded` only
+    /// means that the status lags behind; afterwards, that another client has changed the unit.
     confirmed: bool,
-    /// Whether systemd has been seen starting or stopping the unit since.
+    /// Whether systemd has been seen starting or stopping the unit since it was `confirmed`.
     acted: bool,
     /// The latest status.
     pub status: UnitStatus,
@@ -108,9 +120,12 @@ impl TrackedUnit {
         self.now = now;
     }
 
-    /// How long the unit has been in its phase.
-    fn age(&self) -> Duration {
+    fn time_in_phase(&self) -> Duration {
         self.now.saturating_sub(self.phase_since)
+    }
+
+    fn must_settle(&self) -> bool {
+        !self.settle_time.is_zero()
     }
 
     /// Records a new status.
@@ -174,38 +189,40 @@ impl TrackedUnit {
             REPORT_DELAY
         };
         let job_ended = !is_polled && self.goal == Goal::Started && self.start_job_ended();
-        let is_certain = self.acted || job_ended || self.age() >= report_delay;
+        let is_due_to_request = self.acted || job_ended || self.time_in_phase() >= report_delay;
         if let Some(crash) = self.crash() {
             let problem = match &self.phase {
                 // prefer the reason of the phase, which also names the machine
-                Phase::Failed(problem) if self.settle_time.is_zero() => problem.clone(),
+                Phase::Failed(problem) if !self.must_settle() => problem.clone(),
                 _ => Reason::Reported(crash.to_owned()),
             };
             return Some(Err(FailureCause::Failed(problem)));
         }
         match &self.phase {
-            Phase::Reached => (self.age() >= self.settle_time).then_some(Ok(())),
+            Phase::Reached => (self.time_in_phase() >= self.settle_time).then_some(Ok(())),
             Phase::ProbablyReached | Phase::Skipped(_) if self.is_previous_attempt() => None,
-            Phase::ProbablyReached if is_certain => Some(self.check_exit()),
+            Phase::ProbablyReached if is_due_to_request => Some(self.check_exit()),
             // wait before accepting a skip, because a server of an earlier release does not say
             // whether the leader tries another machine
-            Phase::Skipped(_) if self.age() >= report_delay => Some(Ok(())),
-            Phase::Interrupted(problem) if self.age() >= CONFIRMATION_LIMIT => {
+            Phase::Skipped(_) if self.time_in_phase() >= report_delay => Some(Ok(())),
+            Phase::Interrupted(problem) if self.time_in_phase() >= CONFIRMATION_LIMIT => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
             // A problem from before the request, such as a failed start, fails a stop only if the
             // unit stays active.
-            Phase::Failed(problem) if self.goal.is_shutdown() && self.is_known(problem) => {
+            Phase::Failed(problem) if self.goal.is_shutdown() && self.predates_request(problem) => {
                 let mut states = self.status.states.iter();
                 let stays_up = states.any(|state| state.active_state() == ActiveState::Active);
-                (stays_up && self.age() >= CONFIRMATION_LIMIT)
+                (stays_up && self.time_in_phase() >= CONFIRMATION_LIMIT)
                     .then(|| Err(FailureCause::Failed(problem.clone())))
             }
-            Phase::Failed(_) if self.is_unexplained() || self.is_outdated() => None,
-            Phase::Failed(problem) if is_certain => {
+            Phase::Failed(_) if self.awaits_crash_reason() || self.awaits_report_of_start() => None,
+            Phase::Failed(problem) if is_due_to_request => {
                 Some(Err(FailureCause::Failed(problem.clone())))
             }
-            Phase::Superseded(change) if self.confirmed || self.age() >= CONFIRMATION_LIMIT => {
+            Phase::Superseded(change)
+                if self.confirmed || self.time_in_phase() >= CONFIRMATION_LIMIT =>
+            {
                 Some(Err(FailureCause::Superseded(change.clone())))
             }
             _ => None,
@@ -215,11 +232,11 @@ impl TrackedUnit {
     /// Whether a failure because of another unit may still pass: its machine tries again as soon as that
     /// unit is there.
     pub fn may_recover(&self) -> bool {
-        self.age() < CONFIRMATION_LIMIT
+        self.time_in_phase() < CONFIRMATION_LIMIT
     }
 
     /// Whether the machine has not reported yet what has become of the requested start.
-    fn is_outdated(&self) -> bool {
+    fn awaits_report_of_start(&self) -> bool {
         let is_unchanged = if self.status.global {
             let states = self.status.states.iter();
             let mut failed = states.filter(|state| global::failure(state).is_some());
@@ -228,23 +245,24 @@ impl TrackedUnit {
             !self.acted && self.status.states == self.states_before
         };
         let is_start = self.is_change && self.goal == Goal::Started;
-        is_start && is_unchanged && self.age() < CONFIRMATION_LIMIT
+        is_start && is_unchanged && self.time_in_phase() < CONFIRMATION_LIMIT
     }
 
     /// Whether the machine still reports how the unit had ended before it was asked to start again.
     fn is_previous_attempt(&self) -> bool {
-        self.starts_again && !self.status.states.is_empty() && self.is_outdated()
+        self.starts_again && !self.status.states.is_empty() && self.awaits_report_of_start()
     }
 
     /// Fails a service that has exited although it must keep running for its settle time. A job may
     /// end.
     fn check_exit(&self) -> Result<(), FailureCause> {
-        let must_settle = !self.settle_time.is_zero();
-        let state = current_state(&self.status).filter(|_| must_settle);
-        match state.filter(|state| state.activity() == Activity::Exited) {
-            Some(state) => Err(FailureCause::Failed(Reason::Reported(state.ending.clone()))),
-            None => Ok(()),
+        if self.must_settle()
+            && let Some(state) = current_state(&self.status)
+            && state.activity() == Activity::Exited
+        {
+            return Err(FailureCause::Failed(Reason::Reported(state.ending.clone())));
         }
+        Ok(())
     }
 
     /// Why the unit has crashed, if it must settle or its start has failed. systemd may have restarted it.
@@ -253,16 +271,17 @@ impl TrackedUnit {
             // its phase considers all machines
             return None;
         }
-        let state = current_state(&self.status).filter(|_| self.confirmed)?;
-        if self
+        let is_order_open = self
             .order
-            .is_some_and(|it| order::result(it, &self.status).is_none())
-        {
+            .is_some_and(|it| order::result(it, &self.status).is_none());
+        if !self.confirmed || is_order_open {
+            // the status is still about the run before the request
             return None;
         }
+        let state = current_state(&self.status)?;
         // systemd may have restarted the unit before its machine could report the failed start
         let has_start_failed = self.goal == Goal::Started && state.start_failed;
-        if self.settle_time.is_zero() && !has_start_failed {
+        if !self.must_settle() && !has_start_failed {
             return None;
         }
         let is_new = !state.crash.is_empty() && !self.states_before.contains(state);
@@ -270,10 +289,12 @@ impl TrackedUnit {
     }
 
     /// Whether the machine is about to report why the unit has crashed.
-    fn is_unexplained(&self) -> bool {
+    fn awaits_crash_reason(&self) -> bool {
         let has_reason = current_state(&self.status).is_none_or(|state| !state.problem.is_empty());
-        let must_settle = !self.settle_time.is_zero();
-        must_settle && !self.status.global && !has_reason && self.age() < EXPLANATION_LIMIT
+        self.must_settle()
+            && !self.status.global
+            && !has_reason
+            && self.time_in_phase() < EXPLANATION_LIMIT
     }
 
     /// Whether the machine reports that the start job has ended, and did not report the same before
@@ -286,7 +307,7 @@ impl TrackedUnit {
     }
 
     /// Whether a machine reported this problem before the request.
-    fn is_known(&self, reason: &Reason) -> bool {
+    fn predates_request(&self, reason: &Reason) -> bool {
         let Reason::State { problem, .. } = reason else {
             return false;
         };
@@ -297,7 +318,7 @@ impl TrackedUnit {
     pub fn is_settling(&self) -> bool {
         match self.phase {
             Phase::Reached | Phase::ProbablyReached => true,
-            Phase::Failed(_) => self.age() < POLLED_REPORT_DELAY,
+            Phase::Failed(_) => self.time_in_phase() < POLLED_REPORT_DELAY,
             // the machine checks that the service does not fail at once
             Phase::InProgress(_) => current_state(&self.status).is_some_and(|state| {
                 state.starting
@@ -311,7 +332,7 @@ impl TrackedUnit {
     /// What the unit is waiting for, or its state.
     pub fn reason(&self) -> &Reason {
         match &self.phase {
-            Phase::Reached if !self.settle_time.is_zero() => &Reason::Unsettled,
+            Phase::Reached if self.must_settle() => &Reason::Unsettled,
             Phase::Reached | Phase::ProbablyReached => &Reason::NoResult,
             Phase::Superseded(_) => &Reason::Unconfirmed,
             Phase::Failed(reason)
@@ -324,7 +345,7 @@ impl TrackedUnit {
 
     /// How long the unit has been pending. `None` if it is not.
     pub fn pending_time(&self) -> Option<Duration> {
-        matches!(self.phase, Phase::Pending(_)).then(|| self.age())
+        matches!(self.phase, Phase::Pending(_)).then(|| self.time_in_phase())
     }
 }
 

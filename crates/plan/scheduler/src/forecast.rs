@@ -52,14 +52,20 @@ struct Decision {
 }
 
 enum Placement {
+    /// The unit gets this machine, to which it is not assigned yet.
     Moved(MachineKey),
+    /// The unit stays assigned to the failed machine.
     Retained,
+    /// The unit gets no machine, because of these refusals. The list is empty for a global unit.
     Pending(Vec<(MachineId, Refusal)>),
 }
 
 impl Cache {
-    /// Plans the failure of one machine, and then takes the plan back. `copy` equals the records of the
-    /// latest pass, before and afterwards. A move lists up to `choices` machines, or all replicas.
+    /// Plans the failure of the machine `id`, and then takes the plan back. `copy` must equal the
+    /// records of the latest pass, and is restored before the function returns.
+    ///
+    /// [`FailoverOutcome::Moves`] lists up to `choices` machines. For units with replicated
+    /// volumes, it lists all suitable machines with replicas.
     pub(crate) fn forecast(
         &mut self,
         copy: &mut Cluster,
@@ -80,6 +86,7 @@ impl Cache {
             .lost_machines
             .insert(id.clone(), LostMachine::long_ago());
         let decisions = self.decide(copy, &changes, context, &units, from);
+        // put the machine back, first into the records and then into the cache
         copy.machines.insert(id.clone(), machine);
         match earlier_loss {
             Some(loss) => copy.lost_machines.insert(id.clone(), loss),
@@ -195,23 +202,24 @@ impl Reader<'_> {
             .chain(global)
         {
             group.retain(|unit| self.decisions.contains_key(unit));
-            let first = failovers.len();
-            for &unit in &group {
-                let (name, outcome) = (
-                    snapshot.units[unit].name.clone(),
-                    self.outcome(unit, &group),
-                );
-                match failovers[first..]
-                    .iter_mut()
-                    .find(|other: &&mut Failover| other.outcome == outcome)
-                {
-                    Some(failover) => failover.units.push(name),
-                    None => failovers.push(Failover {
-                        units: vec![name],
-                        from: snapshot.machines[self.from].id.clone(),
-                        outcome,
-                    }),
-                }
+            failovers.extend(self.failovers_of_group(&group));
+        }
+        failovers
+    }
+
+    fn failovers_of_group(&self, group: &[UnitKey]) -> Vec<Failover> {
+        let snapshot = self.view.snapshot;
+        let mut failovers: Vec<Failover> = Vec::new();
+        for &unit in group {
+            let name = snapshot.units[unit].name.clone();
+            let outcome = self.outcome(unit, group);
+            match failovers.iter_mut().find(|other| other.outcome == outcome) {
+                Some(failover) => failover.units.push(name),
+                None => failovers.push(Failover {
+                    units: vec![name],
+                    from: snapshot.machines[self.from].id.clone(),
+                    outcome,
+                }),
             }
         }
         failovers
@@ -236,39 +244,45 @@ impl Reader<'_> {
                 .copied()
                 .filter(|member| matches!(self.decisions[member].placement, Placement::Moved(_))),
         );
-        let replicas = Vec::from_iter(
+        let replicas_by_unit = Vec::from_iter(
             moving
                 .iter()
                 .filter_map(|member| self.decisions[member].replicas.as_ref()),
         );
-        let others = machines.members().filter(|machine| {
-            ![self.from, to].contains(machine) && replicas.iter().all(|all| all.contains(machine))
+        let has_volumes = !replicas_by_unit.is_empty();
+        let alternatives = machines.members().filter(|machine| {
+            let has_all_data = replicas_by_unit
+                .iter()
+                .all(|replicas| replicas.contains(machine));
+            has_all_data && ![self.from, to].contains(machine)
         });
         let check = |machine| match self.view.check_destination(&moving, machine) {
             // a machine with the data takes its units in spite of a cordon
-            Err(Refusal::Cordoned(_)) if !replicas.is_empty() => {
+            Err(Refusal::Cordoned(_)) if has_volumes => {
                 self.view.check_group_despite_cordon(&moving, machine)
             }
             checked => checked,
         };
         let id = |machine: MachineKey| machines[machine].id.clone();
         if let Err(failure) = self.view.check_start(unit, &moving, to) {
-            let refusals = others.filter_map(|machine| Some((id(machine), check(machine).err()?)));
+            let refusals =
+                alternatives.filter_map(|machine| Some((id(machine), check(machine).err()?)));
             let all = [(id(to), failure)].into_iter().chain(refusals);
             return FailoverOutcome::Refused(all.take(MAX_REFUSALS).collect());
         }
-        let count = if replicas.is_empty() {
-            self.choices
-        } else {
+        let count = if has_volumes {
             usize::MAX
+        } else {
+            self.choices
         };
         let all = [to]
             .into_iter()
-            .chain(others.filter(|&machine| check(machine).is_ok()));
+            .chain(alternatives.filter(|&machine| check(machine).is_ok()));
         FailoverOutcome::Moves(all.take(count.max(1)).map(id).collect())
     }
 
-    /// Returns why a unit stays pending. A unit that waits for a peer has the outcome of that peer.
+    /// Returns why a unit stays pending. A unit that waits for a peer has the outcome of that peer:
+    /// if web has `MachineOf=db` and the volume of db has no replica, both get `NoReplica`.
     fn cause_of_wait(&self, unit: UnitKey, group: &[UnitKey]) -> FailoverOutcome {
         let snapshot = self.view.snapshot;
         let stranded_peers = |follower: UnitKey| {

@@ -9,8 +9,11 @@
 //! 3. A recorded placement is deleted if the unit is not there any more. The next plan finds the unit
 //!    on the machine that has it, or places it like a new unit.
 //!
-//! A machine that has not noticed yet that the records were restored counts as absent: what the records
-//! say about its units is as old as they are.
+//! For example, a restored backup places v1 of web on m1, but m2 runs v2 by now. The record gets
+//! v2, the placement on m1 is deleted, and the next plan finds web on m2.
+//!
+//! A machine has *returned* once it has noticed the restore and registered again. Until then it
+//! counts as absent: its unit states come from the restored records, and are just as old.
 //!
 //! Units without a record keep running: see [`Cluster::orphans`].
 
@@ -64,6 +67,7 @@ pub fn recover(cluster: &Cluster, noticed: i64) -> Recovery {
         }
     }
     recovery.changes.extend(delete_orders(cluster));
+    // forget the destroy requests of the restored records, without ordering any removal
     let destroyed_before = cluster
         .destroyed_units
         .iter()
@@ -137,6 +141,8 @@ fn runs_once(cluster: &Cluster, unit: &Unit) -> bool {
     kind == Some(Kind::Job { remains: false }) && !unit.may_be_global()
 }
 
+/// Takes a unit off its recorded machine. A lost machine needs a removal order for when it comes
+/// back; the assignments of registered machines are left to [`delete_orders`].
 fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> Change {
     let assignments = cluster.schedule.get(target);
     let is_assigned = assignments.is_some_and(|units| units.contains_key(unit));
@@ -153,16 +159,16 @@ fn delete_placement(cluster: &Cluster, unit: &UnitName, target: &MachineId) -> C
     }
 }
 
-/// Deletes all removal orders and the assignments of members. Lost machines keep their
-/// assignments, because their units may be retained there. Schedules lose their confirmation
-/// first: without it a machine follows no order.
+/// Deletes all removal orders, and the assignments of registered machines. Lost machines keep their
+/// assignments, because their units may be retained there. The header of each schedule is deleted
+/// first: a machine ignores a schedule without a header, and so never acts on half of it.
 fn delete_orders(cluster: &Cluster) -> Vec<Change> {
-    let is_member = |id: &MachineId| cluster.machines.contains_key(id);
+    let is_registered = |id: &MachineId| cluster.machines.contains_key(id);
     let mut changes = Vec::new();
     for id in cluster
         .scheduled_generations
         .keys()
-        .filter(|id| is_member(id))
+        .filter(|id| is_registered(id))
     {
         let machine = id.clone();
         changes.push(Change::DeleteSchedule { machine });
@@ -171,7 +177,7 @@ fn delete_orders(cluster: &Cluster) -> Vec<Change> {
         unit: unit.clone(),
         machine: machine.clone(),
     };
-    for (id, assignments) in cluster.schedule.iter().filter(|(id, _)| is_member(id)) {
+    for (id, assignments) in cluster.schedule.iter().filter(|(id, _)| is_registered(id)) {
         changes.extend(assignments.keys().map(|unit| delete_order(unit, id)));
     }
     for (id, units) in &cluster.removals {

@@ -33,7 +33,10 @@ impl Server<'_> {
     /// Returns when the stop delay begins for a unit that was `withdrawn` at this time. For a unit
     /// with a domain, it begins only when the fronts can read the withdrawal in the records,
     /// because they must lose no request.
-    fn known_since(&self, draft: &mut Draft<'_>, withdrawn: Duration) -> Duration {
+    ///
+    /// For example, web is withdrawn at 0 s, and the records show that at 2 s. With
+    /// `StopDelaySec=5`, it stops at 7 s, or at 15 s if the store does not answer.
+    fn delay_start(&self, draft: &mut Draft<'_>, withdrawn: Duration) -> Duration {
         if self
             .unit
             .spec()
@@ -41,10 +44,10 @@ impl Server<'_> {
         {
             return withdrawn;
         }
-        let latest = withdrawn + STORE_PATIENCE;
+        let deadline = withdrawn + STORE_PATIENCE;
         match draft.ask(self.name, Question::Listing) {
-            Some((Answer::Listed(false), since)) => latest.min(*since),
-            _ => latest,
+            Some((Answer::Listed(false), unlisted_since)) => deadline.min(*unlisted_since),
+            _ => deadline,
         }
     }
 }
@@ -59,8 +62,8 @@ impl<'a> Servers<'a> {
                 continue;
             }
             let mut needed = with_stop_dependencies(units, name);
-            // hold the companions back only without start-first: a unit that starts elsewhere first
-            // may need them there
+            // Companions, such as a sidecar, must keep running during the delay. With
+            // `MoveOrder=start-first` they may leave: the unit may need them elsewhere first.
             if unit.goal.intent == Intent::Remove && !spec.requirements.start_first {
                 needed.extend(leaving_companions(units, spec));
             }
@@ -74,6 +77,7 @@ impl<'a> Servers<'a> {
 
     /// Withdraws the units that the stop of `name` would disturb. Returns why the stop must wait.
     pub(super) fn withdraw(&self, draft: &mut Draft<'_>, name: &UnitName) -> Option<Wait> {
+        // a machine that is leaving the cluster has only limited time
         let limit = match draft.state.basis {
             Basis::Leaving(limits) => limits.handover,
             _ => Duration::MAX,
@@ -83,7 +87,7 @@ impl<'a> Servers<'a> {
             draft.withdrawn.insert(server.name.clone());
             let since = server.unit.withdrawn_since.unwrap_or(draft.now);
             let end = server
-                .known_since(draft, since)
+                .delay_start(draft, since)
                 .saturating_add(server.delay);
             if !draft.has_come(end.min(since.saturating_add(limit))) {
                 wait = Some(Wait::Clients(server.name.clone()));

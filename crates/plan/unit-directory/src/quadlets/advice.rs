@@ -1,4 +1,7 @@
 //! What podman's generator accepts, but would not work on the cluster as its author expects.
+//!
+//! A [`Member`] is a Quadlet of the directory. The first argument of its `advise`, `warn` and
+//! `refuse` is a part of the line that the message is about.
 
 use std::collections::BTreeMap;
 

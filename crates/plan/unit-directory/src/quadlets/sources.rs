@@ -1,4 +1,8 @@
 //! Finds the Quadlets among the files of a directory, and adds their drop-ins.
+//!
+//! `web.container` has two kinds of drop-ins: its own in `web.container.d`, and those of its
+//! service in `web.service.d`. All of them together make one [`Member`]. The Quadlet is *shadowed*
+//! if the directory also has `web.service`, which is then used instead.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -22,7 +26,7 @@ fn kind_of(path: &Path) -> Option<QuadletKind> {
     QuadletKind::from_suffix(path.extension()?.to_str()?)
 }
 
-/// The name of a drop-in's directory without `.d`, and that of the file.
+/// Splits `web.container.d/a.conf` into its target `web.container` and its name `a.conf`.
 fn drop_in_of(path: &Path) -> Option<(&str, &str)> {
     let target = path.parent()?.file_name()?.to_str()?.strip_suffix(".d")?;
     QuadletKind::from_suffix(target.rsplit('.').next()?)?;
@@ -43,10 +47,11 @@ fn is_quadlet(file: &SourceFile, kind: QuadletKind) -> bool {
     let is_unit = ["Unit", "X-Fleet", kind.section()]
         .into_iter()
         .any(has_section);
-    (is_unit && !has_section("Match")) || (may_be_empty && text.lines().all(is_blank))
+    let is_for_networkd = has_section("Match");
+    (is_unit && !is_for_networkd) || (may_be_empty && text.lines().all(is_blank))
 }
 
-/// The files by the name of their directory without `.d`, and by their own.
+/// Drop-ins by target and then by name; see [`drop_in_of`].
 type DropIns<'a> = BTreeMap<&'a str, BTreeMap<&'a str, &'a SourceFile>>;
 
 /// Takes the Quadlets and their drop-ins out of `files`. Files that have such a name but are not
@@ -83,33 +88,11 @@ fn concatenate(files: &[&SourceFile]) -> (String, Vec<SourcePart>) {
 /// The plain services that require one of the Quadlets or that one of them requires, directly or through
 /// others. For their placement, they count as containers without podman's section.
 pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Member> {
-    let mut unused = Vec::new();
-    let reader = Reader::new(files, &mut unused);
-    let service = |source: &SourceFile| {
-        let FileKind::Unit(service) = &source.kind else {
-            return None;
-        };
-        let name = QuadletName::parse(&format!("{}.container", service.stem()))?;
-        let drop_ins = drop_ins_of(&reader.service_drop_ins, drop_in_targets(service));
-        let parts = std::iter::once(source)
-            .chain(drop_ins)
-            .flat_map(SourceFile::parse);
-        let file = UnitFile::from_options(parts.flat_map(|part| part.options().to_vec()).collect())
-            .ok()?;
-        (service.unit_type() == UnitType::Service).then(|| Member {
-            path: source.path.clone(),
-            text: String::new(),
-            parts: Vec::new(),
-            quadlet: Quadlet { name, file },
-            service: service.clone(),
-            is_plain: true,
-            is_shadowed: false,
-            implied: Implied::default(),
-            joined: Vec::new(),
-            data: Vec::new(),
-            problems: Vec::new(),
-        })
-    };
+    if quadlets.is_empty() {
+        return Vec::new();
+    }
+    let mut ignored_problems = Vec::new();
+    let reader = Reader::new(files, &mut ignored_problems);
     let places_itself = |member: &Member| {
         member
             .quadlet
@@ -125,29 +108,58 @@ pub(super) fn tied_services(files: &[SourceFile], quadlets: &[Member]) -> Vec<Me
             && stop_dependencies(&one.service, &one.quadlet.file)
                 .contains(&other.service.to_string())
     };
-    let mut open = Vec::from_iter(
+    let mut untied = Vec::from_iter(
         files
             .iter()
-            .filter(|_| !quadlets.is_empty())
-            .filter_map(service),
+            .filter_map(|file| plain_service(file, &reader.service_drop_ins)),
     );
     let mut tied: Vec<Member> = Vec::new();
-    // visit each Quadlet and each service found so far, and move its neighbors out of `open`
+    // visit each Quadlet and each service found so far, and move its neighbors out of `untied`
     let mut next = 0;
     while let Some(known) = quadlets.iter().chain(&tied).nth(next) {
-        let found =
-            Vec::from_iter(open.extract_if(.., |other| needs(known, other) || needs(other, known)));
+        let found = Vec::from_iter(
+            untied.extract_if(.., |other| needs(known, other) || needs(other, known)),
+        );
         tied.extend(found);
         next += 1;
     }
     tied
 }
 
+/// Reads `db.service` as if it were `db.container`. `None` for a file that is not a service.
+fn plain_service<'a>(source: &'a SourceFile, service_drop_ins: &DropIns<'a>) -> Option<Member> {
+    let FileKind::Unit(service) = &source.kind else {
+        return None;
+    };
+    let name = QuadletName::parse(&format!("{}.container", service.stem()))?;
+    let drop_ins = drop_ins_of(service_drop_ins, drop_in_targets(service));
+    let parts = std::iter::once(source)
+        .chain(drop_ins)
+        .flat_map(SourceFile::parse);
+    let file =
+        UnitFile::from_options(parts.flat_map(|part| part.options().to_vec()).collect()).ok()?;
+    (service.unit_type() == UnitType::Service).then(|| Member {
+        path: source.path.clone(),
+        text: String::new(),
+        parts: Vec::new(),
+        quadlet: Quadlet { name, file },
+        service: service.clone(),
+        is_plain: true,
+        is_shadowed: false,
+        implied: Implied::default(),
+        joined: Vec::new(),
+        data: Vec::new(),
+        problems: Vec::new(),
+    })
+}
+
 struct Reader<'a> {
     drop_ins: DropIns<'a>,
     service_drop_ins: DropIns<'a>,
+    /// The units that have plain unit files, and so shadow Quadlets.
     units: BTreeSet<&'a UnitName>,
     problems: &'a mut Vec<FileProblem>,
+    /// The files that have become part of a member, or were refused.
     taken: BTreeSet<PathBuf>,
 }
 
@@ -181,6 +193,7 @@ impl<'a> Reader<'a> {
         reader
     }
 
+    /// Returns a member for each Quadlet, and for each instance that has drop-ins of its own.
     fn read(&mut self, files: &[SourceFile]) -> Vec<Member> {
         let mut members: BTreeMap<UnitName, Member> = BTreeMap::new();
         let mut templates = Vec::new();
@@ -189,7 +202,10 @@ impl<'a> Reader<'a> {
                 && kind_of(&file.path).is_some_and(|kind| is_quadlet(file, kind))
         });
         for file in quadlets {
-            let Some(member) = self.name(file).and_then(|name| self.member(file, name)) else {
+            let Some(member) = self
+                .name_or_refuse(file)
+                .and_then(|name| self.member(file, name))
+            else {
                 self.taken.insert(file.path.clone());
                 continue;
             };
@@ -232,7 +248,7 @@ impl<'a> Reader<'a> {
         instances.collect()
     }
 
-    fn name(&mut self, file: &SourceFile) -> Option<QuadletName> {
+    fn name_or_refuse(&mut self, file: &SourceFile) -> Option<QuadletName> {
         let name = file.path.file_name()?.to_string_lossy();
         let message = match QuadletName::parse(&name) {
             Some(name) if name.kind == QuadletKind::Container || !name.stem().contains('@') => {
@@ -248,15 +264,15 @@ impl<'a> Reader<'a> {
         None
     }
 
+    /// Merges a Quadlet with both kinds of drop-ins. `None` after an error has been recorded.
     fn member(&mut self, source: &SourceFile, name: QuadletName) -> Option<Member> {
         let files = [vec![source], drop_ins_of(&self.drop_ins, targets(&name))].concat();
         let own = self.merge(&files)?;
-        let service = match (Quadlet {
+        let quadlet = Quadlet {
             name: name.clone(),
             file: own.clone(),
-        })
-        .service()
-        {
+        };
+        let service = match quadlet.service() {
             Ok(service) => service,
             Err(error) => {
                 self.refuse(source, 0, format!("invalid ServiceName=: {error}"));

@@ -97,11 +97,13 @@ pub(super) struct Connection {
     pub(super) services: Arc<Services>,
     pub(super) access_list: Arc<CurrentAccessList>,
     pub(super) connector: MemberConnector,
+    /// Whose certificate the client has shown; `None` without a certificate.
     pub(super) owner: Option<CertificateOwner>,
     pub(super) addresses: ConnectionAddresses,
     /// The limits of a user or an anonymous client. `None` for another member.
     pub(super) client: Option<Arc<ClientLimits>>,
-    /// Why all requests are refused.
+    /// The limit that this connection exceeds. `answer` then refuses gRPC requests, and passes the
+    /// limit on to the API, which refuses its own requests.
     pub(super) refusal: Option<LimitReached>,
     /// Set when an application has authenticated at the gateway, if its login is below its limit of
     /// connections. The port then keeps this connection open, although it has no certificate.
@@ -121,10 +123,10 @@ impl Connection {
             CLIENT_WINDOWS
         };
         let connection = Arc::new(self);
-        let has_request = Arc::new(AtomicBool::new(false));
-        let is_used = has_request.clone();
+        let is_used = Arc::new(AtomicBool::new(false));
+        let is_used_in_service = is_used.clone();
         let service = service_fn(move |request| {
-            has_request.store(true, Ordering::Relaxed);
+            is_used_in_service.store(true, Ordering::Relaxed);
             let connection = connection.clone();
             async move { Ok::<_, Infallible>(connection.answer(request).await) }
         });
@@ -192,13 +194,12 @@ impl Connection {
         }
         if is_grpc(&request) {
             let path = request.uri().path();
-            let response = match check_grpc_access(&caller, path) {
-                Err(denied) if !self.may_ask_for_the_cluster(path) => {
-                    grpc_status(&denied).into_http()
-                }
-                _ => self.call_grpc(request).await,
-            };
-            return response.map(Body::new);
+            if let Err(denied) = check_grpc_access(&caller, path)
+                && !self.may_ask_for_the_cluster(path)
+            {
+                return refuse(&request, &denied);
+            }
+            return self.call_grpc(request).await.map(Body::new);
         }
         if let Caller::Machine(machine) = &caller
             && request.uri().path() == address_exchange::PATH
@@ -221,6 +222,11 @@ impl Connection {
         if gateway::serves(request.uri().path()) {
             return self.call_gateway(&caller, request).await;
         }
+        self.call_api(caller, request).await
+    }
+
+    /// Passes a request to the HTTP API, with what is known about the client as extensions.
+    async fn call_api(&self, caller: Caller, request: Request<Incoming>) -> Response<Body> {
         let Some(api) = self.services.api.get() else {
             return starting();
         };
@@ -303,7 +309,7 @@ fn is_grpc(request: &Request<Incoming>) -> bool {
     content_type.is_some_and(|value| value.as_bytes().starts_with(b"application/grpc"))
 }
 
-/// The answer to a client that has not authenticated itself.
+/// The answer to a client that is denied access, in the protocol of its request.
 fn refuse(request: &Request<Incoming>, denied: &Denied) -> Response<Body> {
     if is_grpc(request) {
         let response = grpc_status(denied).into_http::<tonic::body::Body>();

@@ -92,7 +92,7 @@ pub(super) async fn probe(
 }
 
 /// Decides which answer counts at each address, as in the table above. `own` are the addresses that
-/// the machine has published or connects from.
+/// the machine has published or connects from, and `found` those that were announced for it.
 fn required_proofs(
     own: &BTreeSet<SocketAddr>,
     found: impl Iterator<Item = SocketAddr>,
@@ -123,7 +123,7 @@ where
     C: Future<Output = io::Result<S>>,
     I: Future<Output = Option<bool>>,
 {
-    let mut without_answer = Reachability::Unreachable;
+    let mut result_without_proof = Reachability::Unreachable;
     let mut attempts = FuturesUnordered::new();
     for _ in 0..PROBES {
         for &address in addresses.keys() {
@@ -135,30 +135,35 @@ where
             let Some(&proof) = addresses.get(&address) else {
                 continue;
             };
-            let shown = match attempt.map_err(|error| error.kind()) {
-                Ok(stream) => timeout(CERTIFICATE_TIMEOUT, is_machine(stream)).await,
-                Err(ErrorKind::ConnectionRefused) => Ok(None),
+            let has_right_certificate = match attempt.map_err(|error| error.kind()) {
+                Ok(stream) => timeout(CERTIFICATE_TIMEOUT, is_machine(stream))
+                    .await
+                    .ok()
+                    .flatten(),
+                Err(ErrorKind::ConnectionRefused) => None,
                 Err(ErrorKind::HostUnreachable | ErrorKind::TimedOut) => continue,
                 Err(_) => {
                     // the probe could not be sent to the machine's own address, so silence proves
                     // nothing
                     if proof == Proof::AnyAnswer {
-                        without_answer = Reachability::Unknown;
+                        result_without_proof = Reachability::Unknown;
                     }
                     continue;
                 }
             };
-            // Without a certificate, the kind of address decides. An address whose answer does not
-            // count is not probed again.
-            let has_right_certificate = shown.ok().flatten();
-            if has_right_certificate.unwrap_or(proof == Proof::AnyAnswer) {
+            let counts = matches!(
+                (has_right_certificate, proof),
+                (Some(true), _) | (None, Proof::AnyAnswer)
+            );
+            if counts {
                 return Reachability::Reachable;
             }
+            // stop probing this address, and ignore the attempts that are still on their way to it
             addresses.remove(&address);
         }
         sleep_until(next_probe).await;
     }
-    without_answer
+    result_without_proof
 }
 
 #[cfg(test)]

@@ -49,18 +49,22 @@ impl Quota {
             SpaceUse::Replaces => self.limit + self.limit / 16,
             SpaceUse::Adds => self.limit,
         };
-        let exceeds = state.bytes() + bytes > limit;
-        // hysteresis: near the limit the alarm must not toggle between small and large writes
-        let has_room = state.bytes() + bytes <= self.limit - self.limit / 16;
-        if exceeds || has_room {
-            self.exceeded
-                .send_if_modified(|exceeded| std::mem::replace(exceeded, exceeds) != exceeds);
+        let needed = state.bytes() + bytes;
+        if needed > limit {
+            self.set_alarm(true);
+            return Err(RequestError::NoSpace);
         }
-        if exceeds {
-            Err(RequestError::NoSpace)
-        } else {
-            Ok(())
+        // Clear the alarm only a sixteenth below the quota. Otherwise it would toggle
+        // between small and large writes.
+        if needed <= self.limit - self.limit / 16 {
+            self.set_alarm(false);
         }
+        Ok(())
+    }
+
+    fn set_alarm(&self, is_raised: bool) {
+        self.exceeded
+            .send_if_modified(|exceeded| std::mem::replace(exceeded, is_raised) != is_raised);
     }
 
     /// Whether commands are refused: etcd's alarm `NOSPACE`.

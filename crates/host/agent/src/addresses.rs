@@ -23,7 +23,7 @@ use systemd::Systemd;
 use tokio::time::sleep;
 use unitfile::UnitName;
 
-use crate::claims::Claims;
+use crate::claims::{Claims, Tenure};
 use crate::publisher::Publisher;
 
 mod granted;
@@ -65,7 +65,8 @@ impl Addresses {
         }
     }
 
-    /// Uses the grant of an address, which cannot be revoked meanwhile. None if it has none.
+    /// Calls `f` under the lock, so that the grant cannot be revoked meanwhile. Returns `None` if
+    /// the address is not granted.
     fn with_grant<T>(&self, ip: IpAddr, f: impl FnOnce(&mut GrantedAddress) -> T) -> Option<T> {
         self.needed.lock().get_mut(&ip)?.as_mut().map(f)
     }
@@ -111,26 +112,9 @@ impl Addresses {
         let has_current_claim =
             self.with_grant(ip, |granted| self.claims.is_current(&granted.tenure)) == Some(true);
         if !has_current_claim {
-            let is_in_use = false;
-            let written = self
-                .claims
-                .write(&tenure, claim, assignment, is_in_use)
-                .await;
-            let wait = written.as_ref().err().and_then(Failure::wait);
-            // another machine has the claim: give the address up, and let the service wait
-            if matches!(wait, Some(Wait::Address(..))) {
-                self.revoke(ip).await;
-                self.write_need(&need);
-            }
-            written?;
-            // Restored records may lack the claim of a machine that still has the address. Wait for
-            // that machine to give it up, unless the address was granted here before.
-            let grant = self.files.read_grant(ip);
-            let is_first_grant = grant.is_none_or(|grant| grant.until.is_zero());
-            if is_first_grant {
-                self.claims.check_rollback(claim)?;
-            }
+            self.write_claim(&tenure, claim, assignment, &need).await?;
         }
+        // carry over what was last reported, so that events and warnings are not repeated
         let earlier = self.with_grant(ip, |granted| (granted.is_reported, granted.problem.take()));
         let (is_reported, problem) = earlier.unwrap_or((self.files.report(ip).added, None));
         let granted = GrantedAddress {
@@ -142,6 +126,39 @@ impl Addresses {
         };
         self.needed.lock().insert(ip, Some(granted));
         self.claims.confirm(claim, tenure);
+        Ok(())
+    }
+
+    /// Writes the claim on an address. Fails while another machine may have the address.
+    async fn write_claim(
+        &self,
+        tenure: &Tenure,
+        claim: &Claim,
+        assignment: Option<&Assignment>,
+        need: &Grant,
+    ) -> Result<(), Failure> {
+        let ip = need.address.ip();
+        let is_in_use = false;
+        let written = self
+            .claims
+            .write(tenure, claim, assignment, is_in_use)
+            .await;
+        if let Err(failure) = written {
+            let is_claimed_elsewhere = matches!(failure.wait(), Some(Wait::Address(..)));
+            if is_claimed_elsewhere {
+                // give the address up, and let the service wait
+                self.revoke(ip).await;
+                self.write_need(need);
+            }
+            return Err(failure);
+        }
+        // If m1 has the address and restored records lack its claim, the claim of m2 succeeds. m2
+        // must then wait until m1 has given the address up. m1 has a grant, and need not wait.
+        let grant = self.files.read_grant(ip);
+        let is_first_grant = grant.is_none_or(|grant| grant.until.is_zero());
+        if is_first_grant {
+            self.claims.check_rollback(claim)?;
+        }
         Ok(())
     }
 
@@ -171,7 +188,9 @@ impl Addresses {
                 self.record_event(ip, Some("the machine's lease was not renewed in time"));
             }
             let is_granted = || self.with_grant(ip, |_| ()).is_some();
-            let problem = match self.with_grant(ip, |granted| self.files.grant(&granted.grant())) {
+            let renewed = self.with_grant(ip, |granted| self.files.grant(&granted.grant()));
+            // empty if the machine has the address, or is about to get it
+            let problem = match renewed {
                 None => return,
                 Some(Ok(())) => service.check(is_granted).await,
                 Some(Err(error)) => format!("cannot grant {ip}: {error}"),
@@ -187,7 +206,8 @@ impl Addresses {
                 is_from_service: report.problem == problem,
                 text: problem,
             });
-            if self.with_grant(ip, |granted| granted.set_problem(problem)) == Some(true) {
+            let has_changed = self.with_grant(ip, |granted| granted.set_problem(problem));
+            if has_changed == Some(true) {
                 on_problem();
             }
             tokio::select! {

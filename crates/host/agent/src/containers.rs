@@ -170,19 +170,21 @@ impl Containers {
         // only test that podman accepts the Quadlet
         self.generate(version).await?;
         let unit = &version.spec.names.record;
-        let quadlet = Quadlet::of(&version.file).filter(|_| !unit.is_template());
-        if let Some(quadlet) = &quadlet
-            && let Some((_, name)) = quadlet.image_source()
-        {
+        if unit.is_template() {
+            return Ok(());
+        }
+        let Some(quadlet) = Quadlet::of(&version.file) else {
+            return Ok(());
+        };
+        // with `ImageFrom=`, fleetctl has sent the image to the cluster
+        if let Some((_, name)) = quadlet.image_source() {
             progress(format!("loading {name}"));
             return self
-                .load(quadlet, contents)
+                .load(&quadlet, contents)
                 .await
                 .map_err(|error| not_fetched(format!("cannot load {name}: {error}")));
         }
-        let Some(image) =
-            quadlet.and_then(|quadlet| quadlet.image(unit).or_else(|| quadlet.local_image(unit)))
-        else {
+        let Some(image) = quadlet.image(unit).or_else(|| quadlet.local_image(unit)) else {
             return Ok(());
         };
         if self.podman.has_image(&image.reference).await {
@@ -240,7 +242,9 @@ impl Containers {
     /// Returns the registry login for a Quadlet whose own commands may pull an image. Gives up
     /// after [`LOGIN_TIMEOUT`], so that the unit starts even if the store is down.
     pub(crate) async fn login(&self, file: &UnitFile) -> Option<Vec<u8>> {
-        Quadlet::of(file).filter(Quadlet::may_pull)?;
+        if !Quadlet::of(file)?.may_pull() {
+            return None;
+        }
         let login = tokio::time::timeout(LOGIN_TIMEOUT, self.credential(file, REGISTRY_LOGIN));
         login.await.ok()?.ok()?
     }
@@ -277,13 +281,15 @@ impl Containers {
             name: name.to_owned(),
             version: None,
         };
-        let own_name = credential_name(file, name);
+        let name_in_namespace = credential_name(file, name);
         let mut used = used_credentials(file).into_iter();
-        let own = used.find(|credential| credential.name == own_name);
-        let value = source.read(&own.unwrap_or_else(|| latest(&own_name))).await;
+        let own = used.find(|credential| credential.name == name_in_namespace);
+        let value = source
+            .read(&own.unwrap_or_else(|| latest(&name_in_namespace)))
+            .await;
         let value = match value {
             // a namespace without a login of its own pulls as the rest of the cluster does
-            Ok(None) if name == REGISTRY_LOGIN && own_name != name => {
+            Ok(None) if name == REGISTRY_LOGIN && name_in_namespace != name => {
                 source.read(&latest(name)).await
             }
             value => value,

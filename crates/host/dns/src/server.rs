@@ -1,11 +1,12 @@
 //! The name server: answers on the sockets that systemd passes.
 //!
-//! The same code runs in each [`Role`]. The relay has many addresses: the one that a client asks
-//! selects a [`View`] and one upstream name server.
+//! The same code runs in each [`Role`]. The *authority* answers only for the cluster's domain; the
+//! *resolver* and the *relay* forward other names. The relay has many addresses. The address that a
+//! unit asks selects its [`View`] (its namespace and its upstream name servers), and one of those
+//! servers.
 //!
-//! The *authority* answers only for the cluster's domain; the *resolver* and the *relay* forward
-//! other names. Answers come from two files that fleetd writes: the *zone* with the names of units
-//! and machines, and the *routes*, in which the front's Caddy looks up the instances of a domain.
+//! Answers come from two files that fleetd writes: the *zone* with the names of units and machines,
+//! and the *routes*, in which the front's Caddy looks up the instances of a domain.
 
 use std::hash::{BuildHasher as _, RandomState};
 use std::io;
@@ -37,7 +38,7 @@ use crate::view::RelayAddress;
 
 /// The number of forwarded queries that may wait for the replies of one name server.
 const MAX_FORWARDED: usize = 4096;
-/// The number of connections to each socket. Other machines cannot use up those of this one.
+/// The limit of connections for each socket, so that remote clients cannot lock out local ones.
 const MAX_CONNECTIONS: usize = 256;
 /// How long a client may take to send a query, or to read a reply.
 const CLIENT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -189,9 +190,12 @@ impl Server {
     /// which the queries of containers also have. Otherwise neighbors could use it if the machine
     /// forwards packets.
     fn serves(&self, Ends { client, server }: Ends) -> bool {
-        self.role != Role::Relay
-            || (server.and_then(RelayAddress::of).is_some()
-                && source_for(client).is_ok_and(|source| source == client.ip()))
+        if self.role != Role::Relay {
+            return true;
+        }
+        // the kernel routes to one of the machine's own addresses from that same address
+        let is_local = || source_for(client).is_ok_and(|source| source == client.ip());
+        server.and_then(RelayAddress::of).is_some() && is_local()
     }
 
     async fn accept(self: Arc<Self>, listener: TcpListener) {
@@ -241,6 +245,7 @@ impl Server {
         }
     }
 
+    /// Answers a query that may have to wait or be forwarded. `None` means that no reply is sent.
     async fn resolve(
         self: &Arc<Self>,
         bytes: &[u8],
@@ -249,20 +254,7 @@ impl Server {
     ) -> Option<Vec<u8>> {
         let query = Query::parse(bytes, transport, self.role)?;
         if !query.must_be_forwarded() {
-            if self.awaits_first_zone(&query) {
-                self.wait_for_first_zone().await;
-            }
-            // wait for the routes of the front if they are missing, because a client does not
-            // repeat a query over TCP
-            for _ in 0..FIRST_ZONE_TIMEOUT.as_millis() / FIRST_ZONE_POLL.as_millis() {
-                match self.reply(&query, address) {
-                    None if query.name().is_some_and(|name| Routes::have_name(&name)) => {
-                        sleep(FIRST_ZONE_POLL).await
-                    }
-                    reply => return reply,
-                }
-            }
-            return None;
+            return self.reply_when_ready(&query, address).await;
         }
         let mut servers = self.name_servers.get().to_vec();
         if let Some(address) = address {
@@ -279,6 +271,28 @@ impl Server {
         }
     }
 
+    /// Like [`reply`](Self::reply), but waits a while for a zone or routes that are still missing.
+    async fn reply_when_ready(
+        self: &Arc<Self>,
+        query: &Query<'_>,
+        address: Option<RelayAddress>,
+    ) -> Option<Vec<u8>> {
+        if self.awaits_first_zone(query) {
+            self.wait_for_first_zone().await;
+        }
+        // wait for the routes of the front if they are missing, because a client does not
+        // repeat a query over TCP
+        for _ in 0..FIRST_ZONE_TIMEOUT.as_millis() / FIRST_ZONE_POLL.as_millis() {
+            match self.reply(query, address) {
+                None if query.name().is_some_and(|name| Routes::have_name(&name)) => {
+                    sleep(FIRST_ZONE_POLL).await
+                }
+                reply => return reply,
+            }
+        }
+        None
+    }
+
     /// Returns the name server that a relay address stands for; none if the client's filter forbids
     /// it. `machines` are the machine's own name servers. The index wraps around, because the
     /// client may have read its addresses when there were more servers.
@@ -293,12 +307,14 @@ impl Server {
     /// Answers from the zone or the routes. `None` means that no reply is sent. `address` is the
     /// relay's address that was asked, and none in the other roles.
     fn reply(&self, query: &Query<'_>, address: Option<RelayAddress>) -> Option<Vec<u8>> {
-        let namespace = match address.map(|it| self.views.get().get(it.view).cloned()) {
-            None => None,
-            Some(Some(view)) => view.namespace.and_then(|it| it.parse().ok()),
-            // the view is unknown, and so is the namespace whose names the client means
-            Some(None) => return query.failure(),
-        };
+        let mut namespace = None;
+        if let Some(address) = address {
+            let Some(view) = self.views.get().get(address.view).cloned() else {
+                // the view is unknown, and so is the namespace whose names the client means
+                return query.failure();
+            };
+            namespace = view.namespace.and_then(|it| it.parse().ok());
+        }
         // rotate at random: clients ask for A and AAAA in turn, so a counter would skip records
         let rotation = RandomState::new().hash_one(()) as usize;
         if self.role == Role::Authority
@@ -314,7 +330,11 @@ impl Server {
             // The file of the routes is missing. During an upgrade, the zone that release 1.4.0 has
             // written still contains them. If the zone lacks the name, do not reply, so that Caddy
             // waits.
-            Option::as_ref(&self.zone.get())?.records(&name)?;
+            let zone = self.zone.get();
+            let has_name = Option::as_ref(&zone).is_some_and(|zone| zone.records(&name).is_some());
+            if !has_name {
+                return None;
+            }
         }
         query.reply(
             Option::as_ref(&self.zone.get()),

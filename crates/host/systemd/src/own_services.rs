@@ -38,9 +38,11 @@ pub async fn install(definitions: &[Definition]) -> io::Result<Vec<&'static OwnS
             continue;
         }
         file::replace_durably(&path(service), text, 0o644)?;
-        // systemd finds a new file by itself, which saves each boot a reload
+        if present.is_some() {
+            replaced.push(*service);
+        }
+        // systemd finds a new file in `/run` by itself, which saves each boot a reload
         must_reload |= present.is_some() || service.lifetime == Lifetime::Lasting;
-        replaced.extend(present.map(|_| *service));
     }
     if must_reload {
         systemctl(&["daemon-reload"]).await?;

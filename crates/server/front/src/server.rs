@@ -1,10 +1,8 @@
 //! Gives this machine's Caddy the sites that it accepts, and reports the outcome.
 //!
-//! A part is the certificate or the directives of one site. A part that Caddy refuses is left out,
-//! so that the other sites keep working.
-//!
-//! A site is a host name, and its directives are lines of a Caddyfile, which Caddy *adapts* to
-//! JSON.
+//! A *site* is a host name. Its *directives* are lines of a Caddyfile, which Caddy *adapts* to
+//! JSON. A *part* is the certificate or the directives of one site. A part that Caddy refuses is
+//! left out, so that the other sites keep working.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -29,7 +27,8 @@ use crate::{INTERVAL, PATIENCE, caddy, guard};
 /// share one reload.
 const MAX_REST: Duration = Duration::from_secs(2);
 
-/// What the router asks of the server.
+/// What the [router](crate::router) asks of the server. The router sends it again in each of its
+/// rounds, which drives all retries here.
 #[derive(Clone, Default)]
 pub(crate) struct Duty {
     pub(crate) task: Task,
@@ -39,7 +38,7 @@ pub(crate) struct Duty {
 
 #[derive(Clone, Default)]
 pub(crate) enum Task {
-    /// Caddy is not started. If it runs, the guard stops it when the routes expire.
+    /// Caddy is not started. If it runs, [`guard`] stops it when the routes expire.
     #[default]
     Wait,
     Serve(Arc<Sites>),
@@ -48,6 +47,7 @@ pub(crate) enum Task {
 
 #[derive(Default)]
 struct Server {
+    /// The outcome of the latest attempt. An empty `problem` means success.
     report: Report,
     /// When Caddy was last given the sites, whether or not that worked.
     checked: Option<Instant>,
@@ -85,14 +85,12 @@ pub(crate) async fn run(
                     rest = MAX_REST.min(started.elapsed() * 2);
                 }
                 let serves = server.report.problem.is_empty();
-                announce_ports(
-                    conditions,
-                    &if serves {
-                        sites.public_ports()
-                    } else {
-                        Vec::new()
-                    },
-                );
+                let ports = if serves {
+                    sites.public_ports()
+                } else {
+                    Vec::new()
+                };
+                announce_ports(conditions, &ports);
                 Some(&server.report)
             }
             Task::Uninstall => {
@@ -148,27 +146,35 @@ impl Server {
         }
     }
 
-    /// Gives Caddy the sites if they or the program have changed, or if Caddy has ended. After a
-    /// failure, it tries the same sites again only every `INTERVAL`.
+    /// Whether Caddy should get the same sites again.
+    fn is_retry_due(&self) -> bool {
+        let has_interval_passed = self.checked.is_none_or(|time| time.elapsed() >= INTERVAL);
+        let has_failed = !self.report.problem.is_empty();
+        if has_failed {
+            return has_interval_passed;
+        }
+        if !caddy::is_running() {
+            return true;
+        }
+        // retry refused directives from time to time, because a file that they name may appear
+        has_interval_passed && !self.report.refused.is_empty()
+    }
+
+    /// Gives Caddy the sites if they or the program have changed, or if a retry is due.
     async fn reconcile(&mut self, sites: &Sites, names: Option<&NameFiles>) {
         let program = Program::find().ok();
-        let was_just_tried = self.checked.is_some_and(|time| time.elapsed() < INTERVAL);
-        let is_settled = if self.report.problem.is_empty() {
-            // retry refused directives from time to time, because a file that they name may appear
-            caddy::is_running() && (self.report.refused.is_empty() || was_just_tried)
-        } else {
-            was_just_tried
-        };
+        let is_retry_due = self.is_retry_due();
         if program != self.program {
             (self.program, self.edition) = (program, None);
             self.adapted.clear();
-        } else if sites.version == self.report.version && is_settled {
+        } else if sites.version == self.report.version && !is_retry_due {
             return;
         }
         let mut outcome = self.serve(sites, names).await;
         // try once more: a reload of systemd, as for the unit of a new domain, can break a
         // transient service
-        if outcome.is_err() && self.report.problem.is_empty() {
+        let is_first_failure = outcome.is_err() && self.report.problem.is_empty();
+        if is_first_failure {
             outcome = self.serve(sites, names).await;
         }
         let problem = outcome
@@ -178,8 +184,9 @@ impl Server {
         if !problem.is_empty() && problem != self.report.problem {
             tracing::error!(problem, "cannot serve the domains");
         }
-        (self.report.version, self.report.problem, self.checked) =
-            (sites.version.clone(), problem, Some(Instant::now()));
+        self.report.version.clone_from(&sites.version);
+        self.report.problem = problem;
+        self.checked = Some(Instant::now());
     }
 
     async fn serve(&mut self, sites: &Sites, names: Option<&NameFiles>) -> io::Result<()> {
@@ -205,14 +212,17 @@ impl Server {
             .await
     }
 
+    /// Returns the parts with their host names, except directives that Caddy cannot adapt.
     async fn parts<'a>(&mut self, sites: &'a Sites) -> io::Result<Vec<(&'a str, Part)>> {
         let (mut parts, mut adapted) = (Vec::new(), BTreeMap::new());
         for (host, site) in &sites.hosts {
             if site.certificate.is_some() {
                 parts.push((host.as_str(), Part::Certificate));
             }
+            if site.directives.is_empty() {
+                continue;
+            }
             let handler = match self.adapted.get(&site.directives) {
-                _ if site.directives.is_empty() => continue,
                 Some(known) => Ok(known.clone()),
                 None => caddy::adapt(&site.directives).await?,
             };
@@ -239,10 +249,9 @@ impl Server {
         let (mut accepted, mut untried) = (Vec::new(), vec![parts]);
         while let Some(batch) = untried.pop().filter(|batch| !batch.is_empty()) {
             let candidate = [&accepted, batch].concat();
-            match (
-                caddy::validate(&configuration(sites, &candidate, edition)).await?,
-                batch,
-            ) {
+            // `?` ends the search if Caddy cannot be run at all
+            let verdict = caddy::validate(&configuration(sites, &candidate, edition)).await?;
+            match (verdict, batch) {
                 (Ok(()), _) => accepted = candidate,
                 (Err(error), [(host, _)]) => {
                     // check without the site too: it is not to blame if Caddy refuses everything

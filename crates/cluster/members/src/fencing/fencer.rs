@@ -69,8 +69,13 @@ impl Fencer {
                     None
                 }
             };
-            is_polling = cluster.as_ref().is_none_or(has_lost_claims);
-            for machine in cluster.as_ref().map(candidates).unwrap_or_default() {
+            let Some(cluster) = cluster else {
+                // the read has failed, or an attempt has ended and may have to be repeated
+                is_polling = true;
+                continue;
+            };
+            is_polling = has_lost_claims(&cluster);
+            for machine in candidates(&cluster) {
                 if in_progress.insert(machine.clone()) {
                     attempts.push(self.attempt(machine.clone()));
                 }
@@ -95,6 +100,8 @@ impl Fencer {
         machine
     }
 
+    /// Makes one attempt to switch a machine off. `Ok` does not mean that it is off: `run` starts
+    /// further attempts as long as the machine's claims keep a unit from starting.
     async fn fence(&self, machine: &MachineId) -> Result<(), Error> {
         self.registry.wait_until_unlocked(machine).await;
         if self.may_be_alive(machine).await? {

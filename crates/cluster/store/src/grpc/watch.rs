@@ -82,6 +82,14 @@ struct Watcher {
     progress: bool,
 }
 
+/// What the history has for a watcher.
+enum Backlog {
+    /// Its next events, and the store's revision when they were read.
+    Events { events: Vec<Event>, revision: i64 },
+    /// A compaction at this revision has deleted its next events.
+    Compacted(i64),
+}
+
 /// The client has closed the stream.
 struct ClientGone;
 
@@ -125,7 +133,7 @@ impl ServerWatchStream {
                     self.handle(request).await?;
                 }
                 () = self.unsynced.marked() => self.catch_up().await?,
-                _ = progress.tick(), if wants_progress => self.notify_progress().await?,
+                _ = progress.tick(), if wants_progress => self.send_watcher_progress().await?,
             }
         }
     }
@@ -143,7 +151,7 @@ impl ServerWatchStream {
                 }
             }
             Some(RequestUnion::CancelRequest(cancel)) => self.cancel(cancel.watch_id).await,
-            Some(RequestUnion::ProgressRequest(_)) => self.progress().await,
+            Some(RequestUnion::ProgressRequest(_)) => self.send_stream_progress().await,
             None => Ok(()),
         }
     }
@@ -264,8 +272,8 @@ impl ServerWatchStream {
 
     async fn catch_up_one(&mut self, id: i64, from: i64) -> Result<(), ClientGone> {
         match self.read(id, from) {
-            Some((Ok(events), _)) if events.is_empty() => Ok(()),
-            Some((Ok(events), revision)) => {
+            Some(Backlog::Events { events, .. }) if events.is_empty() => Ok(()),
+            Some(Backlog::Events { events, revision }) => {
                 let header = self.node.header(revision);
                 self.send(WatchResponse {
                     header,
@@ -275,27 +283,29 @@ impl ServerWatchStream {
                 })
                 .await
             }
-            Some((Err(compacted), _)) => self.end_compacted(id, compacted).await,
+            Some(Backlog::Compacted(compacted)) => self.end_compacted(id, compacted).await,
             None => Ok(()),
         }
     }
 
-    /// Reads the next events of a watcher, and the revision they were read at. Marks the watcher
-    /// again if there are more. If the events were compacted, the error is the revision of the
-    /// compaction. Returns `None` if the watcher no longer exists.
-    fn read(&mut self, id: i64, from: i64) -> Option<(Result<Vec<Event>, i64>, i64)> {
+    /// Reads the next events of a watcher, and marks the watcher again if there are more. Returns
+    /// `None` if the watcher no longer exists.
+    fn read(&mut self, id: i64, from: i64) -> Option<Backlog> {
         let watcher = self.watches.get_mut(&id)?;
         let state = self.node.state();
         let now = state.revision();
-        let page = state.events(&watcher.filter, from.max(watcher.next), LIMIT);
-        let events = page.map(|page| {
-            watcher.next = page.next;
-            if page.next <= now {
-                self.unsynced.mark(id, page.next);
-            }
-            page.events
-        });
-        Some((events, now))
+        let page = match state.events(&watcher.filter, from.max(watcher.next), LIMIT) {
+            Ok(page) => page,
+            Err(compacted) => return Some(Backlog::Compacted(compacted)),
+        };
+        watcher.next = page.next;
+        if page.next <= now {
+            self.unsynced.mark(id, page.next);
+        }
+        Some(Backlog::Events {
+            events: page.events,
+            revision: now,
+        })
     }
 
     /// Cancels a watcher whose next events were compacted.
@@ -312,7 +322,7 @@ impl ServerWatchStream {
     }
 
     /// Sends a progress notification for the whole stream.
-    async fn progress(&mut self) -> Result<(), ClientGone> {
+    async fn send_stream_progress(&mut self) -> Result<(), ClientGone> {
         let revision = self.sync_all().await?;
         let header = self.node.header(revision);
         self.send(WatchResponse {
@@ -338,7 +348,7 @@ impl ServerWatchStream {
         }
     }
 
-    async fn notify_progress(&mut self) -> Result<(), ClientGone> {
+    async fn send_watcher_progress(&mut self) -> Result<(), ClientGone> {
         let revision = self.sync_all().await?;
         let ids: Vec<i64> = self
             .watches

@@ -81,6 +81,8 @@ impl Driver {
         running
     }
 
+    /// Tells the planner about the units that systemd has signaled. `changed.all` means that any
+    /// unit may have changed, because signals were lost.
     pub(super) async fn read_changed_units(&mut self, changed: ChangedUnits) {
         let mut names = self.address_users(&changed.names);
         if changed.all {
@@ -95,7 +97,7 @@ impl Driver {
             if changed.all {
                 self.adopt_runs(&status).await;
             }
-            let taken = self.with_taken_ports(&status).await;
+            let with_taken_ports = self.with_taken_ports(&status).await;
             let mut timed = status.clone();
             timed.retain(|name, status| {
                 changed.names.contains(name) && self.machine.needs_state_time(name, status)
@@ -103,7 +105,7 @@ impl Driver {
             self.observe_status(status, &timed).await;
             self.read_start_results(&names).await;
             self.read_restarts(names).await;
-            for name in taken {
+            for name in with_taken_ports {
                 self.observe(Observation::Unit(name, UnitEvent::PortTaken));
             }
             self.next_status_check = Instant::now() + STATUS_INTERVAL;
@@ -137,15 +139,20 @@ impl Driver {
             .runs
             .observe(systemd, &Vec::from_iter(versions.cloned()))
             .await;
-        let mut stopped = self.reset_failed_stops(&mut status).await;
+        let mut endings_before_reset = self.reset_failed_stops(&mut status).await;
         let mut times = read_details(timed.is_empty(), systemd.state_times(timed)).await;
         let ended = status
             .iter()
             .filter(|(name, status)| self.machine.needs_ending(name, status));
         let ended: Vec<UnitName> = ended.map(|(name, _)| name.clone()).collect();
         let (mut endings, unread) = self.read_endings(&ended).await;
-        endings.extend(ended.iter().filter_map(|name| stopped.remove_entry(name)));
-        // without its ending, an inactive unit would count as finished, so it keeps its earlier status
+        endings.extend(
+            ended
+                .iter()
+                .filter_map(|name| endings_before_reset.remove_entry(name)),
+        );
+        // Without its ending, a skipped job would count as finished. Hide the new status from the
+        // planner, and mark the unit as changed so that it is read again.
         for name in unread.into_iter().filter(|it| !endings.contains_key(it)) {
             status.remove(&name);
             systemd.changes().push(name);
@@ -154,9 +161,8 @@ impl Driver {
             let ending = endings.remove(&name);
             // note the ending in a file, because systemd may have forgotten it when the next agent
             // asks
-            if let Some(Err(error)) = ending
-                .as_ref()
-                .map(|ending| self.agent.files.mark_ended(&name, ending))
+            if let Some(ending) = &ending
+                && let Err(error) = self.agent.files.mark_ended(&name, ending)
             {
                 tracing::warn!(unit = %name, error = %with_causes(&error), "cannot write launch mark");
             }
@@ -170,8 +176,10 @@ impl Driver {
         }
     }
 
-    /// Returns the endings, and the units for which systemd or the journal has not answered. A run
-    /// counts only if systemd remembers it, or if the journal has it.
+    /// Returns the endings, and the units for which systemd or the journal has not answered.
+    ///
+    /// To systemd, a job that has run and was forgotten looks like a job that never ran: both are
+    /// [`RunEnd::Unseen`]. The journal since the unit's launch mark tells them apart.
     async fn read_endings(&self, names: &[UnitName]) -> (Endings, Vec<UnitName>) {
         if names.is_empty() {
             return Default::default();
@@ -184,11 +192,11 @@ impl Driver {
         };
         let (mut endings, mut unread) = (Endings::new(), Vec::new());
         for (name, end) in ends {
-            // Once a unit is in `unread`, the journal has been busy. Skip it for the other units,
-            // because each question would delay the agent.
+            let was_journal_busy = !unread.is_empty();
             let ending = match end {
                 RunEnd::Seen(ending) => ending,
-                RunEnd::Unseen { .. } if !unread.is_empty() => {
+                // do not ask a busy journal again, because each question would delay the agent
+                RunEnd::Unseen { .. } if was_journal_busy => {
                     unread.push(name);
                     continue;
                 }

@@ -80,8 +80,9 @@ pub(crate) async fn powered_off(
     };
     let reason = format!("declared powered off by {author}");
     let failed = |error| ApiError::registry("forgetting a machine", &error);
-    let released = api.registry.release_claims_of(&id, &records, &reason);
-    if !released.await.map_err(failed)? {
+    let release = api.registry.release_claims_of(&id, &records, &reason);
+    let is_still_unregistered = release.await.map_err(failed)?;
+    if !is_still_unregistered {
         return Err(not_lost());
     }
     if is_lost {
@@ -100,23 +101,28 @@ pub(crate) async fn test(
     let (this_machine, _) = api.this_machine()?;
     let mut machines = api.read_records(&[RecordKind::Machines]).await?.machines;
     let is_live = machines.remove(&id).is_some();
-    // do not forward the request of another member, which asks each machine itself
-    let cluster = api
-        .cluster
-        .as_ref()
-        .filter(|_| !matches!(caller, Caller::Machine(_)));
-    machines.retain(|machine, _| cluster.is_some() || machine == this_machine);
+    // If an operator asks m1 about m3, m1 runs the test and forwards the request to m2. The caller
+    // of m2 is then a machine, so m2 runs only its own test.
+    let forwarder = match caller {
+        Caller::Machine(_) => None,
+        _ => api.cluster.as_ref(),
+    };
+    if forwarder.is_none() {
+        machines.retain(|machine, _| machine == this_machine);
+    }
     let (api, id) = (&api, &id);
     let test_on = |machine: MachineId| async move {
-        let (outcome, message) = match cluster.filter(|_| machine != *this_machine) {
-            None => test_here(api, id, is_live).await,
-            Some(cluster) => match ask_member(cluster, &machine, id).await {
-                Ok(test) => (test.outcome, test.message),
-                Err(error) => (
-                    FenceOutcome::Failed,
-                    format!("cannot ask its fleetd: {error}"),
-                ),
-            },
+        let (outcome, message) = match forwarder {
+            Some(cluster) if machine != *this_machine => {
+                match ask_member(cluster, &machine, id).await {
+                    Ok(test) => (test.outcome, test.message),
+                    Err(error) => (
+                        FenceOutcome::Failed,
+                        format!("cannot ask its fleetd: {error}"),
+                    ),
+                }
+            }
+            _ => test_here(api, id, is_live).await,
         };
         FenceTest {
             machine_id: machine.to_string(),

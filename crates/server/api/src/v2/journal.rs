@@ -1,4 +1,8 @@
 //! `POST /fleet/v2/journal`: journal entries of units from all machines, one line for each entry.
+//!
+//! The member that a client asks selects the units and machines, sends a request to the same route
+//! on each other machine, and merges the answers. A request with a `domain` reads the front's
+//! access log instead of units.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,11 +48,29 @@ pub(crate) async fn post(
     if !request.domain.is_empty() {
         // the front is in no namespace
         reach.check(FRONT.name)?;
-        if request.lines.is_some() {
-            return Err(ApiError::bad_request(
-                "domain cannot be combined with lines",
-            ));
+    }
+    check_options(&request)?;
+    let sources = match caller {
+        // another member merges the journals, and has checked the request
+        Caller::Machine(_) => {
+            let client = headers
+                .get(CLIENT_HEADER)
+                .and_then(|value| value.to_str().ok());
+            vec![own_source(&api, &request, client.unwrap_or_default())?]
         }
+        _ => {
+            let client = client.map(|Extension(client)| client.name());
+            sources(&api, request, &client.unwrap_or_default()).await?
+        }
+    };
+    Ok(streaming_response(Merge::new(sources), api.closing.clone()))
+}
+
+fn check_options(request: &JournalRequest) -> Result<(), ApiError> {
+    if !request.domain.is_empty() && request.lines.is_some() {
+        return Err(ApiError::bad_request(
+            "domain cannot be combined with lines",
+        ));
     }
     if request.until.is_some() && (request.lines.is_some() || request.follow) {
         let message = "until cannot be combined with lines or follow";
@@ -65,20 +87,7 @@ pub(crate) async fn post(
         let parsed = JournalRequest::parse_priority(&request.priority);
         parsed.map_err(|expected| ApiError::bad_request(format!("priority: {expected}")))?;
     }
-    let sources = match caller {
-        // another member merges the journals, and has checked the request
-        Caller::Machine(_) => {
-            let client = headers
-                .get(CLIENT_HEADER)
-                .and_then(|value| value.to_str().ok());
-            vec![own_source(&api, &request, client.unwrap_or_default())?]
-        }
-        _ => {
-            let client = client.map(|Extension(client)| client.name());
-            sources(&api, request, &client.unwrap_or_default()).await?
-        }
-    };
-    Ok(streaming_response(Merge::new(sources), api.closing.clone()))
+    Ok(())
 }
 
 /// The journal of this machine, for another member.
@@ -245,6 +254,9 @@ impl Selection {
 
 /// The units with a name, the instances of a template, or the units that match a pattern, together
 /// with the instances that systemd starts for them.
+///
+/// For example, web has `OnFailure=alert@web.service`. That instance has no record, but the name
+/// `web.service` selects it too.
 fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
     let names = cluster.units.keys().filter(|name| !name.is_template());
     // these templates stand for the instances that systemd starts from them
@@ -255,30 +267,39 @@ fn matching_units(cluster: &Cluster, pattern: &str) -> Vec<UnitName> {
             .chain(templates.find(|template| **template == name))
             .cloned()
             .collect(),
-        Ok(name) => {
-            let unit = cluster.units.get(&name);
-            let requirements = unit.and_then(|unit| unit.requirements.as_ref());
-            let references = requirements
-                .iter()
-                .flat_map(|requirements| &requirements.templates);
-            let started = references.map(|TemplateReference { template, instance }| {
-                instance.as_ref().unwrap_or(template).clone()
-            });
-            // an instance with a record is a unit like any other
-            let started = started.filter(|instance| !is_unit(cluster, instance));
-            // accept a stand-in without a record: one that has failed is destroyed at once
-            (unit.is_some() || stand_in::has_name(&name))
-                .then(|| name.clone())
-                .into_iter()
-                .chain(started)
-                .collect()
-        }
+        Ok(name) => unit_and_started_instances(cluster, name),
         Err(_) => names
             .chain(templates)
             .filter(|name| glob::matches(pattern, name.as_str()))
             .cloned()
             .collect(),
     }
+}
+
+/// A unit, and the instances that systemd starts for it. A template stands for instances whose
+/// names cannot be known in advance.
+fn unit_and_started_instances(cluster: &Cluster, name: UnitName) -> Vec<UnitName> {
+    let Some(unit) = cluster.units.get(&name) else {
+        // accept a stand-in without a record: one that has failed is destroyed at once
+        return if stand_in::has_name(&name) {
+            vec![name]
+        } else {
+            Vec::new()
+        };
+    };
+    let mut selected = vec![name];
+    let references = unit
+        .requirements
+        .iter()
+        .flat_map(|requirements| &requirements.templates);
+    for TemplateReference { template, instance } in references {
+        let started = instance.as_ref().unwrap_or(template);
+        // an instance with a record is a unit like any other
+        if !is_unit(cluster, started) {
+            selected.push(started.clone());
+        }
+    }
+    selected
 }
 
 /// The names of the extra instances that serve in place of these units during a blue-green update.

@@ -1,4 +1,8 @@
 //! `/fleet/v2/volumes`: lists the volumes, and passes requests about them to the machine that can do them.
+//!
+//! For example, an operator asks m1 to back up db, whose data is on m2. m1 checks the request and
+//! sends it to the same route on m2, which carries it out. [`Reach`] is the namespaces that the
+//! caller may use, and [`Judge`] runs the admission checks.
 
 mod choice;
 pub(crate) mod target;
@@ -74,6 +78,7 @@ pub(crate) async fn list(
     Ok(Json::of(&Volumes { volumes, errors }))
 }
 
+/// Returns those of `volumes` that are on this machine, with their sizes.
 async fn measure(api: &Api, mut volumes: Vec<Volume>) -> io::Result<Vec<Volume>> {
     let own = api
         .volumes()
@@ -145,11 +150,18 @@ pub(crate) async fn post(
         author,
     } = body.read().await?;
     check_reach(&api, &Reach::of(&caller), &action).await?;
-    if let VolumeAction::Adopt { newest, .. } = &mut action {
-        *newest |= machine_id.is_empty();
+    let selected = if machine_id.is_empty() {
+        None
+    } else {
+        Some(MachineId::parse(&machine_id).map_err(ApiError::bad_request)?)
+    };
+    // Without a machine, an adoption takes the newest data. Say so in the action, because the
+    // forwarded request does name a machine.
+    if selected.is_none()
+        && let VolumeAction::Adopt { newest, .. } = &mut action
+    {
+        *newest = true;
     }
-    let selected = (!machine_id.is_empty()).then(|| MachineId::parse(&machine_id));
-    let selected = selected.transpose().map_err(ApiError::bad_request)?;
     let (own, (this_machine, _)) = (api.volumes()?, api.this_machine()?);
     // a forwarded request: the member that sent it has already checked and recorded it
     if matches!(caller, Caller::Machine(_)) && selected.as_ref() == Some(this_machine) {

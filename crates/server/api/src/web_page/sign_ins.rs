@@ -72,13 +72,13 @@ impl Secret {
     /// Waits until the secret no longer admits a browser.
     pub(super) async fn ended(self, cluster: ClusterHandle) {
         let mut list = cluster.access_list.subscribe();
-        while timeout(
-            EXPIRY_INTERVAL,
-            list.wait_for(|list| self.find(list).is_none()),
-        )
-        .await
-        .is_err()
-        {}
+        loop {
+            // an expiry does not change the list, so check again after each interval
+            let removed = list.wait_for(|list| self.find(list).is_none());
+            if timeout(EXPIRY_INTERVAL, removed).await.is_ok() {
+                return;
+            }
+        }
     }
 
     /// Exchanges a link for a session, and returns its secret. `None` if the link was used meanwhile.
@@ -102,7 +102,7 @@ impl Secret {
         Ok(())
     }
 
-    /// Returns whether the list had the secret.
+    /// Removes the secret from a user's sign-ins. Returns whether it was among them.
     fn take_from(&self, all: &mut Vec<SignIn>) -> bool {
         all.extract_if(.., |sign_in| self.is(sign_in)).count() > 0
     }
@@ -141,6 +141,7 @@ async fn add(
             secret_hash: new.hash.clone(),
             expires,
         });
+        // false discards all of these changes
         replaced.is_none_or(|secret| secret.take_from(all))
     });
     if !added

@@ -47,7 +47,8 @@ impl std::fmt::Display for ConnectionLost {
     }
 }
 
-/// Sends a request, prints its progress, and returns its result.
+/// Sends a request, prints its progress, and returns its result. If `machine` is empty, the server
+/// chooses the machine.
 ///
 /// # Errors
 /// If the request fails.
@@ -175,53 +176,48 @@ pub(crate) fn warn(text: &str) {
 /// The lines of `fleetctl why` about the volumes of a unit.
 pub(crate) async fn describe(client: &Client, unit: &str, full: bool) -> String {
     let volumes = for_remark(client).await;
-    let machine = |id: &str| format::machine_id(id, full);
-    let time = timestamp::format_seconds;
-    let line = |volume: &Volume| {
-        let mut details = vec![volume.describe_state(machine, time)];
-        details.extend(
-            volume
-                .is_managed()
-                .then(|| format!("VolumeMode={}", volume.mode)),
-        );
-        details.extend(
-            (volume.stays_behind() && !volume.sticky)
-                .then(|| "stays behind if the unit moves".to_owned()),
-        );
-        details.extend(volume.is_replicated().then(|| {
-            format!(
-                "replicas: {}",
-                format::or_dash(&volume.describe_replicas(machine))
-            )
-        }));
-        details.extend(
-            volume
-                .backup_time
-                .map(|seconds| format!("backup of {}", time(seconds))),
-        );
-        let limits = String::from_iter(volume.limits.iter().map(|limit| format!(" {limit}")));
-        let protection = volume
-            .protection
-            .known()
-            .filter(|_| volume.is_managed())
-            .map(|level| format!("Protection: {level}.{limits}\n"))
-            .unwrap_or_default();
-        let problems = String::from_iter(
-            volume
-                .problems
-                .iter()
-                .map(|problem| warnings::line(&WarningKind::DataAtRisk.says(problem))),
-        );
-        format!(
-            "Volume {} on {}: {}.\n{protection}{problems}",
-            volume.name,
-            machine(&volume.machine_id),
-            details.join("; ")
-        )
-    };
+    let is_set_aside = |volume: &Volume| !volume.path.is_empty();
     volumes
         .iter()
-        .filter(|volume| volume.path.is_empty() && volume.units.iter().any(|user| user == unit))
-        .map(line)
+        .filter(|volume| !is_set_aside(volume) && volume.units.iter().any(|user| user == unit))
+        .map(|volume| describe_volume(volume, full))
         .collect()
+}
+
+fn describe_volume(volume: &Volume, full: bool) -> String {
+    let machine = |id: &str| format::machine_id(id, full);
+    let time = timestamp::format_seconds;
+    let mut details = vec![volume.describe_state(machine, time)];
+    if volume.is_managed() {
+        details.push(format!("VolumeMode={}", volume.mode));
+    }
+    if volume.stays_behind() && !volume.sticky {
+        details.push("stays behind if the unit moves".to_owned());
+    }
+    if volume.is_replicated() {
+        let replicas = volume.describe_replicas(machine);
+        details.push(format!("replicas: {}", format::or_dash(&replicas)));
+    }
+    if let Some(seconds) = volume.backup_time {
+        details.push(format!("backup of {}", time(seconds)));
+    }
+    let limits = String::from_iter(volume.limits.iter().map(|limit| format!(" {limit}")));
+    let protection = volume
+        .protection
+        .known()
+        .filter(|_| volume.is_managed())
+        .map(|level| format!("Protection: {level}.{limits}\n"))
+        .unwrap_or_default();
+    let problems = String::from_iter(
+        volume
+            .problems
+            .iter()
+            .map(|problem| warnings::line(&WarningKind::DataAtRisk.says(problem))),
+    );
+    format!(
+        "Volume {} on {}: {}.\n{protection}{problems}",
+        volume.name,
+        machine(&volume.machine_id),
+        details.join("; ")
+    )
 }

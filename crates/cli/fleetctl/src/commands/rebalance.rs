@@ -56,28 +56,35 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         return Ok(ExitCode::SUCCESS);
     }
     if options.apply {
-        if warnings::policy().strict {
-            let plan = client.rebalance(options.max_moves).await;
-            warn_of_data(client, &plan.context("Unable to plan a rebalance")?).await?;
-        }
-
-        // a signal that arrives during the request must cancel it, too
-        let mut interruption = Interruption::catch()?;
-        let begun = client.begin_rebalance(options.max_moves).await;
-        let is_own = matches!(&begun, Ok(Some(begun)) if !begun.joined);
-        let begun = begun.context("Unable to rebalance")?;
-        return tokio::select! {
-            succeeded = apply(client, begun, options) => Ok(exit_code(succeeded?)),
-            signal = interruption.next() => {
-                if is_own {
-                    cancel(client, output::eprint).await?;
-                }
-                Ok(ExitCode::from(interruption::exit_code(signal)))
-            }
-        };
+        return apply(client, options).await;
     }
     plan(client, options).await?;
     Ok(ExitCode::SUCCESS)
+}
+
+/// Begins a rebalance, or joins the rebalance in progress. A signal cancels the rebalance only if
+/// this command has begun it.
+async fn apply(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
+    if warnings::policy().strict {
+        // warnings are errors now, so ask for them before the first unit moves
+        let plan = client.rebalance(options.max_moves).await;
+        warn_of_data(client, &plan.context("Unable to plan a rebalance")?).await?;
+    }
+
+    // a signal that arrives during the request must cancel it, too
+    let mut interruption = Interruption::catch()?;
+    let begun = client.begin_rebalance(options.max_moves).await;
+    let begun = begun.context("Unable to rebalance")?;
+    let is_own = begun.as_ref().is_some_and(|begun| !begun.joined);
+    tokio::select! {
+        succeeded = complete_moves(client, begun, options) => Ok(exit_code(succeeded?)),
+        signal = interruption.next() => {
+            if is_own {
+                cancel(client, output::eprint).await?;
+            }
+            Ok(ExitCode::from(interruption::exit_code(signal)))
+        }
+    }
 }
 
 async fn cancel(client: &Client, print: fn(&str)) -> anyhow::Result<()> {
@@ -88,8 +95,9 @@ async fn cancel(client: &Client, print: fn(&str)) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Waits for the moves. If the cluster has not `begun` them, makes them. Returns whether all succeeded.
-async fn apply(
+/// Waits for the leader's moves, and returns whether all succeeded. `begun` is `None` if a fleetd
+/// is older than 1.3.0; fleetctl then makes the moves itself.
+async fn complete_moves(
     client: &Client,
     begun: Option<Rebalancing>,
     options: &Options,

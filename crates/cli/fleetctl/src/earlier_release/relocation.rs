@@ -74,32 +74,42 @@ pub(crate) async fn until_moved(
     }
 }
 
-/// Waits until the `units` of a machine that can leave run elsewhere. Returns whether all do.
+/// Waits until each of the `units` of a drained machine has an outcome or cannot leave. Returns
+/// whether all have moved successfully. After `deadline`, the remaining units move at once.
 pub(crate) async fn until_drained(
     client: &Client,
     machine: &str,
     mut units: BTreeSet<String>,
     deadline: Option<Duration>,
 ) -> anyhow::Result<bool> {
-    let (started, mut waits, mut succeeded) = (Instant::now(), BTreeMap::new(), true);
+    let (started, mut succeeded) = (Instant::now(), true);
+    // since when each unit has been waiting for the disruption budget
+    let mut waits: BTreeMap<String, Instant> = BTreeMap::new();
     loop {
         let mut drains = client.cordons().await?;
         drains.retain(|_, cordon| cordon.drain.is_some());
         let drained = drains.keys().map(String::as_str).chain([machine]).collect();
         for (unit, status) in statuses(client, units.iter().map(String::as_str)).await {
-            match drain_outcome(&status, &drained).filter(|_| units.remove(&unit)) {
-                Some(Ok(success)) => output::print(&success.describe(&unit, name)),
-                Some(Err(problem)) => {
+            let Some(outcome) = drain_outcome(&status, &drained) else {
+                continue;
+            };
+            let was_awaited = units.remove(&unit);
+            if !was_awaited {
+                continue;
+            }
+            match outcome {
+                Ok(success) => output::print(&success.describe(&unit, name)),
+                Err(problem) => {
                     output::eprint(&failure(&problem, &status));
                     succeeded = false;
                 }
-                None => {}
             }
         }
 
         // collect the units that cannot leave; the wait ends when only these remain
         let status = client.machine(machine).await?;
         let mut blocked = status.drain_blocked;
+        let is_overdue = deadline.is_some_and(|deadline| started.elapsed() >= deadline);
         match drains.remove(machine) {
             // the machine is no longer being drained
             None => blocked.extend(
@@ -108,40 +118,29 @@ pub(crate) async fn until_drained(
                     .into_iter()
                     .map(|unit| (unit, "another client has ended the drain".to_owned())),
             ),
-            // a leader before 1.3.0 knows no deadline, so fleetctl lifts the limit of the drain
-            // itself
-            Some(cordon)
-                if cordon.deadline.is_none()
-                    && deadline.is_some_and(|deadline| started.elapsed() >= deadline) =>
-            {
-                client
-                    .cordon(
-                        machine,
-                        &Cordon {
-                            drain: Some(u32::MAX),
-                            ..cordon
-                        },
-                    )
-                    .await?;
+            // a leader before 1.3.0 knows no deadline, so fleetctl itself lifts the limit on the
+            // number of units that move at a time
+            Some(cordon) if is_overdue && cordon.deadline.is_none() => {
+                let unlimited = Cordon {
+                    drain: Some(u32::MAX),
+                    ..cordon
+                };
+                client.cordon(machine, &unlimited).await?;
             }
             Some(_) => {}
         }
         // without a deadline, give up on a unit that has waited too long for the disruption budget
-        waits.retain(|unit, _| status.drain_waits.contains_key(unit));
-        for (unit, wait) in status
-            .drain_waits
-            .into_iter()
-            .filter(|_| deadline.is_none())
-        {
-            let waiting_since = waits.entry(unit.clone()).or_insert_with(Instant::now);
-            if waiting_since.elapsed().as_secs() >= wait.limit_seconds {
-                blocked.insert(
-                    unit,
-                    format!(
+        if deadline.is_none() {
+            waits.retain(|unit, _| status.drain_waits.contains_key(unit));
+            for (unit, wait) in status.drain_waits {
+                let waiting_since = waits.entry(unit.clone()).or_insert_with(Instant::now);
+                if waiting_since.elapsed().as_secs() >= wait.limit_seconds {
+                    let reason = format!(
                         "the drain waits for {}; --deadline ends the wait",
                         wait.awaited
-                    ),
-                );
+                    );
+                    blocked.insert(unit, reason);
+                }
             }
         }
         if units.iter().all(|unit| blocked.contains_key(unit)) {

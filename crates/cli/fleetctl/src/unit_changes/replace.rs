@@ -13,6 +13,14 @@ use crate::args::Blocking;
 use crate::unit_argument::is_template;
 use crate::wait::Goal;
 
+/// Which side writes the new files.
+enum Writer {
+    /// fleetctl has yet to send the changes.
+    Fleetctl,
+    /// The server has made the changes, with these results by unit.
+    Server(BTreeMap<String, PutResult>),
+}
+
 /// Gives units new files, and waits until those that run have them. Returns whether all units have
 /// their files.
 pub(crate) async fn replace_files(
@@ -23,7 +31,7 @@ pub(crate) async fn replace_files(
     let (names, files): (Vec<_>, _) = files.into_iter().unzip();
     let statuses = client.statuses_of(&names).await;
     let changes = replacements(files, statuses.context("Error retrieving units")?);
-    complete(client, changes, None, blocking).await
+    complete(client, changes, Writer::Fleetctl, blocking).await
 }
 
 /// Prints and waits as [`replace_files`] does, for units whose files the server has replaced.
@@ -41,18 +49,18 @@ pub(crate) async fn follow_replacements(
     complete(
         client,
         replacements(files, statuses),
-        Some(results),
+        Writer::Server(results),
         blocking,
     )
     .await
 }
 
-/// Sends the changes, and waits for the units that run. If the server has made the changes already,
-/// reports its `results` instead of sending. Returns whether all have succeeded.
+/// Sends the changes if necessary, and waits for the units that run. Returns whether all have
+/// succeeded.
 async fn complete(
     client: &Client,
     by_state: BTreeMap<DesiredState, Vec<UnitChange>>,
-    mut results: Option<BTreeMap<String, PutResult>>,
+    mut writer: Writer,
     blocking: &Blocking,
 ) -> anyhow::Result<bool> {
     let mut is_complete = true;
@@ -63,9 +71,9 @@ async fn complete(
             .collect();
         let watch = UnitWatch::open(client.clone(), names).await?;
         let (goal, mut sent) = (Goal::from(desired), Sent::default());
-        match &mut results {
-            None => sent = send_changes(client, goal, &changes).await?,
-            Some(results) => {
+        match &mut writer {
+            Writer::Fleetctl => sent = send_changes(client, goal, &changes).await?,
+            Writer::Server(results) => {
                 for change in &changes {
                     let result = results.remove(change.name()).unwrap_or_default();
                     sent.add(client, goal, change, result);
@@ -83,6 +91,10 @@ async fn complete(
 }
 
 /// The changes for the units that have another file, or are about to get one, by desired state.
+///
+/// A template must be in the same request as its running instances. These are usually launched. But
+/// if only `web@1.socket` starts `web@1.service`, that runs while loaded, and `web@.service` goes
+/// with the loaded units.
 fn replacements(
     files: Vec<UnitFile>,
     statuses: Vec<UnitStatus>,
@@ -99,7 +111,6 @@ fn replacements(
     for (file, status) in files.into_iter().zip(statuses) {
         if status.differs_from(&file) {
             let desired = if is_template(&status.name) {
-                // it is updated together with its instances
                 state_of_instances
             } else {
                 status.desired_state.known().unwrap_or_default()

@@ -1,4 +1,6 @@
 //! Prints the record of an operation while the leader carries it out.
+//!
+//! `known()` of a kind, action or progress is `None` for a value that only a later release has.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -108,19 +110,19 @@ impl Subject for FollowedOperation<'_> {
             None | Some(Kind::Scale | Kind::Move | Kind::Rebalance)
         );
         let wait = operation.wait.as_ref();
-        match wait.filter(|wait| wait.kind != WaitKind::Step || !starts_units) {
-            // print nothing: it is normal that the units of a drain wait for their turns
-            Some(wait) if wait.kind == WaitKind::Step && operation.kind == Kind::Drain => {}
-            Some(wait) if self.printed_wait.as_ref() == Some(&wait.awaited) => {}
-            Some(wait) => {
-                output::eprint(&format!("Waiting for {}", wait.awaited));
-                self.printed_wait = Some(wait.awaited.clone());
-            }
+        let waits_for_step = wait.is_some_and(|wait| wait.kind == WaitKind::Step);
+        // it is normal that the units of a drain wait for their turns
+        let is_expected = waits_for_step && operation.kind == Kind::Drain;
+        if wait.is_none() || (waits_for_step && starts_units) {
             // look at the starting units, whose statuses say more than the operation does
-            None => {
-                let starting = units_with(operation, Progress::InProgress);
-                self.stalls.explain(self.client, starting.into_iter()).await;
-            }
+            let starting = units_with(operation, Progress::InProgress);
+            self.stalls.explain(self.client, starting.into_iter()).await;
+        } else if let Some(wait) = wait
+            && !is_expected
+            && self.printed_wait.as_ref() != Some(&wait.awaited)
+        {
+            output::eprint(&format!("Waiting for {}", wait.awaited));
+            self.printed_wait = Some(wait.awaited.clone());
         }
         let lacks_leader = wait.is_some_and(|wait| wait.kind == WaitKind::Leader);
         if operation.kind == Kind::Move && lacks_leader && self.changed_at.elapsed() > LEADER_LIMIT
@@ -206,6 +208,7 @@ async fn report_steps(
                     _ => print(&line),
                 }
             }
+            // all remaining arms are failures
             (Some(Progress::Superseded), _) => fail(FailureCause::Superseded),
             (Some(Progress::Refused), Some(Action::Move | Action::Evict)) => {
                 output::eprint(&format!("Unit {unit} was not moved: {reason}"));
@@ -224,7 +227,8 @@ async fn report_steps(
     failure::report(client, Goal::Started, &failures);
 }
 
-/// Names the units that have not had their turn.
+/// After a cancellation or a failure, names the units whose steps have not begun, and the units
+/// whose steps continue.
 fn report_end(operation: &Operation) {
     let (cancellation, left) = (
         &operation.cancellation,
@@ -242,7 +246,7 @@ fn report_end(operation: &Operation) {
         }
         _ => None,
     });
-    output::eprint(&match (operation.state.known(), verb) {
+    let line = match (operation.state.known(), verb) {
         (Some(Phase::Cancelled), None) => format!("Cancelled: {cancellation}"),
         (Some(Phase::Cancelled), Some(verb)) => {
             format!("Cancelled: {cancellation}; not {verb}: {left}")
@@ -251,7 +255,8 @@ fn report_end(operation: &Operation) {
             format!("Not {verb}, because other units failed: {left}")
         }
         _ => return,
-    });
+    };
+    output::eprint(&line);
     let begun = operation.steps.iter().filter(|step| {
         step.progress == Progress::InProgress
             && matches!(

@@ -1,4 +1,7 @@
 //! Quadlets as arguments of commands such as `start`. Each is read with those beside it.
+//!
+//! To *pin* an image is to write its digest into the unit file, so that all machines run the same
+//! image. `present` are the units that the cluster has now.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -22,9 +25,14 @@ pub fn read_siblings(directory: &Path) -> Vec<SourceFile> {
     let root = Path::new(".").join(directory);
     let mut files = list_with_drop_ins(&root, Path::new(""));
     files.retain_mut(|file| {
-        let read = |path| local_file::read_found(&root.join(path), MAX_SOURCE_BYTES).ok();
-        let content = is_quadlet_source(file).then(|| read(&file.path)).flatten();
-        content.map(|content| file.content = content).is_some()
+        if !is_quadlet_source(file) {
+            return false;
+        }
+        let Ok(content) = local_file::read_found(&root.join(&file.path), MAX_SOURCE_BYTES) else {
+            return false;
+        };
+        file.content = content;
+        true
     });
     files.sort_by(|a, b| a.path.cmp(&b.path));
     files
@@ -33,6 +41,7 @@ pub fn read_siblings(directory: &Path) -> Vec<SourceFile> {
 /// The Quadlets in the directories of one command's arguments.
 #[derive(Default)]
 pub struct LocalQuadlets {
+    /// The Quadlets of each directory, and the unit files into which they were translated.
     directories: BTreeMap<PathBuf, (Quadlets, Vec<SourceFile>)>,
 }
 
@@ -97,6 +106,8 @@ impl LocalQuadlets {
             .problems
             .iter()
             .filter(|problem| problem.error);
+        // An error in `web.container.d/a.conf` belongs to `web.container`. Compare by name too,
+        // because a Quadlet that cannot be parsed has no `source`.
         let error = errors.find(|error| {
             let owner = error
                 .path
@@ -121,11 +132,12 @@ impl LocalQuadlets {
         {
             return Ok(Some(pinned));
         }
-        let pin = quadlets.present.get(&name).and_then(images::pin_of);
-        let pin = pin.filter(|(image, _)| Some(image) == quadlet.moving_image().as_ref());
-        Ok(Some(pin.map_or(quadlet.file.clone(), |(_, pin)| {
-            with_pinned_image(&quadlet.file, &pin)
-        })))
+        if let Some((tagged, pinned)) = quadlets.present.get(&name).and_then(images::pin_of)
+            && quadlet.moving_image().as_ref() == Some(&tagged)
+        {
+            return Ok(Some(with_pinned_image(&quadlet.file, &pinned)));
+        }
+        Ok(Some(quadlet.file))
     }
 
     /// Checks the local Quadlets among the files that are to be submitted, and pins their new images.
@@ -186,12 +198,11 @@ impl LocalQuadlets {
 pub async fn find_service(client: &Client, path: &Path) -> Option<UnitName> {
     let name = QuadletName::parse(path.file_name()?.to_str()?)?;
     if let Ok(content) = local_file::read_found(path, MAX_SOURCE_BYTES) {
-        return parse_source(&SourceFile {
+        let source = SourceFile {
             content,
             ..SourceFile::new(path.to_owned()).ok()?
-        })?
-        .service()
-        .ok();
+        };
+        return parse_source(&source)?.service().ok();
     }
     let mut units = present_units(client).await.ok()?.into_iter();
     let (service, _) =

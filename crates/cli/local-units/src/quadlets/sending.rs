@@ -34,6 +34,7 @@ const PROCESSORS: [(&str, &str); 4] = [
 /// Sends each image of one command once.
 pub(super) struct Sender<'a> {
     client: &'a Client,
+    /// The units that the cluster has now.
     present: &'a Units,
     is_dry_run: bool,
     /// The images that the cluster has, by ID.
@@ -64,26 +65,27 @@ impl<'a> Sender<'a> {
         root: &Path,
         path: &Path,
     ) -> Result<()> {
-        let Some(((engine, image), project)) = quadlet
-            .image_source()
-            .zip(model::files::project(&quadlet.file))
-        else {
+        let Some((engine, image)) = quadlet.image_source() else {
+            return Ok(());
+        };
+        let Some(project) = model::files::project(&quadlet.file) else {
             return Ok(());
         };
         let project = root.join(path).with_file_name(project);
-        let built_from = self.built.insert(image.to_owned(), project.clone());
-        if built_from.as_ref() == Some(&project) {
+        if self.built.get(image) == Some(&project) {
             return Ok(());
         }
+        self.built.insert(image.to_owned(), project.clone());
         let machines = self.client.machine_summaries().await?;
         let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
-        let other =
+        // an x86_64 laptop builds for arm64 if the unit may run on an aarch64 machine
+        let foreign_machine =
             possible.find(|machine| !can_run(&machine.architecture, std::env::consts::ARCH));
         let build = Build {
             engine,
             image,
             project: &project,
-            processor: other.map(|machine| processor(&machine.architecture)),
+            processor: foreign_machine.map(|machine| name_in_images(&machine.architecture)),
         };
         let built = build.run(&root.join(unit_directory::CREDENTIALS)).await;
         built.with_context(|| format!("{unit}: cannot build {image}"))
@@ -132,6 +134,7 @@ impl<'a> Sender<'a> {
         Ok(Some(image.pin(&quadlet.file)))
     }
 
+    /// Fails if the unit may be placed on a machine that cannot run an image for `platform`.
     async fn check_platform(
         &self,
         unit: &UnitName,
@@ -139,18 +142,14 @@ impl<'a> Sender<'a> {
         name: &str,
         platform: &str,
     ) -> Result<()> {
-        let target = platform.trim_start_matches("linux/");
-        let target = PROCESSORS
-            .iter()
-            .find(|(alias, _)| *alias == target)
-            .map_or(target, |(_, architecture)| architecture);
+        let target = name_on_machines(platform.trim_start_matches("linux/"));
         let machines = self.client.machine_summaries().await?;
         let mut possible = possible_machines(unit, &quadlet.file, &machines).into_iter();
         let Some(machine) = possible.find(|candidate| !can_run(&candidate.architecture, target))
         else {
             return Ok(());
         };
-        let needed = processor(&machine.architecture);
+        let needed = name_in_images(&machine.architecture);
         bail!(
             "{unit}: {name} is built for {platform}, which machine {} cannot run; build it with \
              --platform=linux/{needed}, or choose the machines with MachineMetadata=",
@@ -158,6 +157,7 @@ impl<'a> Sender<'a> {
         )
     }
 
+    /// Sends an image unless the cluster has it. `earlier` is the image that the unit has now.
     async fn send(
         &mut self,
         name: &str,
@@ -210,8 +210,18 @@ impl<'a> Sender<'a> {
     }
 }
 
-/// What images call the processor of a machine.
-fn processor(architecture: &str) -> &str {
-    let found = PROCESSORS.iter().find(|(_, own)| *own == architecture);
-    found.map_or(architecture, |(alias, _)| alias)
+/// What images call the processor of a machine: `amd64` for `x86_64`.
+fn name_in_images(processor: &str) -> &str {
+    let found = PROCESSORS
+        .iter()
+        .find(|(_, on_machines)| *on_machines == processor);
+    found.map_or(processor, |(in_images, _)| in_images)
+}
+
+/// What machines call the processor of an image: `x86_64` for `amd64`.
+fn name_on_machines(processor: &str) -> &str {
+    let found = PROCESSORS
+        .iter()
+        .find(|(in_images, _)| *in_images == processor);
+    found.map_or(processor, |(_, on_machines)| on_machines)
 }

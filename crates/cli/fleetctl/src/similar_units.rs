@@ -67,11 +67,16 @@ pub(crate) async fn with_similar_units(
 ) -> anyhow::Error {
     let units = client.units().await.unwrap_or_default().into_iter();
     let names: Vec<String> = units.map(|unit| unit.name).collect();
-    let similar = template(name, &names);
+    let of_template = template(name, &names);
     // Scripts search for the message. They get only the suggestion of a template, on a separate
     // line.
-    match similar.or_else(|| similar_names(name, &names).filter(|_| !is_read_by_script())) {
-        Some(similar) if is_read_by_script() => anyhow!("{message}\nDid you mean {similar}?"),
+    if is_read_by_script() {
+        return match of_template {
+            Some(similar) => anyhow!("{message}\nDid you mean {similar}?"),
+            None => anyhow!("{message}"),
+        };
+    }
+    match of_template.or_else(|| similar_names(name, &names)) {
         Some(similar) => anyhow!("{} Did you mean {similar}?", as_sentence(message)),
         None => anyhow!("{message}"),
     }
@@ -93,9 +98,12 @@ fn is_read_by_script() -> bool {
 fn template(name: &str, units: &[String]) -> Option<String> {
     let (stem, suffix) = name.rsplit_once('.')?;
     let instances = format!("{stem}@*.{suffix}");
-    units
+    let exists = units
         .iter()
-        .find(|unit| model::glob::matches(&instances, unit))?;
+        .any(|unit| model::glob::matches(&instances, unit));
+    if !exists {
+        return None;
+    }
     let template = format!("{stem}@.{suffix}");
     let short_name = template.strip_suffix(".service");
     Some(short_name.unwrap_or(&template).to_owned())

@@ -66,12 +66,9 @@ impl Check {
 
     /// Whether `fleetctl check` succeeds without `--strict`.
     pub fn is_clean(&self) -> bool {
-        self.problems.iter().all(|problem| {
-            !problem.error
-                && self
-                    .tolerated
-                    .contains(&(problem.path.clone(), problem.line))
-        })
+        self.problems
+            .iter()
+            .all(|problem| !problem.error && self.tolerated.contains(&path_and_line(problem)))
     }
 
     /// Adds problems whose paths are below a directory.
@@ -85,14 +82,18 @@ impl Check {
 
     /// Applies `--strict` and `--allow` to the problems that are no errors.
     pub fn apply_warning_policy(&mut self) {
-        let problems = std::mem::take(&mut self.problems).into_iter();
-        self.problems.extend(problems.filter_map(|mut problem| {
+        for mut problem in std::mem::take(&mut self.problems) {
             if !problem.error {
+                // with `--strict`, this call also records that the command is refused
                 let line = warnings::line(&WarningKind::UnitFile.with_line(problem.message));
-                problem.message = line.strip_suffix('\n')?.to_owned();
+                let Some(message) = line.strip_suffix('\n') else {
+                    // the line is empty, because `--allow` names the warning
+                    continue;
+                };
+                problem.message = message.to_owned();
             }
-            Some(problem)
-        }));
+            self.problems.insert(problem);
+        }
     }
 
     /// The problems, one per line.
@@ -142,7 +143,7 @@ pub async fn check(
 
     problems.extend(addresses::problems(client, &places, &units).await);
     problems.extend(files::problems(client, &places, named).await);
-    let (paths, mut request) = request(files);
+    let (paths, mut request) = systemd_request(files);
     request.instances = instances::to_check(client, &places, &units).await;
     let mut check = Check::default();
     let locate = |problem| at_origin(files, problem);
@@ -150,14 +151,11 @@ pub async fn check(
         directory,
         templates::problems(&places, &units).into_iter().map(locate),
     );
-    check.tolerated = check
-        .problems
-        .iter()
-        .map(|problem| (problem.path.clone(), problem.line))
-        .collect();
+    // the check has only the problems of templates so far
+    check.tolerated = check.problems.iter().map(path_and_line).collect();
     for request in batches::split(&request) {
         match client.check(&request).await {
-            Ok(result) => add_problems(&mut problems, result.problems, &paths),
+            Ok(result) => add_systemd_problems(&mut problems, result.problems, &paths),
             Err(error) => {
                 check.unchecked = Some(output::error_chain(&error));
                 break;
@@ -170,7 +168,7 @@ pub async fn check(
 
 /// The unit files and drop-ins as systemd would have them in one directory, and their paths in the
 /// directory of the operator.
-fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
+fn systemd_request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
     let mut paths = BTreeMap::new();
     let mut request = CheckRequest::default();
     for file in files.iter().filter(|file| !is_added_drop_in(file)) {
@@ -192,23 +190,25 @@ fn request(files: &[SourceFile]) -> (BTreeMap<String, String>, CheckRequest) {
     (paths, request)
 }
 
+fn path_and_line(problem: &FileProblem) -> (String, usize) {
+    (problem.path.clone(), problem.line)
+}
+
 /// Adds systemd's errors, and its warnings about lines that have no problem yet. `paths` maps the
 /// paths in the request to those in the operator's directory.
-fn add_problems(
+fn add_systemd_problems(
     problems: &mut BTreeSet<FileProblem>,
     from_systemd: Vec<FileProblem>,
     paths: &BTreeMap<String, String>,
 ) {
-    let known: BTreeSet<(String, usize)> = problems
-        .iter()
-        .map(|problem| (problem.path.clone(), problem.line))
-        .collect();
+    let known = BTreeSet::from_iter(problems.iter().map(path_and_line));
     for mut problem in from_systemd {
         let Some(path) = paths.get(&problem.path) else {
             continue;
         };
         problem.path.clone_from(path);
-        let is_known = problem.line > 0 && known.contains(&(problem.path.clone(), problem.line));
+        let has_line = problem.line > 0;
+        let is_known = has_line && known.contains(&path_and_line(&problem));
         if !is_known || problem.error {
             problems.insert(problem);
         }

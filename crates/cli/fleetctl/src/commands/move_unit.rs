@@ -9,6 +9,7 @@ use api_types::v2::{MoveRequest, Proposal};
 use clap::Args;
 use client::Client;
 use model::Progress;
+use outcome::Success;
 use terminal::{output, warnings};
 use tokio::time::sleep;
 
@@ -50,12 +51,12 @@ Example:
 
 /// How long a person has to cancel the move of a sticky unit.
 const STICKY_PAUSE: Duration = Duration::from_secs(5);
+
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let unit = find_argument(client, &options.unit).await.name;
     let machine = machines::find_live(client, &options.machine)
         .await
         .context("Unable to move")?;
-    let is_attended = !options.sticky && std::io::stderr().is_terminal();
     let failed = || format!("Unable to move {unit}");
     let Some(before) = client.explain(&unit).await.with_context(failed)? else {
         return Err(unit_not_found(client, &unit).await);
@@ -66,13 +67,10 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         ..Proposal::default()
     };
     crate::proposal::warn(client, &changes).await?;
-    if before.status.machine_id != machine.id && !before.sticky_units.is_empty() && is_attended {
-        warnings::check(&[])?;
-        output::eprint(&format!(
-            "Moving in {}s; press Ctrl-C to cancel, or use --sticky to move at once",
-            STICKY_PAUSE.as_secs()
-        ));
-        sleep(STICKY_PAUSE).await;
+    let leaves_data_behind =
+        before.status.machine_id != machine.id && !before.sticky_units.is_empty();
+    if leaves_data_behind && !options.sticky && std::io::stderr().is_terminal() {
+        offer_to_cancel().await?;
     }
     let wanted = MoveRequest {
         force: options.force,
@@ -85,24 +83,38 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         output::print(&format!("Triggered unit {unit} move"));
         return Ok(ExitCode::SUCCESS);
     }
-    let moved = match outcome::move_outcome(&before.status, &before.status, &machine.id) {
-        // the unit is there already
-        Some(Ok(present)) => present,
-        _ => match request().await? {
-            Some(operation) => {
-                let latest = until_operation_ends(client, operation, None, output::print).await?;
-                crate::problems::check_endpoints(client, std::slice::from_ref(&unit)).await;
-                return Ok(super::exit_code(
-                    latest
-                        .steps
-                        .iter()
-                        .all(|step| step.progress == Progress::Done),
-                ));
-            }
-            None => until_moved(client, &before.status, &machine.id).await?,
-        },
+    // a unit that is already on the machine has its outcome without a request
+    if let Some(Ok(present)) = outcome::move_outcome(&before.status, &before.status, &machine.id) {
+        return report(&unit, &present);
+    }
+    let Some(operation) = request().await? else {
+        // an earlier release records no operation, so fleetctl follows the unit's status
+        let moved = until_moved(client, &before.status, &machine.id).await?;
+        return report(&unit, &moved);
     };
-    let message = moved.describe(&unit, name);
+    let ended = until_operation_ends(client, operation, None, output::print).await?;
+    crate::problems::check_endpoints(client, std::slice::from_ref(&unit)).await;
+    let has_succeeded = ended
+        .steps
+        .iter()
+        .all(|step| step.progress == Progress::Done);
+    Ok(super::exit_code(has_succeeded))
+}
+
+/// Pauses for Ctrl-C. Fails at once if `--strict` refuses the move because of an earlier warning.
+async fn offer_to_cancel() -> anyhow::Result<()> {
+    warnings::check(&[])?;
+    output::eprint(&format!(
+        "Moving in {}s; press Ctrl-C to cancel, or use --sticky to move at once",
+        STICKY_PAUSE.as_secs()
+    ));
+    sleep(STICKY_PAUSE).await;
+    Ok(())
+}
+
+/// Prints how the unit runs on the target machine. Fails if that machine has skipped it.
+fn report(unit: &str, moved: &Success) -> anyhow::Result<ExitCode> {
+    let message = moved.describe(unit, name);
     if moved.is_skipped() {
         bail!("{message}; see \"fleetctl why {unit}\"");
     }

@@ -77,12 +77,14 @@ pub(crate) fn check_destination(directory: &Path) -> Result<Vec<PathBuf>> {
         .flatten()
         .map(|entry| entry.path())
         .partition(|path| is_staged(path));
-    let is_unfinished = !staged.is_empty()
-        || others
-            .iter()
-            .all(|path| path.ends_with(export_files::FILES));
+    let was_interrupted = !staged.is_empty();
+    // Also true of an empty directory. `export` writes the shipped files before it calls `write`.
+    let has_only_shipped_files = others
+        .iter()
+        .all(|path| path.ends_with(export_files::FILES));
+    let has_export = read_manifest(directory)?.is_some();
     ensure!(
-        read_manifest(directory)?.is_some() || is_unfinished,
+        has_export || was_interrupted || has_only_shipped_files,
         "{directory:?} is not empty and does not contain an export; use a new directory"
     );
     Ok(staged)
@@ -111,6 +113,7 @@ fn read_unit(directory: &Path, entry: &ManifestEntry) -> Result<TransferredUnit>
     let name = UnitName::parse(&entry.name)?;
     let path = directory.join(name.as_str());
     let bytes = local_file::read_found(&path, MAX_SOURCE_BYTES).with_context(cannot_read(&path))?;
+    // a file that was not edited must keep its hash, so it is read exactly as it was printed
     let unedited = std::str::from_utf8(&bytes)
         .ok()
         .and_then(|text| UnitFile::from_canonical(text).ok())

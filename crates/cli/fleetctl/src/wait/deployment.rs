@@ -177,48 +177,63 @@ impl<'a> FollowedDeployment<'a> {
 
     /// Records the new progress of the units, and prints what has begun, finished or failed.
     async fn update(&mut self, change: &Deployment) {
-        let mut changed: Vec<services::Change<'a>> = Vec::new();
-        for unit in &change.units {
-            if let Some((planned, known)) = self.units.get_mut(unit.name.as_str())
-                && let Some(progress) = unit.progress.known().filter(|progress| *progress != *known)
-                // an updated instance is reported as in progress again during the last check of its service
-                && (*known, progress) != (Progress::Done, Progress::InProgress)
-            {
-                *known = progress;
-                changed.push((*planned, progress));
-            }
-        }
-        let with = |selected: &'static [Progress]| {
+        let changed = self.record_progress(change);
+        let now_in = |selected: &[Progress]| -> Vec<&'a DeploymentUnit> {
             let units = changed
                 .iter()
-                .filter(move |(_, progress)| selected.contains(progress));
-            units.map(|(unit, _)| *unit)
+                .filter(|(_, progress)| selected.contains(progress));
+            units.map(|(unit, _)| *unit).collect()
         };
-        let begun = with(&BEGUN);
-        self.report_begun(&begun.collect::<Vec<_>>());
-        self.report_done(with(&[Progress::Done]).collect()).await;
+        self.report_begun(&now_in(&BEGUN));
+        self.report_done(now_in(&[Progress::Done])).await;
         self.report_failures(&change.failures, change.time).await;
-        // a rollback gets one line for each restored service, and one for each removed new unit
-        let mut restored = BTreeSet::new();
-        for unit in with(&[Progress::RolledBack]) {
-            let service = service_of(&unit.name);
-            let line = if unit.action != Action::Add {
-                if !restored.insert(service.clone()) {
-                    continue;
-                }
-                let units = self.units.keys().filter(|unit| service_of(unit) == service);
-                let units = Vec::from_iter(units.map(ToString::to_string));
-                super::restored::describe(self.client, &service, &units).await
-            } else {
-                format!("New unit {} removed again", unit.name)
-            };
-            self.print_once(line, output::eprint);
-        }
-        for unit in with(&[Progress::Removed]) {
+        self.report_rolled_back(&now_in(&[Progress::RolledBack]))
+            .await;
+        for unit in now_in(&[Progress::Removed]) {
             self.print_result(format!("Destroyed {}", unit.name));
         }
     }
 
+    /// Returns the units whose progress has changed, each with its new progress.
+    fn record_progress(&mut self, change: &Deployment) -> Vec<services::Change<'a>> {
+        let mut changed = Vec::new();
+        for unit in &change.units {
+            let Some((planned, recorded)) = self.units.get_mut(unit.name.as_str()) else {
+                continue;
+            };
+            let Some(progress) = unit.progress.known() else {
+                continue;
+            };
+            // an updated instance is in progress again during the last check of its service
+            let is_last_check = *recorded == Progress::Done && progress == Progress::InProgress;
+            if progress != *recorded && !is_last_check {
+                *recorded = progress;
+                changed.push((*planned, progress));
+            }
+        }
+        changed
+    }
+
+    /// Prints one line for each new unit that was removed, and one for each restored service.
+    async fn report_rolled_back(&mut self, units: &[&DeploymentUnit]) {
+        let mut restored = BTreeSet::new();
+        for unit in units {
+            let service = service_of(&unit.name);
+            if unit.action == Action::Add {
+                self.print_once(
+                    format!("New unit {} removed again", unit.name),
+                    output::eprint,
+                );
+            } else if restored.insert(service.clone()) {
+                let members = self.units.keys().filter(|unit| service_of(unit) == service);
+                let members = Vec::from_iter(members.map(ToString::to_string));
+                let line = super::restored::describe(self.client, &service, &members).await;
+                self.print_once(line, output::eprint);
+            }
+        }
+    }
+
+    /// One line for each service; none if the output is not a terminal.
     fn service_lines(&self) -> Option<Vec<String>> {
         Some(services::lines(
             self.units.values().copied(),
@@ -247,16 +262,15 @@ impl<'a> FollowedDeployment<'a> {
                 self.print_once(format!("Unit {} inactive", unit.name), output::print);
             }
         }
-        for unit in units
-            .iter()
-            .filter(|unit| unit.global && needs_machine(unit))
-        {
-            if !is_update(unit) {
+        for unit in units {
+            if unit.global && needs_machine(unit) && !is_update(unit) {
                 self.print_result(triggered(unit));
             }
         }
     }
 
+    /// Prints a line for each unit that is done. On a terminal, notes the unit's machine for the
+    /// line of its service instead.
     async fn report_done(&mut self, mut units: Vec<&'a DeploymentUnit>) {
         units.retain(|unit| {
             needs_machine(unit) && (!unit.global || unit.desired_state == DesiredState::Launched)

@@ -1,6 +1,8 @@
 //! Waits until units have reached the state that a command asked for.
 //!
-//! The crate `outcome` judges the units for which the cluster records no outcome.
+//! The cluster records the outcome of a rollout, such as the update of a running unit, and
+//! `rollout` follows that record. For other units, the crate `outcome` derives it from their
+//! statuses.
 //!
 //! A unit that no machine can run fails the command after [`PENDING_LIMIT`], unless the command has
 //! a time limit. Its desired state remains, so it starts as soon as a machine becomes eligible.
@@ -30,14 +32,18 @@ const PENDING_LIMIT: Duration = Duration::from_secs(5);
 pub(crate) struct Wait {
     goal: Goal,
     limit: Option<Duration>,
-    started: Instant,
+    /// When the time limit began. It begins anew while the disruption budget delays a unit.
+    limit_began: Instant,
     /// All units of the command.
     names: BTreeSet<String>,
     /// Units without an outcome.
     units: BTreeMap<String, TrackedUnit>,
     rollouts: FollowedRollouts,
+    /// Finds out whether the disruption budget delays a unit.
     held: Held,
+    /// Prints why units take long, when no unit has had an outcome for a while.
     stalls: Stalls,
+    /// Failures that are collected to be printed together.
     unreported: Vec<Failure>,
     /// Names of the failed units whose failures have been reported.
     failed: Vec<String>,
@@ -52,7 +58,7 @@ impl Wait {
         Wait {
             goal,
             limit: wait_limit(attempts),
-            started: Instant::now(),
+            limit_began: Instant::now(),
             names: BTreeSet::new(),
             units: BTreeMap::new(),
             rollouts: FollowedRollouts::new(goal, results),
@@ -81,14 +87,16 @@ impl Wait {
         if self.goal == Goal::Started && before.name.ends_with(".service") {
             unit.settle_time = settle_time.unwrap_or_default();
         }
-        self.held.add(self.goal, before);
-        self.names.insert(before.name.clone());
-        self.units.insert(before.name.clone(), unit);
+        self.track(before, unit);
     }
 
     /// Adds a unit that has got an order. `before` is its status before the request.
     pub(crate) fn add_ordered(&mut self, before: &UnitStatus, order: Order) {
         let unit = TrackedUnit::new(self.goal, before, None, now()).with_order(order);
+        self.track(before, unit);
+    }
+
+    fn track(&mut self, before: &UnitStatus, unit: TrackedUnit) {
         self.held.add(self.goal, before);
         self.names.insert(before.name.clone());
         self.units.insert(before.name.clone(), unit);
@@ -126,6 +134,7 @@ impl Wait {
         self.units.is_empty() && !self.rollouts.have_ended()
     }
 
+    /// `is_polled`: the server has only API v1, whose statuses arrive late and say less.
     fn update(&mut self, status: UnitStatus, is_polled: bool) {
         let name = status.name.clone();
         if let Some(unit) = self.units.get_mut(&name) {
@@ -159,10 +168,8 @@ impl Wait {
             Some(Ok(())) => {
                 let is_omitted = self.omits_skipped && Success::of(&unit.status).is_skipped();
                 if !is_omitted {
-                    let (verb, place) = (
-                        unit.order.map(|order| order.verb),
-                        Machine::of(&unit.status),
-                    );
+                    let verb = unit.order.map(|order| order.verb);
+                    let place = Machine::of(&unit.status);
                     let message = success_message(&unit.status);
                     print_success(verb, name, place.as_ref().map(super::name), &message);
                 }
@@ -171,14 +178,14 @@ impl Wait {
             }
             // Keep waiting. In `start web db`, web may fail only because db is not there yet.
             Some(Err(FailureCause::Failed(problem)))
-                if unit.may_recover() && self.names_other_unit(name, &problem) => {}
+                if unit.may_recover() && self.blames_other_unit(name, &problem) => {}
             Some(Err(cause)) => self.fail(name, cause),
             None => {}
         }
     }
 
     /// Whether a problem is about another unit of the command, which may not have been started yet.
-    fn names_other_unit(&self, name: &str, problem: &Reason) -> bool {
+    fn blames_other_unit(&self, name: &str, problem: &Reason) -> bool {
         let has_failed = |other: &String| {
             self.failed.contains(other)
                 || self
@@ -248,8 +255,9 @@ impl Subject for FollowedUnits<'_> {
 
     async fn check(&mut self) {
         let wait = &mut *self.wait;
+        // a wait for the disruption budget counts neither toward the time limit nor as a stall
         if wait.held.is_waiting(self.client, &wait.units).await {
-            wait.started = Instant::now();
+            wait.limit_began = Instant::now();
             wait.stalls.record_outcome();
         }
         wait.check_units(self.unit_watch.is_polled());
@@ -277,8 +285,9 @@ impl Subject for FollowedUnits<'_> {
     }
 
     fn elapsed(&self) -> Duration {
+        // a restart or reload takes the units in turns, and each turn has the whole time limit
         let time_of_turn = self.wait.rollouts.time_of_turn();
-        time_of_turn.unwrap_or_else(|| self.wait.started.elapsed())
+        time_of_turn.unwrap_or_else(|| self.wait.limit_began.elapsed())
     }
 
     fn status_lines(&self) -> Vec<String> {

@@ -23,19 +23,7 @@ const MAX_TEXT_ENTRIES: usize = 100;
 pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Result<ExitCode> {
     let (source, target) = (file.display(), directory.display());
     let text = read_text(file).with_context(|| format!("Error reading {source}"))?;
-    let is_empty =
-        fs::read_dir(directory).map_or(!directory.exists(), |mut entries| entries.next().is_none());
-    ensure!(
-        is_empty,
-        "{target} is not an empty directory; name a new one"
-    );
-    let absolute = std::path::absolute(directory)?;
-    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
-    let has_name = name.contains(|c: char| c.is_ascii_alphanumeric());
-    ensure!(
-        has_name,
-        "{target} gives the units no name; name a directory such as shop"
-    );
+    let name = check_destination(directory)?;
     let project = Directory {
         path: file.with_file_name("."),
         uses_front,
@@ -69,6 +57,27 @@ pub(super) fn run(file: &Path, directory: &Path, uses_front: bool) -> anyhow::Re
     }));
     problems.iter().for_each(|problem| output::eprint(problem));
     Ok(crate::commands::exit_code(problems.is_empty()))
+}
+
+/// Checks that the output directory is new or empty. Returns its name, with which all units begin.
+fn check_destination(directory: &Path) -> anyhow::Result<String> {
+    let target = directory.display();
+    let is_unused = match fs::read_dir(directory) {
+        Ok(mut entries) => entries.next().is_none(),
+        Err(_) => !directory.exists(),
+    };
+    ensure!(
+        is_unused,
+        "{target} is not an empty directory; name a new one"
+    );
+    let absolute = std::path::absolute(directory)?;
+    let name = absolute.file_name().unwrap_or_default().to_string_lossy();
+    let has_name = name.contains(|c: char| c.is_ascii_alphanumeric());
+    ensure!(
+        has_name,
+        "{target} gives the units no name; name a directory such as shop"
+    );
+    Ok(name.into_owned())
 }
 
 fn read_text(path: &Path) -> io::Result<String> {
@@ -127,43 +136,54 @@ impl Directory {
     /// Creates `path` below the output `directory`. Only the owner may read `credentials/`.
     fn write(&self, directory: &Path, path: &str, content: &Output) -> io::Result<()> {
         let is_secret = path.starts_with("credentials/");
-        let (target, mode) = (directory.join(path), if is_secret { 0o700 } else { 0o777 });
-        let mut parents = DirBuilder::new();
-        parents
-            .recursive(true)
-            .mode(mode)
-            .create(target.with_file_name(""))?;
-        let bytes = match content {
-            Output::Text(text) => text.clone().into_bytes(),
-            Output::Directory if target.symlink_metadata().is_ok() => return Ok(()),
-            Output::Directory => {
-                return fs::create_dir(&target)
-                    .and_then(|()| fs::write(target.join(".gitkeep"), ""));
-            }
-            Output::Copy(source) if is_secret => fs::read(self.path.join(source))?,
-            // the file was already copied with a directory that contains it
-            Output::Copy(_) if target.exists() => return Ok(()),
-            Output::Copy(source) => {
-                return copy(
-                    &self.path.join(source).canonicalize()?,
-                    &target,
-                    &directory.canonicalize()?,
-                );
-            }
+        let (directory_mode, file_mode) = if is_secret {
+            (0o700, 0o600)
+        } else {
+            (0o777, 0o666)
         };
-        let mut file = OpenOptions::new();
-        file.write(true).create_new(true).mode(mode & 0o666);
-        file.open(target)?.write_all(&bytes)
+        let target = directory.join(path);
+        let parent = target.with_file_name("");
+        DirBuilder::new()
+            .recursive(true)
+            .mode(directory_mode)
+            .create(parent)?;
+        match content {
+            Output::Text(text) => create_file(&target, text.as_bytes(), file_mode),
+            Output::Directory if target.symlink_metadata().is_ok() => Ok(()),
+            Output::Directory => {
+                fs::create_dir(&target)?;
+                fs::write(target.join(".gitkeep"), "")
+            }
+            // `copy` would keep the permissions of the source
+            Output::Copy(source) if is_secret => {
+                create_file(&target, &fs::read(self.path.join(source))?, file_mode)
+            }
+            // the file was already copied with a directory that contains it
+            Output::Copy(_) if target.exists() => Ok(()),
+            Output::Copy(source) => {
+                let source = self.path.join(source).canonicalize()?;
+                copy(&source, &target, &directory.canonicalize()?)
+            }
+        }
     }
+}
+
+fn create_file(path: &Path, bytes: &[u8], mode: u32) -> io::Result<()> {
+    let mut options = OpenOptions::new();
+    options.write(true).create_new(true).mode(mode);
+    options.open(path)?.write_all(bytes)
 }
 
 /// Whether `path` is a world-readable text file without a private key, or a directory with only
 /// such files. Each entry uses up one of `budget`; the answer is no when that runs out.
 fn is_public_text(path: &Path, budget: &mut usize) -> bool {
-    let Some((rest, found)) = budget.checked_sub(1).zip(path.symlink_metadata().ok()) else {
+    if *budget == 0 {
+        return false;
+    }
+    let Ok(found) = path.symlink_metadata() else {
         return false;
     };
-    *budget = rest;
+    *budget -= 1;
     let is_public = found.permissions().mode() & 0o004 != 0;
     if found.is_dir() {
         let is_text = |entry: io::Result<fs::DirEntry>| {

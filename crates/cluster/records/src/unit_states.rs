@@ -12,6 +12,15 @@ use crate::{EventBatch, MAX_TXN_OPS, MemberError, Membership, Registry, compare,
 
 const PUBLISHING: &str = "publishing unit states";
 
+/// What has become of a guarded transaction.
+enum Attempt {
+    Written {
+        revision: i64,
+    },
+    /// The sequence record had an unexpected revision. `write_sequence` now has the actual one.
+    OutOfSequence,
+}
+
 impl Membership {
     /// Writes the states of units, and deletes those of units with `None`. If a unit occurs twice,
     /// the later state counts. Up to 128 states are written in one transaction.
@@ -74,42 +83,44 @@ impl Membership {
         }
     }
 
-    /// Executes writes so that no earlier write of this machine can take effect after them. See
-    /// [`records::Sequence`].
+    /// Executes writes so that no earlier write of this machine can take effect after them.
+    ///
+    /// If the write of `activating` gets no answer, it may still arrive after that of `active`. So
+    /// each write compares the revision of the machine's [`records::Sequence`], and that record is
+    /// rewritten between the two. The late write then fails its comparison.
     async fn write_in_sequence(&self, writes: &[TxnOp]) -> Result<(), MemberError> {
+        self.invalidate_unanswered_writes().await?;
         let sequence = &self.write_sequence;
-        let indeterminate_requests = self.registry.etcd.indeterminate_requests();
-        // A request without an answer may still arrive. Rewrite the sequence record first, so that
-        // such a request fails its comparison.
-        if sequence.indeterminate_requests.load(Relaxed) != indeterminate_requests {
-            let put = self.registry.keyspace.put_on_lease(
-                &self.machine.id,
-                &records::Sequence {},
-                self.lease,
-            );
-            let txn = Txn::new().when([self.is_registered()]).and_then([put]);
-            if let Some(revision) = self.try_write(txn).await? {
-                sequence.revision.store(revision, Relaxed);
-            }
-            sequence
-                .indeterminate_requests
-                .store(indeterminate_requests, Relaxed);
-        }
         loop {
             let is_in_sequence =
                 compare::written_at(self.sequence_key(), sequence.revision.load(Relaxed));
             let txn = Txn::new()
                 .when([self.is_registered(), is_in_sequence])
                 .and_then(writes);
-            if self.try_write(txn).await?.is_some() {
+            if let Attempt::Written { .. } = self.try_write(txn).await? {
                 return Ok(());
             }
         }
     }
 
-    /// Executes a guarded transaction. Returns its revision, or `None` if the sequence record had
-    /// an unexpected revision, which is known now.
-    async fn try_write(&self, txn: Txn) -> Result<Option<i64>, MemberError> {
+    /// Rewrites the sequence record if a request has got no answer since it was last written.
+    async fn invalidate_unanswered_writes(&self) -> Result<(), MemberError> {
+        let (sequence, keyspace) = (&self.write_sequence, &self.registry.keyspace);
+        let unanswered = self.registry.etcd.indeterminate_requests();
+        if sequence.indeterminate_requests.load(Relaxed) == unanswered {
+            return Ok(());
+        }
+        let put = keyspace.put_on_lease(&self.machine.id, &records::Sequence {}, self.lease);
+        let txn = Txn::new().when([self.is_registered()]).and_then([put]);
+        if let Attempt::Written { revision } = self.try_write(txn).await? {
+            sequence.revision.store(revision, Relaxed);
+        }
+        sequence.indeterminate_requests.store(unanswered, Relaxed);
+        Ok(())
+    }
+
+    /// Executes a guarded transaction, and finds out which guard has failed.
+    async fn try_write(&self, txn: Txn) -> Result<Attempt, MemberError> {
         let keyspace = &self.registry.keyspace;
         let reads = [
             keyspace.get::<records::Sequence>(&self.machine.id),
@@ -120,9 +131,8 @@ impl Membership {
             response => response?,
         };
         if response.succeeded() {
-            return Ok(Some(
-                response.header().map_or(0, |header| header.revision()),
-            ));
+            let revision = response.header().map_or(0, |header| header.revision());
+            return Ok(Attempt::Written { revision });
         }
         let found = txn_records(&response);
         let find = |key: String| found.iter().find(|record| record.key() == key.as_bytes());
@@ -132,7 +142,7 @@ impl Membership {
         }
         let revision = find(self.sequence_key()).map_or(0, KeyValue::mod_revision);
         self.write_sequence.revision.store(revision, Relaxed);
-        Ok(None)
+        Ok(Attempt::OutOfSequence)
     }
 
     fn sequence_key(&self) -> String {

@@ -92,12 +92,13 @@ impl<'a> OwnOperation<'a> {
             };
             match serde_json::from_str(&operation.record.request) {
                 Ok(action) => resumable.push((operation, action)),
-                _ => {
+                // the request is empty for all work but restores
+                Err(_) => {
                     let (id, unit) = (machine.short(), &operation.record.subject);
                     let problem = anyhow!(
                         "fleetd on machine {id} has restarted; see \"fleetctl why {unit}\""
                     );
-                    operation.report(|_| true, &Err(problem)).await;
+                    operation.report(any_action, &Err(problem)).await;
                 }
             }
         }
@@ -112,26 +113,34 @@ impl<'a> OwnOperation<'a> {
         Some((unit, u128::from_str_radix(&self.record.id, 16).ok()? / 1000))
     }
 
-    /// Does the work unless the operation is cancelled, and returns its result at the operation's end.
+    /// Does the work unless the operation is cancelled, and records its result. The text that the
+    /// work returns is passed on. For a restore it names the data, and the unit must run on it
+    /// first.
     pub(crate) async fn carry_out(
         &self,
         work: impl Future<Output = Result<String>>,
         progress: &ProgressSender,
     ) -> Result<String> {
+        let must_abort =
+            |record: &Operation| !record.is_running() && record.begun_replacement().is_none();
         let result = tokio::select! {
             result = work => result,
-            ended = self.when(|record| !record.is_running() && record.begun_replacement().is_none()) => {
-                bail!(explain(&ended?));
-            }
+            ended = self.wait_until(must_abort) => bail!(explain(&ended?)),
         };
-        self.report(|_| true, &result).await;
-        let (data, unit) = (result?, &self.record.subject);
-        if self.record.kind != Kind::Restore {
-            return Ok(data);
+        self.report(any_action, &result).await;
+        let text = result?;
+        if self.record.kind == Kind::Restore {
+            self.until_unit_runs(&text, progress).await?;
         }
+        Ok(text)
+    }
+
+    /// Waits until the leader has judged `AwaitReady`. `data` names the restored data in errors.
+    async fn until_unit_runs(&self, data: &str, progress: &ProgressSender) -> Result<()> {
+        let unit = &self.record.subject;
         let notice = format!("Waiting for {unit} to run on this data");
         let ended = self
-            .with_notice(|operation| !operation.is_running(), notice, progress)
+            .wait_with_notice(|operation| !operation.is_running(), notice, progress)
             .await;
         let ended = ended
             .with_context(|| format!("it has the data of {data}, but its state is unknown"))?;
@@ -142,7 +151,7 @@ impl<'a> OwnOperation<'a> {
                 explain(&ended)
             );
         }
-        Ok(data)
+        Ok(())
     }
 
     /// Reports that the new data is at hand, and waits until the leader lets the unit stop.
@@ -155,7 +164,7 @@ impl<'a> OwnOperation<'a> {
         let notice =
             format!("Waiting until {subject} may stop; see \"fleetctl operations {number}\"");
         let has_begun = |operation: &Operation| operation.begun_replacement().is_some();
-        let begun = self.with_notice(has_begun, notice, progress).await?;
+        let begun = self.wait_with_notice(has_begun, notice, progress).await?;
         // stop if the operation has ended: the leader gives up on a machine that is cut off
         if !begun.is_running() {
             bail!(explain(&begun));
@@ -181,24 +190,28 @@ impl<'a> OwnOperation<'a> {
         persist(|| self.registry.change_operation(&self.record, change)).await;
     }
 
-    async fn when(&self, condition: fn(&Operation) -> bool) -> Result<Operation> {
+    async fn wait_until(&self, condition: fn(&Operation) -> bool) -> Result<Operation> {
         let reached = self.registry.operation_when(&self.record, condition).await;
         reached.context("the cluster's records have lost the operation")
     }
 
     /// Waits for a condition, and tells the client if that takes long.
-    async fn with_notice(
+    async fn wait_with_notice(
         &self,
         condition: fn(&Operation) -> bool,
         notice: String,
         progress: &ProgressSender,
     ) -> Result<Operation> {
-        if let Ok(reached) = timeout(QUIET_WAIT, self.when(condition)).await {
+        if let Ok(reached) = timeout(QUIET_WAIT, self.wait_until(condition)).await {
             return reached;
         }
         progress.say(notice).await;
-        self.when(condition).await
+        self.wait_until(condition).await
     }
+}
+
+fn any_action(_: Action) -> bool {
+    true
 }
 
 /// Why an operation has not succeeded.

@@ -31,7 +31,7 @@ const CHUNK_BYTES: usize = 128 << 10;
 
 /// How long a session waits for this machine's ledger to catch up with a record that the other
 /// machine has already read.
-const NOTE_TIMEOUT: Duration = Duration::from_secs(5);
+const LEDGER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Volumes {
     /// Carries the sessions of this machine's tasks to other machines.
@@ -59,17 +59,20 @@ impl Volumes {
     /// so it needs a volume that the machine has stopped using (`released`), and no claim.
     fn may_send(&self, name: &VolumeName, generation: u64, pass: Pass) -> bool {
         let custody = self.ledger.get(name).custody;
-        let is_valid = || {
+        let holds_generation = custody
+            .held
+            .is_some_and(|held| held.generation == generation);
+        if !holds_generation {
+            return false;
+        }
+        let is_still_recorded = || {
             self.record(name)
                 .is_some_and(|record| record.generation == generation)
         };
-        custody
-            .held
-            .is_some_and(|held| held.generation == generation)
-            && match pass {
-                Pass::Live => custody.claim.is_none() || is_valid(),
-                Pass::Final => custody.claim.is_none() && custody.released,
-            }
+        match pass {
+            Pass::Live => custody.claim.is_none() || is_still_recorded(),
+            Pass::Final => custody.claim.is_none() && custody.released,
+        }
     }
 
     async fn forward(&self, stream: UnixStream) -> Result<()> {
@@ -103,20 +106,18 @@ impl Volumes {
         to: MachineId,
         input: Body,
     ) -> Result<Body> {
-        // a session that reads the volume also gets a permission, and ends when that no longer
-        // holds
-        let (task, permission) = match session {
-            Session::Replica(name, generation) => (
-                Task::SendReplica(self.ledger.volume(&name), generation),
-                None,
-            ),
-            Session::Backups => (Task::KeepBackups, None),
-            Session::SyncBackups => (Task::SyncBackups, None),
+        match session {
+            Session::Replica(name, generation) => {
+                let task = Task::SendReplica(self.ledger.volume(&name), generation);
+                serve_with(&task, input).await
+            }
+            Session::Backups => serve_with(&Task::KeepBackups, input).await,
+            Session::SyncBackups => serve_with(&Task::SyncBackups, input).await,
             Session::FindBackup(unit) => {
-                return Ok(serde_json::to_vec(&self.why_latest_is_missing(&unit).await?)?.into());
+                Ok(serde_json::to_vec(&self.why_latest_is_missing(&unit).await?)?.into())
             }
             Session::Writers(name) => {
-                return Ok(serde_json::to_vec(&self.find_other_writers(&name).await?)?.into());
+                Ok(serde_json::to_vec(&self.find_other_writers(&name).await?)?.into())
             }
             Session::Read {
                 volume: name,
@@ -129,35 +130,33 @@ impl Volumes {
                 let volumes = self.clone();
                 let may_send = move || volumes.may_send(&name, generation, pass);
                 let mut changes = self.changes();
-                let noted = timeout(NOTE_TIMEOUT, changes.until(&may_send))
+                let is_permitted = timeout(LEDGER_TIMEOUT, changes.until(&may_send))
                     .await
                     .is_ok();
                 let held = self.ledger.get(&volume.name).custody.state();
                 let held = held
-                    .filter(|_| noted)
+                    .filter(|_| is_permitted)
                     .ok_or_else(|| anyhow!("it cannot send {} now", volume.name))?;
-                (
-                    Task::Send {
-                        volume,
-                        held,
-                        pass,
-                        reading,
-                        to,
-                        takes_holes,
-                    },
-                    Some((changes, may_send)),
-                )
+                let task = Task::Send {
+                    volume,
+                    held,
+                    pass,
+                    reading,
+                    to,
+                    takes_holes,
+                };
+                let chunks = task.exchange(input).await?;
+                // the session ends as soon as this machine may no longer send
+                let revoked = async move { changes.until(|| !may_send()).await };
+                Ok(Body::from_stream(chunks.take_until(revoked)))
             }
-        };
-        let chunks = task.exchange(input).await?;
-        let is_given_up = async move {
-            match permission {
-                Some((mut changes, may_send)) => changes.until(|| !may_send()).await,
-                None => std::future::pending().await,
-            }
-        };
-        Ok(Body::from_stream(chunks.take_until(is_given_up)))
+        }
     }
+}
+
+/// Lets a task serve a session until the task ends.
+async fn serve_with(task: &Task, input: Body) -> Result<Body> {
+    Ok(Body::from_stream(task.exchange(input).await?))
 }
 
 impl Task {

@@ -63,13 +63,16 @@ fn next_step(
 impl Progress {
     /// `None` if the replacement is not about this machine's CA, as after a restore.
     fn of(loaded: &Loaded, replacement: &CaReplacementRecord) -> Option<Self> {
-        let (present, new) = (loaded.lineage, Lineage::of_authority(&replacement.ca).ok()?);
+        // a `Lineage` is the place of a CA in the succession of the cluster's CAs
+        let own_ca = loaded.lineage;
+        let new_ca = Lineage::of_authority(&replacement.ca).ok()?;
+        // the next identity exists beside the present one from `Prepare` until `Complete`
         let next = loaded.next.as_ref().filter(|it| it.ca == replacement.ca);
         let (stage, certificate) = match next {
             Some(next) if next.is_in_use => (Stage::Switched, &next.certificate),
             Some(next) => (Stage::Prepared, &next.certificate),
-            None if new == present => (Stage::Done, &loaded.identity.certificate),
-            None if new.succeeds(present) => (Stage::Old, &loaded.identity.certificate),
+            None if new_ca == own_ca => (Stage::Done, &loaded.identity.certificate),
+            None if new_ca.succeeds(own_ca) => (Stage::Old, &loaded.identity.certificate),
             None => return None,
         };
         Some(Progress {
@@ -80,11 +83,17 @@ impl Progress {
         })
     }
 
-    /// The stage that a member's record shows for this machine's latest certificate. `None` if
-    /// another machine with this ID already uses a certificate of the new CA, and so is the member.
+    /// The stage that a member's record shows for this machine's latest certificate.
+    ///
+    /// The record may have another certificate: this machine has not reported its new one yet, or
+    /// its clone has reported one. The record then counts as `Old`, so that this machine reports.
+    /// But a clone that has switched is the member now, and the result is `None`.
     fn recorded_stage(&self, member: &MemberRecord) -> Option<Stage> {
-        match reported_stage(member, &self.replacement) {
-            stage if member.latest_certificate() == self.certificate => Some(stage),
+        let reported = reported_stage(member, &self.replacement);
+        if member.latest_certificate() == self.certificate {
+            return Some(reported);
+        }
+        match reported {
             Stage::Old | Stage::Prepared => Some(Stage::Old),
             Stage::Switched | Stage::Done => None,
         }
@@ -92,7 +101,9 @@ impl Progress {
 
     /// The record with this progress. `None` if it must stay as it is.
     fn updated_record(&self, member: &MemberRecord) -> Option<MemberRecord> {
-        self.recorded_stage(member).filter(|it| *it < self.stage)?;
+        if self.recorded_stage(member)? >= self.stage {
+            return None;
+        }
         let (certificate, fingerprint) = (self.certificate.clone(), self.fingerprint.clone());
         Some(match self.stage {
             Stage::Old => return None,

@@ -3,6 +3,10 @@
 //! An *instance* is one fleetd process, with a random ID. A *copy* is a clone of a member's
 //! machine, with the same certificate. Each side sends its instance, decides whether the other side
 //! is a copy, and sends that decision as its *verdict*.
+//!
+//! For example, a clone of m2 boots at a new address and greets m1. m1 finds another instance at
+//! the known address of m2, and names that address in its verdict as the *original*. The clone then
+//! knows that it is a copy, and says so in its later greetings.
 
 use std::io;
 use std::net::IpAddr;
@@ -48,24 +52,28 @@ impl MemberConnector {
         };
         send(stream, &own).await?;
         let other: Greeting = receive(stream).await?;
+        let is_this_process = other.instance == own.instance;
+        let other_address = join_port(&ip.to_string(), other.port);
         let member = match self.access_list().caller(owner) {
             Caller::Machine(machine) => Some(machine),
             // only members are checked for copies; the requests of others are checked against the
             // access list later
             _ => None,
         };
-        if let (None, Some(owner)) = (&member, owner)
+        if member.is_none()
+            && let Some(owner) = owner
             && matches!(owner.subject, Subject::Machine(_))
         {
-            self.addresses()
-                .saw_unlisted(owner, join_port(&ip.to_string(), other.port));
+            self.addresses().saw_unlisted(owner, other_address.clone());
         }
-        if let Some(machine) = member.as_ref().filter(|_| other.is_copy) {
+        if other.is_copy
+            && let Some(machine) = &member
+        {
             instances.note_copy(machine, ip);
         }
         // Refuse another instance of this same machine, without a verdict. Each of the two would
         // call the other one the copy, so only other members can decide.
-        let is_twin = other.instance != own.instance
+        let is_twin = !is_this_process
             && member
                 .as_ref()
                 .is_some_and(|machine| self.access_list().is_this_machine(machine));
@@ -73,10 +81,10 @@ impl MemberConnector {
             return Err(copy_error());
         }
         let admitted = match member.as_ref().zip(owner) {
-            Some((machine, owner)) if other.instance != own.instance => {
+            Some((machine, owner)) if !is_this_process => {
                 let instance = Instance {
                     id: other.instance,
-                    address: join_port(&ip.to_string(), other.port),
+                    address: other_address,
                 };
                 let published = self.access_list().address(machine);
                 let ask = |address: String| async move { self.instance_at(owner, &address).await };
@@ -84,11 +92,14 @@ impl MemberConnector {
             }
             _ => Ok(CancellationToken::new()),
         };
-        // a verdict that names an original tells the receiver that it is a copy
+        // `admit` refuses a copy with the address of its original
         let original = admitted.as_ref().err().cloned();
         send(stream, &Verdict { original }).await?;
         let verdict: Verdict = receive(stream).await?;
-        if let Some(original) = verdict.original.filter(|_| member.is_some()) {
+        // only a member may declare this machine a copy
+        if member.is_some()
+            && let Some(original) = verdict.original
+        {
             instances.become_copy(&original);
             return Err(copy_error());
         }
@@ -110,9 +121,12 @@ impl MemberConnector {
         let answer = async {
             let mut stream = self.handshake(Some(machine), stream).await.ok()?;
             let session = stream.get_ref().1;
-            certificate_owner(session)
-                .filter(|presented| presented.fingerprint == owner.fingerprint)?;
-            if !is_expected(session) {
+            let presented = certificate_owner(session)?;
+            if presented.fingerprint != owner.fingerprint {
+                return None;
+            }
+            let sends_greeting = is_expected(session);
+            if !sends_greeting {
                 return Some(String::new());
             }
             let greeting: Greeting = receive(&mut stream).await.ok()?;

@@ -25,16 +25,16 @@ const SILENT_AFTER: Duration = MAX_PAUSE.saturating_add(Duration::from_millis(30
 #[derive(Default)]
 pub(crate) struct Clients {
     by_name: Mutex<BTreeMap<String, Attached>>,
-    /// Notified when a client arrives.
+    /// Notified by each beat while there is one client. It wakes a leader that had no clients.
     pub(crate) arrived: Notify,
     /// Held while a new member is admitted.
     pub(crate) admission: tokio::sync::Mutex<()>,
 }
 
 struct Attached {
-    /// Its zone, unless it declines a copy.
-    zone: Option<String>,
-    heard: Instant,
+    zone: String,
+    declines_copy: bool,
+    last_beat: Instant,
     /// Notified to invite the client to take a copy. Each connection has its own, so the pointer
     /// also identifies the connection.
     invitation: Arc<Notify>,
@@ -42,7 +42,7 @@ struct Attached {
 
 impl Attached {
     fn is_heard(&self, now: Instant) -> bool {
-        now <= self.heard + SILENT_AFTER
+        now <= self.last_beat + SILENT_AFTER
     }
 }
 
@@ -55,10 +55,12 @@ impl Clients {
             .is_some_and(|it| it.is_heard(Instant::now()))
     }
 
+    /// Records a beat. `invitation` belongs to the connection on which it has arrived.
     pub(crate) fn note(&self, beat: Beat, invitation: &Arc<Notify>) {
         let client = Attached {
-            zone: (!beat.declines_copy).then_some(beat.zone),
-            heard: Instant::now(),
+            zone: beat.zone,
+            declines_copy: beat.declines_copy,
+            last_beat: Instant::now(),
             invitation: Arc::clone(invitation),
         };
         let mut clients = self.by_name.lock();
@@ -83,9 +85,10 @@ impl Clients {
     pub(crate) fn heard(&self) -> (Vec<String>, Vec<Volunteer>) {
         let (clients, now) = (self.by_name.lock(), Instant::now());
         let heard = || clients.iter().filter(|(_, client)| client.is_heard(now));
-        let volunteers = heard().filter_map(|(name, client)| {
-            let (name, zone) = (name.clone(), client.zone.clone()?);
-            Some(Volunteer { name, zone })
+        let willing = heard().filter(|(_, client)| !client.declines_copy);
+        let volunteers = willing.map(|(name, client)| Volunteer {
+            name: name.clone(),
+            zone: client.zone.clone(),
         });
         (
             heard().map(|(name, _)| name.clone()).collect(),

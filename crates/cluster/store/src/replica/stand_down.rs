@@ -40,15 +40,12 @@ const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// What another member says.
 enum Answer {
-    None,
+    /// It has not answered in time, or its answer decides nothing.
+    Inconclusive,
     /// It belongs to the same cluster, or to an earlier one.
-    Known {
-        has_leader: bool,
-    },
+    Known { has_leader: bool },
     /// Its cluster works, and this machine was removed from it.
-    Removed {
-        address: String,
-    },
+    Removed { address: String },
     /// Its cluster continues without this member's copy.
     Left(NewCluster),
 }
@@ -63,7 +60,7 @@ impl Replica {
                 address,
                 is_open: false,
             }),
-            Answer::None | Answer::Known { .. } => None,
+            Answer::Inconclusive | Answer::Known { .. } => None,
         })
     }
 
@@ -83,6 +80,10 @@ impl Replica {
     ///
     /// A voter that starts may vote once another member reports a leader, all have answered, or
     /// `patience` is over. `may_vote.cancel()` gives that permission.
+    ///
+    /// For example, m1 was recovered while the voters m2 and m3 were off. When these start, they
+    /// must not elect a leader of the old cluster. m2 asks m1 first, and writes the mark. If m1
+    /// admits it, m2 restarts to join m1. Otherwise m2 keeps asking, and never gets the permission.
     async fn stand_down(&self, patience: Duration) -> NewCluster {
         let (node, deadline) = (&self.node, Instant::now() + patience);
         let mark = self.dir().and_then(|dir| superseded_by(&dir));
@@ -99,9 +100,13 @@ impl Replica {
                 // returns at once while there is no leader
                 _ = timeout(INTERVAL, node.leader_lost()).await;
             }
-            let is_in_doubt = self.is_leaderless() && (may_vote || is_superseded);
-            let (mut has_leader, mut lacks_answer, mut refused_by) = (false, false, None);
-            for answer in self.ask_others(is_in_doubt).await {
+            // the lack of a leader is suspicious only after the initial wait for the permission
+            let is_starting = !may_vote && !is_superseded;
+            let checks_membership = self.is_leaderless() && !is_starting;
+            let mut is_leader_reported = false;
+            let mut have_all_answered = true;
+            let mut refused_by = None;
+            for answer in self.ask_others(checks_membership).await {
                 match answer {
                     Answer::Left(cluster) => {
                         self.write_mark(&cluster.address);
@@ -113,23 +118,17 @@ impl Replica {
                         refused_by = Some(cluster.address);
                     }
                     Answer::Removed { address } => refused_by = Some(address),
-                    Answer::Known { has_leader: has } => has_leader |= has,
-                    Answer::None => lacks_answer = true,
+                    Answer::Known { has_leader } => is_leader_reported |= has_leader,
+                    Answer::Inconclusive => have_all_answered = false,
                 }
             }
-            node.is_removed
-                .send_replace(refused_by.is_some() && !is_superseded);
-            // `superseded_by` has the address for a removed member too. A superseded member keeps
-            // the known address if this round has found none.
-            if refused_by.is_some() || !is_superseded {
-                node.superseded_by.send_replace(refused_by);
-            }
+            self.publish_refusal(refused_by, is_superseded);
             let is_vote_decided = may_vote || is_superseded;
             if is_vote_decided {
                 if self.is_leaderless() {
                     sleep(LEADERLESS_INTERVAL).await;
                 }
-            } else if has_leader || !lacks_answer || Instant::now() >= deadline {
+            } else if is_leader_reported || have_all_answered || Instant::now() >= deadline {
                 node.may_vote.cancel();
             } else {
                 sleep(RETRY_DELAY).await;
@@ -137,14 +136,26 @@ impl Replica {
         }
     }
 
-    async fn ask_others(&self, is_in_doubt: bool) -> Vec<Answer> {
+    /// Shows in this member's status whether it is removed or superseded. `refused_by` is the
+    /// address of a member that has refused it in this round.
+    fn publish_refusal(&self, refused_by: Option<String>, is_superseded: bool) {
+        let is_removed = refused_by.is_some() && !is_superseded;
+        self.node.is_removed.send_replace(is_removed);
+        // `superseded_by` has the address for a removed member too
+        let keeps_known_address = is_superseded && refused_by.is_none();
+        if !keeps_known_address {
+            self.node.superseded_by.send_replace(refused_by);
+        }
+    }
+
+    async fn ask_others(&self, checks_membership: bool) -> Vec<Answer> {
         let Some(reach) = &self.reach else {
             return Vec::new();
         };
         let others = self.others_to_ask(reach).into_iter();
         let questions = others.map(|(address, name)| async move {
             let client = client(&name, &address, &reach.connect);
-            self.ask(client, address, is_in_doubt).await
+            self.ask(client, address, checks_membership).await
         });
         let answers = stream::iter(questions).buffer_unordered(CONCURRENT_QUESTIONS);
         answers.collect().await
@@ -155,7 +166,7 @@ impl Replica {
     fn others_to_ask(&self, reach: &ClusterOptions) -> BTreeMap<String, String> {
         let node = &self.node;
         let members = node.members.borrow();
-        let mut present = BTreeSet::from([node.member.name.clone()]);
+        let mut skipped = BTreeSet::from([node.member.name.clone()]);
         if !self.is_leaderless() {
             if !self.is_voter() {
                 return BTreeMap::new();
@@ -163,7 +174,7 @@ impl Replica {
             let health = node.health.borrow();
             let online = health.members.iter().filter(|member| member.online);
             let online = online.filter_map(|member| members.get(&member.id));
-            present.extend(online.map(|member| member.name.clone()));
+            skipped.extend(online.map(|member| member.name.clone()));
         }
         let listed = members.values();
         let listed = listed.map(|member| (member.name.clone(), member.address.clone()));
@@ -174,66 +185,89 @@ impl Replica {
         if leads || self.is_leaderless() || members.len() < wanted_copies(reach.max_voters) {
             let has_copy = |name: &String| members.values().any(|member| member.name == *name);
             let known = (reach.others)().into_iter();
-            let (copies, mut rest): (Vec<_>, Vec<_>) = known.partition(|(name, _)| has_copy(name));
+            let (copies, mut clients): (Vec<_>, Vec<_>) =
+                known.partition(|(name, _)| has_copy(name));
             if leads {
-                rest.retain(|(name, _)| !node.clients.is_heard(name));
+                clients.retain(|(name, _)| !node.clients.is_heard(name));
             }
-            others.extend(copies.into_iter().chain(sample(rest, MAX_ASKED)));
+            others.extend(copies.into_iter().chain(sample(clients, MAX_ASKED)));
         }
-        others.retain(|(name, _)| !present.contains(name));
+        others.retain(|(name, _)| !skipped.contains(name));
         let others = others.into_iter().map(|(name, address)| (address, name));
         let mut others: BTreeMap<_, _> = others.collect();
         if members.is_empty() && others.is_empty() {
-            // it has joined, but received nothing yet
+            // this member has joined but received nothing yet, so it knows no names
             let join = reach.join.iter();
             others.extend(join.map(|address| (address.clone(), String::new())));
         }
         others
     }
 
-    /// Asks a member whether it belongs to a later incarnation. With `is_in_doubt`, this member has
-    /// no leader, and also asks whether it is still a member of the same incarnation.
+    /// Asks a member whether it belongs to a later incarnation. With `checks_membership`, a member
+    /// of the same incarnation is also asked whether its cluster still lists this copy.
     async fn ask(
         &self,
         mut client: PeerClient<Channel>,
         address: String,
-        is_in_doubt: bool,
+        checks_membership: bool,
     ) -> Answer {
         let own = &self.node.member.identity;
         let Ok(other) = describe(&mut client).await else {
-            return Answer::None;
+            return Answer::Inconclusive;
         };
         let own_cluster = (read(&self.node.state()), own.cluster_id);
-        let has_leader = other.has_leader && other.cluster_id == own.cluster_id;
+        let is_same_cluster = other.cluster_id == own.cluster_id;
+        let has_leader = is_same_cluster && other.has_leader;
+        // a member of this cluster answers a question about membership only when it has a leader
+        let would_block = is_same_cluster && !other.has_leader;
         match compare((other.incarnation, other.cluster_id), own_cluster) {
             Ordering::Greater => {
-                // with ID 0, this only tests whether the later cluster accepts this member's
-                // certificate
-                let question = client.identify(IdentifyRequest { member_id: 0 });
-                let answer = timeout(ANSWER_TIMEOUT, question).await;
-                // without an answer, the cluster counts as closed to this member until it is asked
-                // again
-                let is_open = matches!(answer, Ok(Ok(_)));
-                if self.yields_to(other.incarnation, is_open) {
-                    return Answer::Left(NewCluster { address, is_open });
-                }
-                tracing::warn!(
-                    address,
-                    "ignoring a member that was recovered with outdated records: remove it, and let it \
-                     join again"
-                );
-                return Answer::Known { has_leader: false };
+                self.ask_later_incarnation(client, address, other.incarnation)
+                    .await
             }
-            // Continue with the question about membership. Skip it for a member of this cluster
-            // that has no leader, which would wait for one before it answers.
-            Ordering::Equal
-                if is_in_doubt && (has_leader || other.cluster_id != own.cluster_id) => {}
-            _ => return Answer::Known { has_leader },
+            Ordering::Equal if checks_membership && !would_block => {
+                self.ask_membership(client, address, has_leader).await
+            }
+            _ => Answer::Known { has_leader },
         }
+    }
+
+    /// Asks whether a later incarnation admits this member, and decides whether to yield to it.
+    async fn ask_later_incarnation(
+        &self,
+        mut client: PeerClient<Channel>,
+        address: String,
+        incarnation: i64,
+    ) -> Answer {
+        // with ID 0, this only tests whether the later cluster accepts this member's certificate
+        let question = client.identify(IdentifyRequest { member_id: 0 });
+        let answer = timeout(ANSWER_TIMEOUT, question).await;
+        // without an answer, the cluster counts as closed to this member until it is asked again
+        let is_open = matches!(answer, Ok(Ok(_)));
+        if self.yields_to(incarnation, is_open) {
+            return Answer::Left(NewCluster { address, is_open });
+        }
+        tracing::warn!(
+            address,
+            "ignoring a member that was recovered with outdated records: remove it, and let it \
+             join again"
+        );
+        Answer::Known { has_leader: false }
+    }
+
+    /// Asks another member whether its cluster lists this copy. `has_leader`: the other member has
+    /// reported a leader of this member's own cluster.
+    async fn ask_membership(
+        &self,
+        mut client: PeerClient<Channel>,
+        address: String,
+        has_leader: bool,
+    ) -> Answer {
+        let own = &self.node.member.identity;
         let member_id = own.member_id;
         let question = client.identify(IdentifyRequest { member_id });
         let Ok(answer) = timeout(ANSWER_TIMEOUT, question).await else {
-            return Answer::None;
+            return Answer::Inconclusive;
         };
         match answer {
             Ok(answer) => {
@@ -250,9 +284,9 @@ impl Replica {
                 if has_leader {
                     return Answer::Removed { address };
                 }
-                Answer::None
+                Answer::Inconclusive
             }
-            Err(_) => Answer::None,
+            Err(_) => Answer::Inconclusive,
         }
     }
 

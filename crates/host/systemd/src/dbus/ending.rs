@@ -35,6 +35,7 @@ pub enum RunEnd {
     /// It remembers the run, or that it has skipped the unit.
     Seen(Ending),
     /// The unit has not run, or systemd has forgotten that. Only the journal tells these apart.
+    /// For example, a oneshot service is `Finished` if it has started, and `Stopped` otherwise.
     Unseen {
         /// The ending if the unit's start has succeeded.
         if_started: Ending,
@@ -138,32 +139,27 @@ impl DbusSystemd {
         // systemd remembers the run if it has tried a start or seen an end after `since`
         let latest = unit.condition_timestamp.max(unit.inactive_enter_timestamp);
         let is_seen = u128::from(latest) > os::time::since_epoch(since).as_micros();
-        // Take the first ending that applies: an unmet condition, the service's own end, the stop
-        // of a dependency, `StopWhenUnneeded=`, or else a plain stop.
-        let by_itself = service.and_then(|service| service.ending(&unit));
-        let end = match unit.unmet_condition().or(by_itself) {
+        let service_ending = service.and_then(|service| service.ending(&unit));
+        let own_ending = unit.unmet_condition().or(service_ending);
+        let end = match own_ending {
             Some(ending) if is_seen => RunEnd::Seen(ending),
-            by_itself => {
-                let dependency = self.stopped_dependency(&unit).await?;
-                let otherwise = dependency.map_or(Ending::Stopped, Ending::DependencyStopped);
-                // systemd stops such a unit as soon as no other one needs it
-                let is_unneeded = unit.stop_when_unneeded && otherwise == Ending::Stopped;
-                let stopped = if is_unneeded {
-                    Ending::Finished
-                } else {
-                    otherwise.clone()
-                };
-                match by_itself.unwrap_or(stopped) {
-                    ending if is_seen => RunEnd::Seen(ending),
-                    if_started => RunEnd::Unseen {
-                        if_started,
-                        otherwise,
-                    },
+            None if is_seen => RunEnd::Seen(unit.after_stop(self.stop_cause(&unit).await?)),
+            _ => {
+                let stop = self.stop_cause(&unit).await?;
+                RunEnd::Unseen {
+                    if_started: own_ending.unwrap_or_else(|| unit.after_stop(stop.clone())),
+                    otherwise: stop,
                 }
             }
         };
         self.remove_reference(name).await;
         Ok(Some(end))
+    }
+
+    /// Tells a plain stop from a stop together with a dependency.
+    async fn stop_cause(&self, unit: &UnitProperties) -> Result<Ending, SystemdError> {
+        let dependency = self.stopped_dependency(unit).await?;
+        Ok(dependency.map_or(Ending::Stopped, Ending::DependencyStopped))
     }
 
     /// Returns the unit with which `unit` was stopped: one that it depends on, and that was stopped at
@@ -202,6 +198,16 @@ impl DbusSystemd {
 }
 
 impl UnitProperties {
+    /// Returns the ending of a run that was stopped. With `StopWhenUnneeded=`, a plain stop is the
+    /// regular end: systemd stops the unit as soon as no other one needs it.
+    fn after_stop(&self, stop: Ending) -> Ending {
+        if self.stop_when_unneeded && stop == Ending::Stopped {
+            Ending::Finished
+        } else {
+            stop
+        }
+    }
+
     /// Returns when the latest run began to stop.
     fn stopped_at(&self) -> u64 {
         // a run that has never been active has left no time of its exit

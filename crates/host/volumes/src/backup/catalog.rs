@@ -26,7 +26,7 @@ const MAX_SEARCHED_MACHINES: usize = 8;
 pub(super) struct Catalog {
     unit: UnitName,
     pub(super) record: BackupRecord,
-    /// The hash of the backup target.
+    /// The hash of the backup target, the destination that `fleetctl volume target` sets.
     pub(super) target: String,
     pub(super) repositories: Vec<(Repository, Vec<Snapshot>)>,
     /// The kept deployments that have saved or restored data of the unit.
@@ -57,13 +57,13 @@ impl Catalog {
     /// Finds a backup by a prefix of its ID. An empty `id` selects the latest backup that no undo
     /// has rejected, and fails if that backup cannot be determined.
     pub(super) fn select(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
-        self.select_after(id, &self.deployments)
+        self.select_unrejected(id, &self.deployments)
     }
 
     /// Like [`select`](Self::select), but an empty `id` selects the latest backup even if an undo
     /// has rejected it.
     pub(super) fn select_to_verify(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
-        self.select_after(id, &[])
+        self.select_unrejected(id, &[])
     }
 
     /// The repository from which a restore would fetch the latest backup.
@@ -90,38 +90,52 @@ impl Catalog {
     }
 
     /// Selects a backup by `id`, or else the latest one that no undo in `deployments` has rejected.
-    fn select_after(
+    fn select_unrejected(
         &self,
         id: &str,
         deployments: &[Deployment],
     ) -> Result<(&Snapshot, &Repository)> {
         let (unit, all) = (&self.unit, self.backups());
-        let list = format!("\"fleetctl volume backups {unit}\"");
-        // The order of the arms matters. If nothing was found, an unreadable repository is the
-        // error. Otherwise an explicit ID always counts, and the latest backup is chosen only if
-        // the search had no problem.
-        let id = match (
-            backups::to_restore(&self.record, &all, &self.target, deployments),
-            self.problems.first(),
-        ) {
-            (Err(NoChoice::None), Some(problem)) => bail!("{problem}"),
-            _ if !id.is_empty() => id,
-            (Ok(latest), None) => &latest.id,
-            (Err(NoChoice::None), None) => bail!(
+        let latest = backups::to_restore(&self.record, &all, &self.target, deployments);
+        if matches!(latest, Err(NoChoice::None))
+            && let Some(problem) = self.problems.first()
+        {
+            bail!("{problem}");
+        }
+        if !id.is_empty() {
+            return self.find_by_prefix(id);
+        }
+        // If m1 has Monday's backup and the repository on m2 cannot be read, m2 may have Tuesday's.
+        let latest = if self.problems.is_empty() {
+            latest
+        } else {
+            Err(NoChoice::OutOfReach)
+        };
+        let list = self.list_command();
+        match latest {
+            Ok(latest) => self.find_by_prefix(&latest.id),
+            Err(NoChoice::None) => bail!(
                 "no backup of {unit} was found; \"fleetctl volume backups\" lists the units that have some"
             ),
-            (Err(NoChoice::Ambiguous), None) => bail!(
+            Err(NoChoice::Ambiguous) => bail!(
                 "{unit} has several series of backups, as from different clusters; name a backup from {list}"
             ),
-            (Err(NoChoice::Rejected), None) => bail!(
+            Err(NoChoice::Rejected) => bail!(
                 "all backups of {unit} have data that an undo has rejected; name one from {list}"
             ),
-            (Err(NoChoice::OutOfReach), _) | (_, Some(_)) => {
-                bail!(
-                    "cannot choose a backup, because the latest backup may be out of reach; name one from {list}"
-                )
-            }
-        };
+            Err(NoChoice::OutOfReach) => bail!(
+                "cannot choose a backup, because the latest backup may be out of reach; name one from {list}"
+            ),
+        }
+    }
+
+    /// The command that lists the unit's backups, quoted for a message.
+    fn list_command(&self) -> String {
+        format!("\"fleetctl volume backups {}\"", self.unit)
+    }
+
+    fn find_by_prefix(&self, id: &str) -> Result<(&Snapshot, &Repository)> {
+        let (unit, list) = (&self.unit, self.list_command());
         let mut matching = self.entries();
         matching.retain(|(snapshot, _)| snapshot.backup.id.starts_with(id));
         matching.dedup_by_key(|(snapshot, _)| snapshot.backup.id.clone());
@@ -131,6 +145,29 @@ impl Catalog {
             _ => bail!("several backups begin with {id}; {list} lists them"),
         }
     }
+
+    /// False for another machine that is searched only in case the record is outdated.
+    fn expects_backups_at(&self, location: &Location) -> bool {
+        match location {
+            Location::Machine(machine) => self.record.machines.contains(machine),
+            _ => true,
+        }
+    }
+
+    fn add_problem(&mut self, location: &Location, cause: &str) {
+        let problem = format!("cannot read the backups at {location}: {cause}");
+        self.problems.push(problem);
+    }
+}
+
+fn deployments_with_data_of(cluster: &Cluster, unit: &UnitName) -> Vec<Deployment> {
+    let concerns_unit = |deployment: &&Deployment| {
+        let steps = deployment.steps.iter();
+        let mut backups = steps.filter_map(|step| step.task.backup());
+        backups.any(|backup| backup.unit == *unit)
+    };
+    let deployments = cluster.sets.values().flat_map(|set| &set.deployments);
+    deployments.filter(concerns_unit).cloned().collect()
 }
 
 impl Volumes {
@@ -159,20 +196,7 @@ impl Volumes {
         cluster: Cluster,
         progress: &ProgressSender,
     ) -> Catalog {
-        let concerns_unit = |deployment: &&Deployment| {
-            deployment
-                .steps
-                .iter()
-                .filter_map(|step| step.task.backup())
-                .any(|backup| backup.unit == *unit)
-        };
-        let deployments = cluster
-            .sets
-            .values()
-            .flat_map(|set| &set.deployments)
-            .filter(concerns_unit)
-            .cloned()
-            .collect();
+        let deployments = deployments_with_data_of(&cluster, unit);
         let online = cluster.machines;
         for machine in record
             .machines
@@ -201,30 +225,28 @@ impl Volumes {
                 .map(|repository| repository.listing(ResticTask::List)),
         )
         .await;
-        let (mut repositories, mut problems) = (Vec::new(), Vec::new());
-        for (repository, listing) in searched.into_iter().zip(listings) {
-            let location = repository.location.clone();
-            let problem = match (listing, &location) {
-                (Ok(listing), _) => {
-                    repositories.push((repository, listing.snapshots));
-                    listing.damage
-                }
-                (Err(_), Location::Machine(machine)) if !record.machines.contains(machine) => None,
-                (Err(error), _) => Some(format!("{error:#}")),
-            };
-            problems.extend(
-                problem.map(|problem| format!("cannot read the backups at {location}: {problem}")),
-            );
-        }
-        let (unit, target) = (unit.clone(), hash_of(&target));
-        let catalog = Catalog {
-            unit,
+        let mut catalog = Catalog {
+            unit: unit.clone(),
             record,
-            target,
-            repositories,
+            target: hash_of(&target),
+            repositories: Vec::new(),
             deployments,
-            problems,
+            problems: Vec::new(),
         };
+        for (repository, listing) in searched.into_iter().zip(listings) {
+            match listing {
+                Ok(listing) => {
+                    if let Some(damage) = &listing.damage {
+                        catalog.add_problem(&repository.location, damage);
+                    }
+                    catalog.repositories.push((repository, listing.snapshots));
+                }
+                Err(error) if catalog.expects_backups_at(&repository.location) => {
+                    catalog.add_problem(&repository.location, &format!("{error:#}"));
+                }
+                Err(_) => {}
+            }
+        }
         // warn only if backups were found; otherwise the problem becomes the error of the request
         if !catalog.entries().is_empty() {
             for problem in &catalog.problems {

@@ -1,4 +1,8 @@
-//! The tasks that use a repository.
+//! The tasks that use a repository of restic.
+//!
+//! A *task* is a short service that runs as root, and *reports* its results to fleetd. A *listing*
+//! has the snapshots of a repository. The snapshot of a dump counts as a backup only after
+//! `Complete`, because restic cannot tell whether its input was cut short.
 //!
 //! | file | content |
 //! |---|---|
@@ -32,9 +36,9 @@ pub(crate) enum ResticTask {
     List,
     /// Makes a backup of volumes, and reports the listing.
     Store(Store),
-    /// Stores the rest of the input, and reports the snapshot.
+    /// Stores a dump, which is the rest of the task's input, and reports the snapshot.
     StoreDump(Position),
-    /// Makes a backup of this snapshot, and reports the listing.
+    /// Tags this snapshot as a complete backup, and reports the listing.
     Complete(String),
     /// Deletes these snapshots.
     Forget(Vec<String>),
@@ -85,17 +89,21 @@ pub(super) fn carry_out(repository: &Repository, task: ResticTask) -> Result<()>
 fn check(repository: &Repository) -> Result<()> {
     // Check without the machine's cache, which would hide damage, and without a lock, which would
     // make backups fail.
-    let attempt = || repository.run(&["check", "--no-lock", "--quiet"]).err();
+    let run_check = || repository.run(&["check", "--no-lock", "--quiet"]);
     let before = repository.list()?;
-    let mut error = attempt();
-    // List again before reporting damage: the repository may just be out of reach, or a snapshot
-    // may have expired during the check.
-    if error.is_some() && Some(repository.list()?.context("the repository is gone")?) != before {
-        error = attempt();
+    let mut result = run_check();
+    if result.is_err() {
+        // a repository that is out of reach fails here, and is not reported as damaged
+        let after = repository.list()?.context("the repository is gone")?;
+        // a snapshot that has expired during the check looks like damage
+        if before != Some(after) {
+            result = run_check();
+        }
     }
-    error.map_or(Ok(()), |error| {
-        report(&Report::Damage(format!("{error:#}")))
-    })
+    match result {
+        Ok(_) => Ok(()),
+        Err(error) => report(&Report::Damage(format!("{error:#}"))),
+    }
 }
 
 /// The subvolume in which a replicated volume keeps the content of its latest backup.

@@ -18,41 +18,42 @@ const PACKAGES: &str = "/usr/lib/systemd/system";
 /// Returns the filter from a service's own file, the machine's drop-ins for it, and its slices.
 pub(super) fn of_service(version: &Version, directories: &Directories) -> AddressFilter {
     let own = [&directories.units, &directories.runtime_units].map(PathBuf::as_path);
-    let path = [&CONTROL.map(Path::new)[..], &own, &[Path::new(PACKAGES)]].concat();
+    let search_path = [&CONTROL.map(Path::new)[..], &own, &[Path::new(PACKAGES)]].concat();
     let name = &version.spec.names.systemd;
     let template = name
         .instance()
         .map(|_| format!("{}@.service", name.prefix()));
+    // `service.d` has the drop-ins for all services
     let names = [name.as_str(), "service"]
         .into_iter()
         .chain(template.as_deref());
-    let drop_ins = read_drop_ins(&path, names);
+    let drop_ins = read_drop_ins(&search_path, names);
     let files = Vec::from_iter([&*version.file].into_iter().chain(&drop_ins));
     let mut filter = AddressFilter::default();
     add(&mut filter, "Service", &files);
 
-    let slice = files
-        .iter()
-        .flat_map(|file| file.values("Service", "Slice"));
-    let slice = slice.last().and_then(|name| name.strip_suffix(".slice"));
-    let slice = slice.unwrap_or("system");
-    // a service in a-b.slice also gets the filters of a.slice and of the root, -.slice
-    let parents = slice.match_indices('-').map(|(end, _)| &slice[..end]);
-    for slice in parents
-        .chain([slice, "-"])
-        .map(|name| format!("{name}.slice"))
-    {
-        let file = path
+    for slice in slices_of(&files) {
+        let file = search_path
             .iter()
             .find_map(|directory| read(&directory.join(&slice)));
-        let drop_ins = read_drop_ins(&path, [slice.as_str()].into_iter());
-        add(
-            &mut filter,
-            "Slice",
-            &Vec::from_iter(file.iter().chain(&drop_ins)),
-        );
+        let drop_ins = read_drop_ins(&search_path, [slice.as_str()].into_iter());
+        let slice_files = Vec::from_iter(file.iter().chain(&drop_ins));
+        add(&mut filter, "Slice", &slice_files);
     }
     filter
+}
+
+/// The slices whose filters apply to the service with these files. For `Slice=a-b.slice` they are
+/// `a.slice`, `a-b.slice` and the root, `-.slice`.
+fn slices_of(files: &[&UnitFile]) -> Vec<String> {
+    let values = files
+        .iter()
+        .flat_map(|file| file.values("Service", "Slice"));
+    let own = values.last().and_then(|name| name.strip_suffix(".slice"));
+    let own = own.unwrap_or("system");
+    let parents = own.match_indices('-').map(|(end, _)| &own[..end]);
+    let stems = parents.chain([own, "-"]);
+    stems.map(|stem| format!("{stem}.slice")).collect()
 }
 
 fn add(filter: &mut AddressFilter, section: &str, files: &[&UnitFile]) {
@@ -66,14 +67,16 @@ fn add(filter: &mut AddressFilter, section: &str, files: &[&UnitFile]) {
 
 /// Reads the drop-ins of `units` from the search path, sorted by name as systemd applies them. Of
 /// several files with one name, the first counts. fleetd's drop-in for DNS names is left out.
-fn read_drop_ins<'a>(path: &[&Path], units: impl Iterator<Item = &'a str>) -> Vec<UnitFile> {
+fn read_drop_ins<'a>(search_path: &[&Path], units: impl Iterator<Item = &'a str>) -> Vec<UnitFile> {
     let mut found = BTreeMap::new();
     for unit in units {
-        let lists = path
-            .iter()
-            .map(|directory| fs::read_dir(directory.join(format!("{unit}.d"))));
-        for entry in lists.flatten().flatten().flatten() {
-            found.entry(entry.file_name()).or_insert(entry.path());
+        for directory in search_path {
+            let Ok(entries) = fs::read_dir(directory.join(format!("{unit}.d"))) else {
+                continue;
+            };
+            for entry in entries.flatten() {
+                found.entry(entry.file_name()).or_insert(entry.path());
+            }
         }
     }
     found.retain(|name, path| {

@@ -1,4 +1,7 @@
 //! Units run only while the machine has the valid directories of their managed volumes.
+//!
+//! The agent tells the crate `volumes` which units use volumes ([`VolumeUser`]). That crate fetches
+//! or releases the data, and answers with the [`Access`] to each managed volume.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,7 +17,7 @@ use crate::wait::Wait;
 /// A unit on this machine that has volumes, or that `MachineOf=` may tie to a unit with volumes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VolumeUser {
-    /// Its version. A unit is listed twice while its next version has other volumes.
+    /// Its version. A unit is listed twice while its next version is not in place yet.
     pub version: Arc<Version>,
     /// Whether the schedule assigns this version to the machine.
     pub is_assigned: bool,
@@ -26,26 +29,26 @@ pub(crate) fn users(state: &State) -> Vec<VolumeUser> {
     let mut users = Vec::new();
     for (_, unit) in state.units.iter().filter(|(name, _)| !name.is_template()) {
         let intent = unit.goal.intent;
-        let next = unit
-            .next_version
-            .iter()
-            .filter(|version| Some(version.hash) != unit.file.present_hash());
-        let present = unit
-            .file
-            .version()
-            .map(|version| (version, unit.may_be_up() || unit.attempt.leads_to_start()));
-        let versions = present
-            .into_iter()
-            .chain(next.map(|version| (version, false)));
-        let relevant = versions.filter(|(version, _)| {
+        let mut add = |version: &Arc<Version>, is_up: bool| {
             let requirements = &version.spec.requirements;
-            requirements.volumes.is_some() || !requirements.peers.is_empty()
-        });
-        users.extend(relevant.map(|(version, is_up)| VolumeUser {
-            version: Arc::clone(version),
-            is_assigned: intent.hash() == Some(version.hash),
-            is_up,
-        }));
+            if requirements.volumes.is_some() || !requirements.peers.is_empty() {
+                users.push(VolumeUser {
+                    version: Arc::clone(version),
+                    is_assigned: intent.hash() == Some(version.hash),
+                    is_up,
+                });
+            }
+        };
+        if let Some(present) = unit.file.version() {
+            let is_up = unit.may_be_up() || unit.attempt.leads_to_start();
+            add(present, is_up);
+        }
+        if let Some(next) = &unit.next_version
+            && Some(next.hash) != unit.file.present_hash()
+        {
+            let is_up = false;
+            add(next, is_up);
+        }
     }
     users
 }
@@ -70,8 +73,8 @@ pub(crate) fn observe(state: &mut State, volumes: BTreeMap<VolumeName, Access>) 
 pub(crate) fn start_wait(state: &State, spec: &UnitSpec) -> Option<Wait> {
     let spec_of = |name| Some(&state.units.get(name)?.starting_version()?.spec);
     let spec = spec.kind.activated_unit().and_then(spec_of).unwrap_or(spec);
-    // Any unit of the machine may make the volume managed with its `VolumeMode=`. Assume so for a
-    // unit whose file is still being read.
+    // If only `db` has `VolumeMode=follow`, `db-dump` with the same volume must wait for the data
+    // too. A unit whose file is still being read may turn out to be such a `db`.
     let is_managed = |name: &VolumeName| {
         let may_manage = |unit: &Unit| match unit.starting_version() {
             Some(version) => version.spec.requirements.manages(name),

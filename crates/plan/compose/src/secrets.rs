@@ -1,4 +1,8 @@
 //! The `secrets` and `configs` of a service.
+//!
+//! A service lists *items*: a name, or a map with the name in `source`. The *definition* of that
+//! name is at the top level of the Compose file. A secret becomes a credential, a config a shipped
+//! file.
 
 use model::credentials::is_secret;
 
@@ -26,11 +30,14 @@ impl Converter<'_> {
             .unwrap_or_else(|| item.text().to_owned());
         let definition = self.secrets.get(&name).cloned().unwrap_or_default();
         self.note_ignored(&definition, &format!("secrets.{name}"), &SOURCES);
-        let credential = external_name(&name, &definition).unwrap_or_else(|| {
-            let credential = self.own_name(&name);
-            self.write_content(&item, &definition, format!("credentials/{credential}"));
-            credential
-        });
+        let credential = match external_name(&name, &definition) {
+            Some(existing) => existing,
+            None => {
+                let credential = self.own_name(&name);
+                self.write_content(&item, &definition, format!("credentials/{credential}"));
+                credential
+            }
+        };
         let target = item.take_text("target").unwrap_or(name);
         let target = target.strip_prefix("/run/secrets/").unwrap_or(&target);
         let mut value = format!("{credential},target={target}");
@@ -51,13 +58,10 @@ impl Converter<'_> {
         let definition = self.configs.get(&name).cloned().unwrap_or_default();
         let path = format!("configs/{}", safe_name(&name));
         self.note_ignored(&definition, &format!("configs.{name}"), &SOURCES);
-        if definition
-            .get("content")
-            .is_some_and(|content| content.has_secret)
-            || definition
-                .get("environment")
-                .is_some_and(|variable| is_secret(variable.text()))
-        {
+        let (content, variable) = (definition.get("content"), definition.get("environment"));
+        let has_secret = content.is_some_and(|content| content.has_secret)
+            || variable.is_some_and(|variable| is_secret(variable.text()));
+        if has_secret {
             self.note(&definition, format!("{path} has a secret, and every viewer of the cluster can read it; use \"secrets\""));
         }
         self.write_content(&item, &definition, path.clone());
@@ -70,21 +74,20 @@ impl Converter<'_> {
     }
 
     /// Writes the value of a secret or a config.
-    fn write_content(&mut self, user: &Node, definition: &Node, path: String) {
+    fn write_content(&mut self, item: &Node, definition: &Node, path: String) {
         let text = |key| definition.get(key).map(Node::text);
         let file = text("file").filter(|path| self.project.entry(path) == Entry::File);
         let variable = text("environment").and_then(|variable| self.variables.get(variable));
         let content = text("content").map(str::to_owned).or(variable);
-        match file
-            .map(|path| Output::Copy(path.to_owned()))
-            .or(content.map(Output::Text))
-        {
-            Some(output) => self.write(user.line, path, output),
-            None if external_name("", definition).is_some() => self.report(
-                user,
+        let copy = file.map(|path| Output::Copy(path.to_owned()));
+        let is_external = external_name("", definition).is_some();
+        match copy.or(content.map(Output::Text)) {
+            Some(output) => self.write(item.line, path, output),
+            None if is_external => self.report(
+                item,
                 format!("the cluster has no external configs; put the value into {path}"),
             ),
-            None => self.report(user, format!("its value was not found; put it into {path}")),
+            None => self.report(item, format!("its value was not found; put it into {path}")),
         }
     }
 }

@@ -36,24 +36,27 @@ struct Handover {
 
 /// Gives each pruned unit the first group that takes its place.
 pub(crate) fn mark_predecessors(content: &mut Content, files: &Files, cluster: &Cluster) {
-    let may_run = |unit: &DeployedUnit| {
+    let may_be_in_the_way = |unit: &DeployedUnit| {
         let is_job = |file: &UnitFile| Kind::of(&unit.name, file).is_job();
+        // a deployment that this one replaces may have changed the state of an `inherited` unit
+        let may_be_placed = unit.state != DesiredState::Inactive || unit.inherited;
         unit.action == Action::Remove
-            && (unit.state != DesiredState::Inactive || unit.inherited)
+            && may_be_placed
             && files.get(&unit.hash).is_some_and(|file| !is_job(file))
     };
-    if !content.units.iter().any(may_run) {
+    if !content.units.iter().any(may_be_in_the_way) {
         return;
     }
     let successors = Successors::new(content, files, cluster);
     // All pruned instances of a service get the earliest group that needs the place of any of them,
     // and all are unloaded if one must be.
     let mut by_service: BTreeMap<UnitName, Handover> = BTreeMap::new();
-    for unit in content.units.iter().filter(|unit| may_run(unit)) {
+    for unit in content.units.iter().filter(|unit| may_be_in_the_way(unit)) {
         let stored = cluster.units.get(&unit.name);
         let requirements = stored.and_then(|stored| stored.requirements.as_deref());
-        let found = requirements
-            .and_then(|requirements| successors.of(&unit.name, &files[&unit.hash], requirements));
+        let found = requirements.and_then(|requirements| {
+            successors.handover_of(&unit.name, &files[&unit.hash], requirements)
+        });
         if let Some(handover) = found {
             let service = Rollout::service(&unit.name);
             let merged = by_service.entry(service).or_insert(handover);
@@ -76,6 +79,7 @@ struct Successors<'a> {
     resources: BTreeMap<Resource, usize>,
     /// The patterns in `Conflicts=` of new units.
     conflicts: BTreeMap<String, usize>,
+    /// The units that were not launched before.
     new_units: Vec<(&'a UnitName, usize)>,
 }
 
@@ -92,21 +96,18 @@ impl<'a> Successors<'a> {
             let requirements = Requirements::from_unit_file(&unit.name, file);
             let stored = cluster.units.get(&unit.name);
             let is_launched = stored.is_some_and(|stored| stored.desired == DesiredState::Launched);
-            let before = unit.before.as_ref().filter(|_| is_launched);
-            let previous = before.and_then(|before| files.get(&before.hash));
-            let had = previous.map_or(Vec::new(), |file| {
-                resources(
-                    &unit.name,
-                    file,
-                    &Requirements::from_unit_file(&unit.name, file),
-                )
+            let launched_version = unit.before.as_ref().filter(|_| is_launched);
+            let previous_file = launched_version.and_then(|version| files.get(&version.hash));
+            let previous_resources = previous_file.map_or(Vec::new(), |file| {
+                let requirements = Requirements::from_unit_file(&unit.name, file);
+                resources(&unit.name, file, &requirements)
             });
             for resource in resources(&unit.name, file, &requirements) {
-                if !had.contains(&resource) {
+                if !previous_resources.contains(&resource) {
                     keep_first(&mut successors.resources, resource, group);
                 }
             }
-            if before.is_none() {
+            if launched_version.is_none() {
                 successors.new_units.push((&unit.name, group));
                 for pattern in requirements.conflicts {
                     keep_first(&mut successors.conflicts, pattern, group);
@@ -117,22 +118,23 @@ impl<'a> Successors<'a> {
     }
 
     /// The handover of a pruned unit; none if no successor needs its place.
-    fn of(
+    fn handover_of(
         &self,
         name: &UnitName,
         file: &UnitFile,
         requirements: &Requirements,
     ) -> Option<Handover> {
         // `Conflicts=` counts both ways: a new unit may name the pruned one, or the reverse
-        let refusing = self.conflicts.iter();
-        let refusing = refusing.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
-        let refused = requirements.conflicts.iter().flat_map(|pattern| {
+        let naming_pruned = self.conflicts.iter();
+        let naming_pruned =
+            naming_pruned.filter(|(pattern, _)| glob::matches(pattern, name.as_str()));
+        let named_by_pruned = requirements.conflicts.iter().flat_map(|pattern| {
             let new_units = self.new_units.iter();
             new_units.filter(|(unit, _)| glob::matches(pattern, unit.as_str()))
         });
-        let conflicting = refusing
+        let conflicting = naming_pruned
             .map(|(_, group)| *group)
-            .chain(refused.map(|(_, group)| *group))
+            .chain(named_by_pruned.map(|(_, group)| *group))
             .min();
         let resources = resources(name, file, requirements);
         let needing = resources

@@ -121,51 +121,18 @@ fn plan_together(
         .iter()
         .map(|service| Step::new(cluster, now, service, &cluster.rollouts[*service]))
         .collect();
-    // no service advances while one of them waits for the extra instances that serve during its
-    // update
-    let mut has_cover = true;
+    // no service advances while one of them waits for its stand-ins
+    let mut are_stand_ins_ready = true;
     for update in &mut updates {
         update.observe(observer, crashes);
-        has_cover &= update.has_cover(observer, stand_ins);
+        are_stand_ins_ready &= update.has_cover(observer, stand_ins);
     }
-    // One failure fails all tied services. A rollout that has not begun is spared if the rollback
-    // is already in the records.
-    let failed = updates.iter().find(|update| update.failure().is_some());
-    let failure = failed.and_then(Step::failure).cloned();
-    let is_rollback_recorded = failed.is_some_and(Step::is_withdrawal_stored);
-    for update in &mut updates {
-        if let Some(failure) = &failure
-            && update.failure().is_none()
-            && !(is_rollback_recorded && update.is_new())
-        {
-            update.fail_with(failure);
-        }
+    let has_failed = updates.iter().any(|update| update.failure().is_some());
+    spread_failure(&mut updates);
+    if are_stand_ins_ready {
+        advance_together(observer, &mut updates, has_failed);
     }
-    // Advance tied services only once the states of all their targets are recorded. A slot is the
-    // targets that change together, such as `web@2` and `web-log@2`. The disruption budget reads
-    // the records, and with outdated ones would admit only a part of a slot.
-    let is_recorded = services.len() == 1
-        || updates
-            .iter()
-            .all(|update| update.rollout.targets == update.previous.targets);
-    let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
-    for update in &mut updates {
-        // a request that came after the failure waits until the other services are rolled back
-        if has_cover && ((failure.is_none() && is_recorded) || update.failure().is_some()) {
-            update.advance(&mut slots, observer);
-        }
-    }
-    let may_end = match failure {
-        // end only after all rollbacks are recorded, so that a later leader continues them
-        Some(_) => updates
-            .iter()
-            .all(|update| services.len() == 1 || update.is_withdrawal_stored() || update.is_new()),
-        // do not wait for a paused rollout, which may itself wait for the end of a tied rollout
-        None => updates
-            .iter()
-            .all(|update| update.is_updated() || update.is_paused()),
-    };
-    if may_end
+    if may_end(&updates, has_failed)
         && updates
             .iter()
             .all(|update| update.is_without_stand_in(observer))
@@ -173,6 +140,53 @@ fn plan_together(
         updates.iter_mut().for_each(Step::finish);
     }
     updates.into_iter().filter_map(Step::into_step).collect()
+}
+
+/// Fails all tied rollouts if one of them has failed. A later request is spared: if the rollback of
+/// `web` is already recorded and the rollout of `web-log` has not begun, that rollout only waits.
+fn spread_failure(updates: &mut [Step<'_>]) {
+    let failed = updates.iter().find(|update| update.failure().is_some());
+    let is_rollback_recorded = failed.is_some_and(Step::is_withdrawal_stored);
+    let Some(failure) = failed.and_then(Step::failure).cloned() else {
+        return;
+    };
+    for update in updates {
+        let is_later_request = is_rollback_recorded && update.is_new();
+        if update.failure().is_none() && !is_later_request {
+            update.fail_with(&failure);
+        }
+    }
+}
+
+/// Changes the next targets of tied rollouts. After a failure, only the rollbacks advance.
+fn advance_together(observer: &mut Observer<'_>, updates: &mut [Step<'_>], has_failed: bool) {
+    // A slot is the targets that change together, such as `web@2` and `web-log@2`. The disruption
+    // budget reads the records, and with outdated ones would admit only a part of a slot.
+    let awaits_records = updates.len() > 1
+        && updates
+            .iter()
+            .any(|update| update.rollout.targets != update.previous.targets);
+    let may_go_forward = !has_failed && !awaits_records;
+    let mut slots: BTreeSet<Slot> = updates.iter().flat_map(Step::slots_in_progress).collect();
+    for update in updates {
+        let is_rolling_back = update.failure().is_some();
+        if may_go_forward || is_rolling_back {
+            update.advance(&mut slots, observer);
+        }
+    }
+}
+
+/// Whether tied rollouts no longer have to wait for each other before they end.
+fn may_end(updates: &[Step<'_>], has_failed: bool) -> bool {
+    let is_alone = updates.len() == 1;
+    let mut updates = updates.iter();
+    if has_failed {
+        // end only after all rollbacks are recorded, so that a later leader continues them
+        is_alone || updates.all(|update| update.is_withdrawal_stored() || update.is_new())
+    } else {
+        // do not wait for a paused rollout, which may itself wait for the end of a tied rollout
+        updates.all(|update| update.is_updated() || update.is_paused())
+    }
 }
 
 /// Deletes a finished rollout when none of its units exists any more.

@@ -20,29 +20,43 @@ const MAX_COMPARED_LINES: usize = 4_000;
 
 /// Returns the units and the credentials that differ. No value of a credential is read.
 pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>, Vec<Difference>) {
-    let sides = [from, to].map(|content| Side::new(cluster, content));
-    let [old, new] = &sides;
+    let (old, new) = (Side::new(cluster, from), Side::new(cluster, to));
     let names: BTreeSet<&UnitName> = old.units.keys().chain(new.units.keys()).copied().collect();
-    let units = names.into_iter().filter_map(|name| {
-        let hashes = sides.each_ref().map(|side| side.units.get(name).copied());
-        let has_no_own_file = sides.iter().all(|side| side.follows_template(name));
-        let [old_hash, new_hash] = hashes;
-        let changes_only_with_template = has_no_own_file && hashes.iter().all(Option::is_some);
-        if old_hash == new_hash || changes_only_with_template {
-            return None;
-        }
-        let [from, to] = hashes.map(|side| side.map_or_else(String::new, |hash| hash.to_string()));
-        let lines = (!has_no_own_file).then(|| hunks(&old.text(name), &new.text(name)));
-        Some(Difference {
-            name: name.to_string(),
-            from,
-            to,
-            lines: lines.unwrap_or_default(),
-            from_files: old.files(name).filter(|_| !has_no_own_file),
-            to_files: new.files(name).filter(|_| !has_no_own_file),
-        })
-    });
-    let (old, new) = (old.credentials(from), new.credentials(to));
+    let units = names
+        .into_iter()
+        .filter_map(|name| diff_unit(name, &old, &new));
+    let credentials = diff_credentials(&old.credentials(from), &new.credentials(to));
+    (units.collect(), credentials)
+}
+
+/// A change of `web@.service` is shown once, for the template. An instance with the template's file
+/// is listed only if it was added or removed, and then without its text.
+fn diff_unit(name: &UnitName, old: &Side<'_>, new: &Side<'_>) -> Option<Difference> {
+    let (old_hash, new_hash) = (old.units.get(name), new.units.get(name));
+    let has_own_file = old.has_own_file(name) || new.has_own_file(name);
+    let changes_only_with_template = !has_own_file && old_hash.is_some() && new_hash.is_some();
+    if old_hash == new_hash || changes_only_with_template {
+        return None;
+    }
+    let mut difference = Difference {
+        name: name.to_string(),
+        from: old_hash.map(ToString::to_string).unwrap_or_default(),
+        to: new_hash.map(ToString::to_string).unwrap_or_default(),
+        ..Difference::default()
+    };
+    if has_own_file {
+        difference.lines = hunks(&old.text(name), &new.text(name));
+        difference.from_files = old.shipped_files(name);
+        difference.to_files = new.shipped_files(name);
+    }
+    Some(difference)
+}
+
+/// Compares the versions of credentials, which are given by name.
+fn diff_credentials(
+    old: &BTreeMap<String, String>,
+    new: &BTreeMap<String, String>,
+) -> Vec<Difference> {
     let names: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let credentials = names
         .into_iter()
@@ -53,7 +67,7 @@ pub fn diff(cluster: &Cluster, from: &Content, to: &Content) -> (Vec<Difference>
         to: new.get(name).cloned().unwrap_or_default(),
         ..Difference::default()
     });
-    (units.collect(), credentials.collect())
+    credentials.collect()
 }
 
 /// The set as one deployment leaves it.
@@ -85,17 +99,17 @@ impl<'a> Side<'a> {
         Some(&self.cluster.files.get(self.units.get(name)?)?.file)
     }
 
-    fn files(&self, name: &UnitName) -> Option<Digest> {
+    fn shipped_files(&self, name: &UnitName) -> Option<Digest> {
         files_version(self.file(name)?)
     }
 
-    /// Whether a unit is absent, or is an instance with the file of its template.
-    fn follows_template(&self, name: &UnitName) -> bool {
+    /// Whether a unit is in the set, with a file that it has not got from a template.
+    fn has_own_file(&self, name: &UnitName) -> bool {
         let template = name.template();
         let version = template.and_then(|template| self.instance_versions.get(&template));
         self.units
             .get(name)
-            .is_none_or(|hash| Some(hash) == version)
+            .is_some_and(|hash| Some(hash) != version)
     }
 
     /// The file as its author wrote it; empty if the unit is absent.

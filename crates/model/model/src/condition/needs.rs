@@ -59,13 +59,13 @@ const ARRIVING: [&str; 4] = [
 ];
 
 /// Only root writes to these directories.
-const OF_PACKAGES: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
+const PACKAGE_DIRECTORIES: [&str; 4] = ["/usr", "/bin", "/sbin", "/lib"];
 
 /// The services of container engines. They install nothing.
 pub const ENGINES: [&str; 3] = ["docker.service", "containerd.service", "podman.service"];
 
 /// The prefixes of the operating system's own units, which install nothing either.
-const OF_THE_SYSTEM: [&str; 9] = [
+const SYSTEM_UNITS: [&str; 9] = [
     "systemd-",
     "dbus.",
     "network",
@@ -156,7 +156,7 @@ impl Reader<'_> {
                 .any(|suffix| name.ends_with(suffix))
                 && !ENGINES
                     .iter()
-                    .chain(&OF_THE_SYSTEM)
+                    .chain(&SYSTEM_UNITS)
                     .any(|known| name.starts_with(known))
         };
         // `After=` brings no unit to the machine, so it counts only together with `MachineOf=`
@@ -220,9 +220,7 @@ impl Reader<'_> {
         let mut paths = self.values("Service", "EnvironmentFile");
         paths.extend(self.last("WorkingDirectory"));
         for option in ["StandardOutput", "StandardError"] {
-            let directory =
-                |value: String| Some(value.split_once(':')?.1.rsplit_once('/')?.0.to_owned());
-            paths.extend(self.last(option).and_then(directory));
+            paths.extend(self.last(option).as_deref().and_then(output_directory));
         }
         let credentials = self.values("Service", "LoadCredential");
         paths.extend(credentials.iter().filter_map(|value| field(value, 1)));
@@ -231,15 +229,13 @@ impl Reader<'_> {
             .values("Service", "ExecStartPre")
             .iter()
             .any(|line| line.starts_with('+'));
-        let mounts = ["ReadWritePaths", "ReadOnlyPaths"]
-            .iter()
-            .chain(&BIND_MOUNTS)
-            .filter(|_| !may_create);
-        paths.extend(
-            mounts
-                .flat_map(|option| self.words(option))
-                .filter_map(|word| field(&word, 0)),
-        );
+        if !may_create {
+            let options = ["ReadWritePaths", "ReadOnlyPaths"]
+                .iter()
+                .chain(&BIND_MOUNTS);
+            let mounts = options.flat_map(|option| self.words(option));
+            paths.extend(mounts.filter_map(|mount| field(&mount, 0)));
+        }
         // fleetd cannot check /etc, which is read-only in its sandbox
         for (option, parent) in CREATED_DIRECTORIES {
             if parent != "/etc" && self.last(option).is_some() {
@@ -271,7 +267,10 @@ impl Reader<'_> {
             let is_root = prepares_as_root || command.is_privileged;
             for subject in command.executed(&directory) {
                 self.add(subject.clone(), !command.may_fail);
-                if let (Subject::Program(path), Some(user), false) = (subject, &user, is_root) {
+                if !is_root
+                    && let Some(user) = &user
+                    && let Subject::Program(path) = subject
+                {
                     self.add(Subject::Permission(user.clone(), path), !command.may_fail);
                 }
             }
@@ -298,30 +297,8 @@ impl Reader<'_> {
     /// Adds a need, unless no machine could check it in advance. `is_required` says that the start
     /// fails without the subject.
     fn add(&mut self, subject: Subject, is_required: bool) {
-        let (is_checkable, may_be_installed) = match &subject {
-            Subject::User(name) | Subject::Group(name) => (
-                is_literal(name) && name != "root" && name.parse::<u32>().is_err(),
-                self.installed == Installed::Anything,
-            ),
-            Subject::Program(name) if !name.contains('/') => {
-                (is_literal(name), self.installed == Installed::Anything)
-            }
-            Subject::Writable(_) => (true, false),
-            Subject::Unit(_) => (!self.requirements.is_quadlet, false),
-            Subject::Permission(user, path)
-                if !is_literal(user) || is_within_any(path, &OF_PACKAGES) =>
-            {
-                return;
-            }
-            Subject::Program(path) | Subject::File(path) | Subject::Permission(_, path) => (
-                is_literal(path) && path.starts_with('/') && !self.arrives_with_unit(path),
-                self.installed == Installed::Anything
-                    || (self.installed == Installed::OwnFiles
-                        && !is_within_any(path, &OF_PACKAGES)),
-            ),
-            _ => return,
-        };
-        let is_certain = is_required && !may_be_installed;
+        let is_checkable = self.is_checkable(&subject);
+        let is_certain = is_required && !self.may_be_installed(&subject);
         // collect more than `MAX_NEEDS`, so that a late certain need can displace an uncertain one
         if let Some(known) = self.needs.iter_mut().find(|need| need.subject == subject) {
             known.is_certain |= is_certain;
@@ -331,6 +308,48 @@ impl Reader<'_> {
                 subject,
                 is_certain,
             });
+        }
+    }
+
+    /// Whether a machine can usefully check the subject before the unit comes to it.
+    fn is_checkable(&self, subject: &Subject) -> bool {
+        let is_machine_path =
+            |path: &str| is_literal(path) && path.starts_with('/') && !self.arrives_with_unit(path);
+        match subject {
+            Subject::User(name) | Subject::Group(name) => {
+                let is_numeric = name.parse::<u32>().is_ok();
+                is_literal(name) && name != "root" && !is_numeric
+            }
+            Subject::Program(name) if !name.contains('/') => is_literal(name),
+            Subject::Program(path) | Subject::File(path) => is_machine_path(path),
+            Subject::Permission(user, path) => {
+                is_literal(user)
+                    && !is_within_any(path, &PACKAGE_DIRECTORIES)
+                    && is_machine_path(path)
+            }
+            Subject::Writable(_) => true,
+            Subject::Unit(_) => !self.requirements.is_quadlet,
+            _ => false,
+        }
+    }
+
+    /// Whether an earlier step of the start may have installed the subject. A script that runs with
+    /// `User=app` may create `/opt/app/server`, but neither `/usr/bin/node` nor an account.
+    fn may_be_installed(&self, subject: &Subject) -> bool {
+        if matches!(subject, Subject::Writable(_) | Subject::Unit(_)) {
+            return false;
+        }
+        let needs_root = match subject {
+            Subject::Program(name) if !name.contains('/') => true,
+            Subject::Program(path) | Subject::File(path) | Subject::Permission(_, path) => {
+                is_within_any(path, &PACKAGE_DIRECTORIES)
+            }
+            _ => true,
+        };
+        match self.installed {
+            Installed::Nothing => false,
+            Installed::OwnFiles => !needs_root,
+            Installed::Anything => true,
         }
     }
 
@@ -380,6 +399,13 @@ impl Reader<'_> {
     fn last(&self, option: &str) -> Option<String> {
         self.values("Service", option).pop()
     }
+}
+
+/// The directory in a value of `StandardOutput=`: `/var/log` of `append:/var/log/app.log`.
+fn output_directory(value: &str) -> Option<String> {
+    let (_mode, path) = value.split_once(':')?;
+    let (directory, _file) = path.rsplit_once('/')?;
+    Some(directory.to_owned())
 }
 
 /// A part of a value with colons.

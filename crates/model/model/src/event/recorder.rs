@@ -38,7 +38,7 @@ struct RecordedUnit {
     has_crashed: bool,
     is_paused: bool,
     /// Whether the unit has been unhealthy, and neither ready nor down since.
-    was_unhealthy: bool,
+    awaits_recovery: bool,
     is_unhealthy: bool,
     health_restarts: u32,
     problem: String,
@@ -72,11 +72,16 @@ impl UnitEventRecorder {
     }
 
     /// Whether this state only shows the earlier end of a job, as [`Self::set_finished`] has
-    /// announced. The first settled state beyond `Loaded` uses the announcement up, even if it is
-    /// another one.
+    /// announced. A job that has finished on m1 and moves to m2 is reported as finished there too,
+    /// which must not be a second event. If the job runs on m2 after all, that also uses the
+    /// announcement up, so its next end is an event.
     fn take_finished(&mut self, unit: &UnitName, state: Option<&UnitState>) -> bool {
-        let phase = Phase::of(state).filter(|it| !matches!(it, Phase::Absent | Phase::Loaded));
-        phase.is_some() && self.finished_earlier.remove(unit) && phase == Some(Phase::Exited)
+        let phase = Phase::of(state);
+        if matches!(phase, None | Some(Phase::Absent | Phase::Loaded)) {
+            return false;
+        }
+        let was_announced = self.finished_earlier.remove(unit);
+        was_announced && phase == Some(Phase::Exited)
     }
 
     /// The number of active units.
@@ -87,6 +92,7 @@ impl UnitEventRecorder {
 
     /// Takes the new state of a unit, and returns the event that follows from it.
     ///
+    /// `state` is none when the unit has left the machine.
     /// `cause` replaces the state of systemd as the reason of the event if the agent knows better.
     /// `now` is the time since the Unix epoch.
     pub fn record(
@@ -123,8 +129,8 @@ impl RecordedUnit {
         let activity = state.map(UnitState::activity);
         self.is_paused = activity == Some(Activity::Paused);
         self.is_unhealthy = activity == Some(Activity::Unhealthy);
-        self.was_unhealthy = self.is_unhealthy
-            || (self.was_unhealthy && activity.is_some_and(Activity::is_transitional));
+        self.awaits_recovery = self.is_unhealthy
+            || (self.awaits_recovery && activity.is_some_and(Activity::is_transitional));
         self.health_restarts = state.map_or(0, health_restarts);
         self.launched = state.is_some_and(is_launched);
         self.restarts = state.map_or(0, |state| state.restarts);
@@ -133,60 +139,77 @@ impl RecordedUnit {
     }
 
     /// The kind and the reason of the event that a new state leads to. If several things have
-    /// changed, the first of these counts: a pause, a new problem, a restart by systemd, the
-    /// health, the first crash, the phase.
+    /// changed, the first one below counts.
     fn derive_event(
         &self,
         state: Option<&UnitState>,
         cause: Option<&str>,
     ) -> Option<(EventKind, String)> {
-        if let Some(event) = state.and_then(|state| self.pause_event(state)) {
-            return Some(event);
+        let specific = state.and_then(|state| {
+            self.pause_event(state)
+                .or_else(|| self.problem_event(state))
+                .or_else(|| self.restart_event(state))
+                .or_else(|| self.health_event(state))
+                .or_else(|| self.first_crash_event(state))
+        });
+        specific.or_else(|| self.phase_event(state, cause))
+    }
+
+    /// The event of a problem that the agent reports for the first time.
+    fn problem_event(&self, state: &UnitState) -> Option<(EventKind, String)> {
+        if state.problem.is_empty() || state.problem == self.problem {
+            return None;
         }
-        let problem = state.map_or("", |state| state.problem.as_str());
-        if !problem.is_empty() && problem != self.problem {
-            let kind = if state.is_some_and(UnitState::is_waiting_to_start) {
-                EventKind::Pending
-            } else {
-                EventKind::Failed
-            };
-            return Some((kind, problem.to_owned()));
-        }
-        if let Some(state) = state.filter(|state| state.restarts > self.restarts) {
-            return Some((EventKind::Restarted, describe_restarts(state)));
-        }
-        if let Some(event) = state.and_then(|state| self.health_event(state)) {
-            return Some(event);
-        }
-        // report the first crash at once, because the restart follows only after `RestartSec=`
-        let is_first_crash = |state: &&UnitState| {
-            state.activity() == Activity::Restarting && !state.crash.is_empty() && !self.has_crashed
+        let kind = if state.is_waiting_to_start() {
+            EventKind::Pending
+        } else {
+            EventKind::Failed
         };
-        if let Some(state) = state.filter(is_first_crash) {
-            let kind = if crate::activity::is_clean_exit(&state.crash) {
-                EventKind::Exited
-            } else {
-                EventKind::Failed
-            };
-            return Some((kind, state.crash.clone()));
+        Some((kind, state.problem.clone()))
+    }
+
+    /// The event of a restart by systemd.
+    fn restart_event(&self, state: &UnitState) -> Option<(EventKind, String)> {
+        (state.restarts > self.restarts).then(|| (EventKind::Restarted, describe_restarts(state)))
+    }
+
+    /// Reports the first crash at once, because the restart follows only after `RestartSec=`.
+    fn first_crash_event(&self, state: &UnitState) -> Option<(EventKind, String)> {
+        let is_crash = state.activity() == Activity::Restarting && !state.crash.is_empty();
+        if !is_crash || self.has_crashed {
+            return None;
         }
+        let kind = if crate::activity::is_clean_exit(&state.crash) {
+            EventKind::Exited
+        } else {
+            EventKind::Failed
+        };
+        Some((kind, state.crash.clone()))
+    }
+
+    /// The event of a unit that has settled in another phase.
+    fn phase_event(
+        &self,
+        state: Option<&UnitState>,
+        cause: Option<&str>,
+    ) -> Option<(EventKind, String)> {
         let phase = Phase::of(state)?;
-        if phase == Phase::Failed && !problem.is_empty() {
+        let has_problem = state.is_some_and(|state| !state.problem.is_empty());
+        if phase == Phase::Failed && has_problem {
             // The event was derived from the problem, which is reported before the state changes.
             return None;
         }
-        let kind = match (self.transition(phase, state)?, cause, phase) {
-            // a unit that the fence guard stops counts as not launched before it is down, so
-            // `transition` mistakes the stop for an exit
-            (EventKind::Exited, Some(_), Phase::Loaded) => EventKind::Stopped,
-            (kind, ..) => kind,
-        };
-        let reason = match (cause, kind, phase) {
-            (Some(cause), ..) => cause.to_owned(),
-            (None, EventKind::Stopped, Phase::Failed) => {
-                format!("{}: {UNCLEAN_STOP}", describe(state))
-            }
-            (None, ..) => describe(state),
+        let mut kind = self.transition(phase, state)?;
+        // a unit that the fence guard stops counts as not launched before it is down, so
+        // `transition` mistakes the stop for an exit
+        if kind == EventKind::Exited && phase == Phase::Loaded && cause.is_some() {
+            kind = EventKind::Stopped;
+        }
+        let is_unclean_stop = kind == EventKind::Stopped && phase == Phase::Failed;
+        let reason = match cause {
+            Some(cause) => cause.to_owned(),
+            None if is_unclean_stop => format!("{}: {UNCLEAN_STOP}", describe(state)),
+            None => describe(state),
         };
         Some((kind, reason))
     }
@@ -210,7 +233,7 @@ impl RecordedUnit {
             Activity::Unhealthy if !self.is_unhealthy => {
                 Some((EventKind::Unhealthy, state.explanation()))
             }
-            Activity::Running if self.was_unhealthy => {
+            Activity::Running if self.awaits_recovery => {
                 Some((EventKind::Ready, "health check passed".to_owned()))
             }
             _ if health_restarts(state) > self.health_restarts => {

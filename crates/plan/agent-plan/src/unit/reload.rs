@@ -24,33 +24,41 @@ pub(crate) struct Reload {
     pub(crate) in_place: Option<InPlace>,
     /// The version that the processes have read, while the files of another one are in place.
     pub(crate) read_version: Option<Hash>,
-    /// The version and the order for which `ExecReload=` runs at present. It is kept apart from
-    /// `Attempt::operation`, which blocks all other steps: a command that hangs must not hold up a
-    /// stop.
-    in_progress: Option<(Option<Hash>, Option<Order>)>,
+    /// Kept apart from `Attempt::operation`, which blocks all other steps: a command that hangs
+    /// must not hold up a stop.
+    in_progress: Option<RunningReload>,
     /// Whether a mark on the disk says that the unit has not read its new files. If fleetd restarts
     /// and finds the mark, it restarts the unit.
     pub(crate) is_marked: bool,
 }
 
+/// A run of `ExecReload=`.
+#[derive(Debug)]
+struct RunningReload {
+    /// The version that was in place when the run began.
+    version: Option<Hash>,
+    /// The order that the run carries out; none if it only reads new files.
+    order: Option<Order>,
+}
+
 impl Unit {
     /// Returns what the unit needs to get another version.
     pub(crate) fn update_action(&self, next: &Version) -> UpdateAction {
-        let stays_up = self.goal.intent.is_run() || !self.phase.is_launched();
+        let Some(present) = self.file.version() else {
+            return UpdateAction::Restart;
+        };
+        // If the file on the disk was edited, or the same version must be written again, the
+        // processes may have been started from any text.
+        let may_run_other_text =
+            self.origin.is_outdated || present.is_edited() || present.hash == next.hash;
+        let will_be_stopped = self.phase.is_launched() && !self.goal.intent.is_run();
         // restart an unhealthy unit: after a reload it would keep its verdict, and fail the version
         // that is to repair it
         let is_sound = self.is_active() && self.health.status() != HealthStatus::Unhealthy;
-        match self.file.version() {
-            // Restart if the file on the disk was edited, or the same version must be written
-            // again. The processes may then have been started from any text.
-            Some(present) if present.hash == next.hash || present.is_edited() => {
-                UpdateAction::Restart
-            }
-            Some(present) if stays_up && is_sound && !self.origin.is_outdated => {
-                UpdateAction::between(&present.file, &next.file)
-            }
-            _ => UpdateAction::Restart,
+        if may_run_other_text || will_be_stopped || !is_sound {
+            return UpdateAction::Restart;
         }
+        UpdateAction::between(&present.file, &next.file)
     }
 
     /// Whether `ExecReload=` is due, for new files or for an order.
@@ -71,7 +79,8 @@ impl Unit {
             .orders
             .open()
             .filter(|order| order.verb == Verb::Reload);
-        self.reload.in_progress = Some((self.file.present_hash(), order));
+        let version = self.file.present_hash();
+        self.reload.in_progress = Some(RunningReload { version, order });
         self.watch_running(now);
     }
 
@@ -84,7 +93,7 @@ impl Unit {
     }
 
     pub(crate) fn end_reload(&mut self, result: Result<(), String>) {
-        let Some((version, order)) = self.reload.in_progress.take() else {
+        let Some(RunningReload { version, order }) = self.reload.in_progress.take() else {
             return;
         };
         self.health.check_again();
@@ -93,11 +102,15 @@ impl Unit {
             let failure = failure.as_deref().unwrap_or_default();
             self.orders.finish(order, failure);
         }
-        // ignore the result if yet another version has come meanwhile
-        if version == self.file.present_hash()
-            && self.reload.read_version.take().is_some()
-            && let Some(failure) = failure
-        {
+        // if v3 has arrived during the reload for v2, `read_version` stays, and another reload
+        // follows
+        if version != self.file.present_hash() {
+            return;
+        }
+        let was_for_update = self.reload.read_version.is_some();
+        self.reload.read_version = None;
+        // the failure of an update counts as a crash; that of a mere order does not
+        if was_for_update && let Some(failure) = failure {
             self.launch.crash = Crash::Explained(failure);
         }
     }

@@ -33,16 +33,18 @@ impl<'a> Run<'a, '_> {
         self.deployment.canary && has_changes && is_at_rest && self.deployment.failures.is_empty()
     }
 
-    /// The next state of a group whose rollouts are still paused after the promotion. They continue in
-    /// the order of the groups.
+    /// The next state of a group whose rollouts are still paused after the promotion. `None` for
+    /// any other group, which the caller judges by its units.
+    ///
+    /// The groups continue in their order. If `web@` comes after `db@` and both have a canary,
+    /// `web@` stays paused until `db@` has succeeded. If `db@` fails, `web@` rolls its canary back.
     pub(super) fn after_promotion(&self, group: usize) -> Result<Option<GroupState>, Setback> {
         let services = self.layout.services(group);
         let rollouts =
             Vec::from_iter(services.filter_map(|(service, _)| self.rollout_with_pause(service)));
-        if self.deployment.canary
-            || rollouts.is_empty()
-            || rollouts.iter().any(|rollout| rollout.failure.is_some())
-        {
+        let is_promoted = !self.deployment.canary;
+        let has_failed = rollouts.iter().any(|rollout| rollout.failure.is_some());
+        if !is_promoted || rollouts.is_empty() || has_failed {
             return Ok(None);
         }
         let after = self.layout.content.groups[group].after.iter();
@@ -71,8 +73,8 @@ impl<'a> Run<'a, '_> {
         self.deployment.canary.then_some(Pause::AfterCanary)
     }
 
-    /// Ends the pause of a rollout. Instances that were added meanwhile have the previous version, and
-    /// join it.
+    /// Ends the pause of a rollout. If `scale` has added `web@4` during the pause, that instance
+    /// has the previous version, and becomes a target of the rollout.
     pub(super) fn resume(&mut self, service: &UnitName, paused: &Rollout) {
         let mut rollout = paused.clone();
         rollout.pause = None;
@@ -86,7 +88,9 @@ impl<'a> Run<'a, '_> {
             let mut targets = paused.targets.iter();
             let similar =
                 targets.find(|(id, target)| target.from == unit.hash && id.machine.is_none());
-            if let Some((_, similar)) = similar.filter(|_| paused.is_active()) {
+            if paused.is_active()
+                && let Some((_, similar)) = similar
+            {
                 let id = TargetId {
                     unit: unit.name.clone(),
                     machine: None,

@@ -24,16 +24,11 @@ const OPEN_STEPS_PER_OUTCOME: usize = 50;
 /// Returns what to write for an operation: its cancellation, or the outcomes of the steps in
 /// progress. When no step remains open, the next one begins.
 pub(super) fn advance(observer: &mut Observer<'_>, stored: &Operation) -> Option<Edit> {
-    if let Some(reason) = stored
-        .cancel_request()
-        .filter(|_| check_cancellable(observer.cluster, stored).is_ok())
+    let cluster = observer.cluster;
+    if let Some(reason) = stored.cancel_request()
+        && check_cancellable(cluster, stored).is_ok()
     {
-        return Some(cancel(
-            observer.cluster,
-            stored.clone(),
-            reason,
-            observer.now(),
-        ));
+        return Some(cancel(cluster, stored.clone(), reason, observer.now()));
     }
     let (mut outcomes, mut open) = (Vec::new(), Vec::new());
     let steps = stored.steps.iter().enumerate();
@@ -62,6 +57,7 @@ pub(super) fn advance(observer: &mut Observer<'_>, stored: &Operation) -> Option
     if operation != *stored {
         return Some(edit.putting(&operation));
     }
+    // a batch of removals that is not the last one leaves the operation unchanged
     (edit != Edit::default()).then(|| edit.of(stored, RecordWrite::Keep))
 }
 
@@ -72,39 +68,38 @@ fn begin_next_step(observer: &mut Observer<'_>, operation: &mut Operation, edit:
         .steps
         .iter()
         .any(|step| step.progress.is_failure());
-    let next = operation
-        .steps
-        .iter_mut()
-        .find(|step| step.progress == Progress::Waiting);
-    let Some(step) = next.filter(|_| !has_failed) else {
-        operation.state = if has_failed {
-            Phase::Failed
-        } else {
-            Phase::Succeeded
-        };
-        operation.since = now;
+    if has_failed {
+        (operation.state, operation.since) = (Phase::Failed, now);
+        return;
+    }
+    let mut steps = operation.steps.iter_mut();
+    let Some(step) = steps.find(|step| step.progress == Progress::Waiting) else {
+        (operation.state, operation.since) = (Phase::Succeeded, now);
         return;
     };
     match step.action {
-        Action::Remove => return remove_instances(cluster, operation, edit, now),
-        Action::Replace if !is_within_budget(observer, step) => return,
-        Action::Move => {
-            // request the move only if it is still needed: the unit may have followed another one,
-            // or may be gone
-            let present = cluster.targets.get(&step.unit);
-            if let Some(machine) = step
-                .machine
-                .as_ref()
-                .filter(|to| present.is_some_and(|from| from != *to))
-            {
-                edit.moves.insert(step.unit.clone(), Some(machine.clone()));
-                let event = Event::requested(&step.unit, "move", &operation.author);
-                edit.events.push(event.on_machine(machine));
-            }
+        Action::Remove => {
+            remove_instances(cluster, operation, edit, now);
+            return;
         }
+        Action::Replace if !is_within_budget(observer, step) => return,
+        Action::Move => request_move(cluster, step, &operation.author, edit),
         _ => {}
     }
     (step.progress, operation.since) = (Progress::InProgress, now);
+}
+
+/// Asks the scheduler for the move of a step, if it is still needed. The unit may have moved
+/// together with the unit of an earlier step, or may be gone.
+fn request_move(cluster: &Cluster, step: &Step, author: &str, edit: &mut Edit) {
+    if let Some(from) = cluster.targets.get(&step.unit)
+        && let Some(to) = &step.machine
+        && from != to
+    {
+        edit.moves.insert(step.unit.clone(), Some(to.clone()));
+        let event = Event::requested(&step.unit, "move", author);
+        edit.events.push(event.on_machine(to));
+    }
 }
 
 /// Whether the unit of a step may stop now. Like an update, the step goes ahead when the other
@@ -114,37 +109,28 @@ fn is_within_budget(observer: &mut Observer<'_>, Step { unit, .. }: &Step) -> bo
     machine.is_none_or(|machine| observer.admit(machine, unit, Cause::Restore))
 }
 
-/// Destroys the surplus instances at the end of `scale`. If a later request exists, it may need
-/// them, so the operation is cancelled instead.
+/// Destroys the surplus instances at the end of `scale`, at most [`MAX_REMOVALS`] in one call. All
+/// their steps stay `Waiting` until the last batch, which ends the operation.
+///
+/// A later request cancels the operation instead: after scaling to 2 and then to 5, `web@3` stays.
 fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edit, now: Duration) {
     if cluster.latest_deployment_of(&operation.subject) != operation.deployment {
-        return operation.cancel("a later deployment has replaced it".to_owned(), now);
+        operation.cancel("a later deployment has replaced it".to_owned(), now);
+        return;
     }
-    let mut rivals = cluster
-        .operations
-        .values()
-        .filter(|other| other.kind == Kind::Scale);
-    if operation.number > 0
-        && rivals.any(|other| other.subject == operation.subject && other.number > operation.number)
-    {
-        return operation.cancel("a later request has replaced it".to_owned(), now);
+    if has_later_scale(cluster, operation) {
+        operation.cancel("a later request has replaced it".to_owned(), now);
+        return;
     }
-    let removals = Vec::from_iter(
-        operation
-            .steps
-            .iter_mut()
-            .filter(|step| step.action == Action::Remove),
-    );
-    let mut remaining = removals
-        .iter()
-        .filter(|step| cluster.units.contains_key(&step.unit));
-    edit.units.extend(
-        remaining
-            .by_ref()
-            .take(MAX_REMOVALS)
-            .map(|step| (step.unit.clone(), None)),
-    );
-    if remaining.next().is_none() {
+    let steps = operation.steps.iter_mut();
+    let removals = Vec::from_iter(steps.filter(|step| step.action == Action::Remove));
+    let units = removals.iter().map(|step| step.unit.clone());
+    let existing = Vec::from_iter(units.filter(|unit| cluster.units.contains_key(unit)));
+    let is_last_batch = existing.len() <= MAX_REMOVALS;
+    for unit in existing.into_iter().take(MAX_REMOVALS) {
+        edit.units.insert(unit, None);
+    }
+    if is_last_batch {
         for step in removals {
             step.progress = Progress::Done;
         }
@@ -152,7 +138,19 @@ fn remove_instances(cluster: &Cluster, operation: &mut Operation, edit: &mut Edi
     }
 }
 
-/// Says why a cancellation would stop nothing.
+/// Whether the same service was scaled again. An operation that is stored under its subject instead
+/// of a number has no place in that order.
+fn has_later_scale(cluster: &Cluster, operation: &Operation) -> bool {
+    let is_numbered = operation.number > 0;
+    is_numbered
+        && cluster.operations.values().any(|other| {
+            other.kind == Kind::Scale
+                && other.subject == operation.subject
+                && other.number > operation.number
+        })
+}
+
+/// Fails with the reason if it is too late to cancel an operation.
 pub(super) fn check_cancellable(
     cluster: &Cluster,
     operation: &Operation,
@@ -182,18 +180,17 @@ fn cancel(cluster: &Cluster, mut operation: Operation, reason: String, now: Dura
             .get(&step.unit)
             .map(|request| &request.machine);
         let target = cluster.targets.get(&step.unit);
-        step.progress = match step.action {
+        // the subject of a drain is its machine
+        let is_on_drained_machine =
+            target.is_some_and(|machine| machine.as_str() == operation.subject);
+        match step.action {
             Action::Move if requested == step.machine.as_ref() => {
                 edit.moves.insert(step.unit.clone(), None);
-                Progress::Waiting
+                step.progress = Progress::Waiting;
             }
-            Action::Evict
-                if target.is_some_and(|machine| machine.as_str() == operation.subject) =>
-            {
-                Progress::Waiting
-            }
-            _ => continue,
-        };
+            Action::Evict if is_on_drained_machine => step.progress = Progress::Waiting,
+            _ => {}
+        }
     }
     operation.cancel(reason, now);
     edit.putting(&operation)

@@ -125,12 +125,14 @@ impl Api {
     /// Has the machines check what some units depend on, and waits until the records have the results.
     /// Returns a note if some machines take too long.
     pub(crate) async fn recheck(&self, scope: Scope, depth: Recheck) -> Option<Problem> {
+        // without an inspector, which runs this machine's checks, no machine is asked
         self.inspector.as_ref()?;
         let patience = match depth {
             Recheck::Needs => NEEDS_PATIENCE,
             Recheck::All => PATIENCE,
         };
-        let lists = self.query(move |snapshot| lists(snapshot.cluster(), &scope, depth));
+        let lists =
+            self.query(move |snapshot| checks_by_machine(snapshot.cluster(), &scope, depth));
         let ask_all = async {
             let lists = lists.await.unwrap_or_default().into_iter().take(MAX_ASKED);
             join_all(lists.map(|(machine, checks)| self.ask_to_check(machine, checks))).await
@@ -184,8 +186,13 @@ impl Api {
     }
 }
 
-/// Returns what each machine is asked to check now.
-fn lists(cluster: &Cluster, scope: &Scope, depth: Recheck) -> BTreeMap<MachineId, Checks> {
+/// Returns what each machine is asked to check now. The machines with checks of their own, such as
+/// ports to try, also check the needs. Other machines are added until there are [`MAX_ASKED`].
+fn checks_by_machine(
+    cluster: &Cluster,
+    scope: &Scope,
+    depth: Recheck,
+) -> BTreeMap<MachineId, Checks> {
     if !cluster.has_checks() {
         return BTreeMap::new();
     }
@@ -195,23 +202,18 @@ fn lists(cluster: &Cluster, scope: &Scope, depth: Recheck) -> BTreeMap<MachineId
         Recheck::Needs => BTreeMap::new(),
     };
     let needs = diagnosis::needs_of(cluster, &is_selected);
+    let repeats_backups = depth == Recheck::All && scope.is_everything();
     for id in cluster.machines.keys() {
-        if lists.len() < MAX_ASKED || lists.contains_key(id) {
-            let subjects = &mut lists.entry(id.clone()).or_default().subjects;
-            subjects.extend(needs.subjects.iter().cloned());
-            // a full check of all units also repeats the machine's checks of backups
-            if depth == Recheck::All && scope.is_everything() {
-                let published = cluster
-                    .conditions
-                    .get(id)
-                    .into_iter()
-                    .flat_map(BTreeMap::keys);
-                subjects.extend(
-                    published
-                        .filter(|subject| matches!(subject, Subject::Backup(_)))
-                        .cloned(),
-                );
-            }
+        if lists.len() >= MAX_ASKED && !lists.contains_key(id) {
+            continue;
+        }
+        let subjects = &mut lists.entry(id.clone()).or_default().subjects;
+        subjects.extend(needs.subjects.iter().cloned());
+        if repeats_backups && let Some(published) = cluster.conditions.get(id) {
+            let backups = published
+                .keys()
+                .filter(|subject| matches!(subject, Subject::Backup(_)));
+            subjects.extend(backups.cloned());
         }
     }
     lists

@@ -7,7 +7,7 @@ use admission::{Change, Edit};
 use api_types::v2::{self, PlannedMove};
 use axum::extract::State;
 use model::operation::{Action, Kind, Operation, REBALANCE, Step};
-use model::{MachineId, Progress};
+use model::{Cluster, MachineId, Progress};
 use records::RecordKind;
 use scheduler::Rebalance;
 use unitfile::UnitName;
@@ -21,6 +21,9 @@ use crate::judge::Judge;
 use crate::query::{Parameters, Query, param};
 use crate::response::Json;
 use crate::worker;
+
+/// A unit, the machine that it leaves, and the machine that it goes to.
+type Move = (UnitName, MachineId, MachineId);
 
 pub(crate) async fn get(
     State(api): State<Arc<Api>>,
@@ -42,7 +45,6 @@ pub(crate) async fn post(
         RecordKind::Operations,
         RecordKind::Targets,
     ];
-    // start over if another request records an operation first
     loop {
         let cluster = api.read_records(&kinds).await?;
         operations::check_releases(&cluster)?;
@@ -52,50 +54,50 @@ pub(crate) async fn post(
             .filter(|operation| operation.is_running())
             .cloned();
         let joined = running.is_some();
-        let mut operation = running.unwrap_or_else(|| {
-            let step = |(unit, _, to): &(UnitName, MachineId, MachineId)| Step {
-                machine: Some(to.clone()),
-                ..Step::new(unit.clone(), Action::Move)
-            };
-            let steps = plan.moves.iter().map(step).collect();
-            Operation::new(
-                Kind::Rebalance,
-                REBALANCE,
-                &author.0,
-                steps,
-                clock::unix_time(),
-            )
-        });
+        let mut operation = running.unwrap_or_else(|| new_operation(&plan, &author));
         if joined {
-            let waiting = operation
-                .steps
-                .iter()
-                .filter(|step| step.progress == Progress::Waiting);
-            let moves = waiting.filter_map(|step| {
-                let from = cluster.targets.get(&step.unit)?.clone();
-                Some((step.unit.clone(), from, step.machine.clone()?))
-            });
-            plan.moves = moves.collect();
+            plan.moves = remaining_moves(&operation, &cluster);
         }
         let moves = plan
             .moves
             .iter()
             .map(|(unit, _, to)| Edit::Move(unit.clone(), to.clone()));
         judge.admit(Change::of(moves)).await?;
-        if joined
-            || api
-                .registry
-                .add_operation(&mut operation, &cluster)
-                .await
-                .map_err(|error| operations::not_recorded(&error))?
-        {
-            return Ok(Json::of(&v2::Rebalancing {
-                plan: describe(&plan),
-                operation: (&operation).into(),
-                joined,
-            }));
+        if !joined {
+            let added = api.registry.add_operation(&mut operation, &cluster).await;
+            let is_recorded = added.map_err(|error| operations::not_recorded(&error))?;
+            if !is_recorded {
+                // another request has recorded an operation first
+                continue;
+            }
         }
+        return Ok(Json::of(&v2::Rebalancing {
+            plan: describe(&plan),
+            operation: (&operation).into(),
+            joined,
+        }));
     }
+}
+
+fn new_operation(plan: &Rebalance, author: &Author) -> Operation {
+    let step = |(unit, _, to): &Move| Step {
+        machine: Some(to.clone()),
+        ..Step::new(unit.clone(), Action::Move)
+    };
+    let steps = plan.moves.iter().map(step).collect();
+    let now = clock::unix_time();
+    Operation::new(Kind::Rebalance, REBALANCE, &author.0, steps, now)
+}
+
+/// The moves that a running rebalance has not begun.
+fn remaining_moves(operation: &Operation, cluster: &Cluster) -> Vec<Move> {
+    let steps = operation.steps.iter();
+    let waiting = steps.filter(|step| step.progress == Progress::Waiting);
+    let moves = waiting.filter_map(|step| {
+        let from = cluster.targets.get(&step.unit)?.clone();
+        Some((step.unit.clone(), from, step.machine.clone()?))
+    });
+    moves.collect()
 }
 
 async fn plan(api: &Api, query: &Query<impl Parameters>) -> Result<Rebalance, ApiError> {

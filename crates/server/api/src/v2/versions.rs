@@ -42,46 +42,42 @@ pub(crate) async fn get(
     Ok(Json::of(&versions))
 }
 
-/// The message of the latest deployment that has given a unit this version.
+/// The message of the latest deployment that has given a unit this version and has a message.
 fn message(cluster: &Cluster, set: &str, unit: &UnitName, version: &UnitVersion) -> Option<String> {
-    let earlier = cluster.sets.get(set)?.deployments.iter();
-    let earlier = earlier
+    let deployments = cluster.sets.get(set)?.deployments.iter();
+    let candidates = deployments
         .filter(|deployment| deployment.time <= version.time && !deployment.message.is_empty());
-    let with_version = earlier.filter(|deployment| {
-        cluster
-            .deployment_content(deployment)
-            .is_some_and(|content| {
-                let mut own = content.units.iter().filter(|planned| planned.name == *unit);
-                own.any(|planned| {
-                    planned.action != Action::Unchanged && planned.hash.to_string() == version.hash
-                })
-            })
+    let with_version = candidates.filter(|deployment| {
+        let Some(content) = cluster.deployment_content(deployment) else {
+            return false;
+        };
+        content.units.iter().any(|planned| {
+            planned.name == *unit
+                && planned.action != Action::Unchanged
+                && planned.hash.to_string() == version.hash
+        })
     });
-    Some(
-        with_version
-            .max_by_key(|deployment| deployment.number)?
-            .message
-            .clone(),
-    )
+    let latest = with_version.max_by_key(|deployment| deployment.number)?;
+    Some(latest.message.clone())
 }
 
 /// The versions of a unit whose files exist, latest first.
 pub(super) fn versions<'a>(
     unit: &Unit,
-    file: impl Fn(&Hash) -> Option<&'a UnitFile>,
+    find_file: impl Fn(&Hash) -> Option<&'a UnitFile>,
 ) -> Vec<(UnitVersion, &'a UnitFile)> {
-    let (record, known) = (UnitRecord::from(unit), unit.versions.as_deref());
-    let version = |hash: Hash| {
-        let file = file(&hash)?;
-        let version = known.and_then(|versions| versions.iter().find(|known| known.hash == hash));
+    let (record, history) = (UnitRecord::from(unit), unit.versions.as_deref());
+    let describe = |hash: Hash| {
+        let file = find_file(&hash)?;
+        let entry = history.and_then(|history| history.iter().find(|entry| entry.hash == hash));
         let version = UnitVersion {
             hash: hash.to_string(),
-            time: version.map_or(0, |version| version.time),
-            author: version.map_or_else(String::new, |version| version.author.to_string()),
+            time: entry.map_or(0, |entry| entry.time),
+            author: entry.map_or_else(String::new, |entry| entry.author.to_string()),
             message: String::new(),
             options: convert::options(file),
         };
         Some((version, file))
     };
-    record.unit_files().filter_map(version).collect()
+    record.unit_files().filter_map(describe).collect()
 }

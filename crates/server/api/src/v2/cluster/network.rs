@@ -52,7 +52,11 @@ pub(crate) async fn put(
             ensure_closable(&cluster)?;
             network.closed = true;
         }
-        if list.network == Some(network) || change(&api, &list, Some(network)).await? {
+        if list.network == Some(network) {
+            return Ok(NoContent);
+        }
+        let is_written = try_write(&api, &list, Some(network)).await?;
+        if is_written {
             return Ok(NoContent);
         }
     }
@@ -101,15 +105,24 @@ fn ensure_closable(cluster: &Cluster) -> Result<(), ApiError> {
 }
 
 /// Returns false if another change came first.
-async fn change(api: &Api, list: &AccessList, network: Option<Network>) -> Result<bool, ApiError> {
+async fn try_write(
+    api: &Api,
+    list: &AccessList,
+    network: Option<Network>,
+) -> Result<bool, ApiError> {
     let written = api.cluster()?.records.change_network(list, network).await;
     written.map_err(|error| ApiError::registry("changing the network", &error))
 }
 
 pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<NoContent, ApiError> {
     let list = read_list(&api).await?;
-    let is_hidden = |id: &&MachineId| list.peer(id).is_some_and(|peer| peer.behind_nat);
-    if let Some(id) = list.members.keys().find(is_hidden).map(MachineId::short) {
+    let is_behind_nat = |id: &&MachineId| list.peer(id).is_some_and(|peer| peer.behind_nat);
+    if let Some(id) = list
+        .members
+        .keys()
+        .find(is_behind_nat)
+        .map(MachineId::short)
+    {
         return Err(ApiError::conflict(format!(
             "machine {id} is behind NAT and needs the network; run \"fleetctl cluster remove {id}\" first"
         )));
@@ -124,8 +137,13 @@ pub(crate) async fn delete(State(api): State<Arc<Api>>) -> Result<NoContent, Api
             "a unit has Address={ip} in the network; stop it, or give it another address"
         )));
     }
-    while !change(&api, &read_list(&api).await?, None).await? {}
-    Ok(NoContent)
+    loop {
+        let list = read_list(&api).await?;
+        let is_written = try_write(&api, &list, None).await?;
+        if is_written {
+            return Ok(NoContent);
+        }
+    }
 }
 
 pub(super) async fn read_list(api: &Api) -> Result<AccessList, ApiError> {
@@ -144,47 +162,53 @@ impl Api {
 
 /// Describes the network, without the ports.
 pub(crate) fn describe(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
-    let is_closed = list.network.is_some_and(|network| network.is_closed());
-    let describe = |machine: &Machine| {
-        let (peer, state) = (list.peer(&machine.id), machine.network.as_deref());
-        let silent = state.iter().flat_map(|state| &state.unreachable);
-        let problem = match state {
-            _ if is_closed && !machine.protocols.include(protocol::CLOSED_NETWORK) => {
-                "it runs an earlier release, and undeclared ports are open; upgrade it"
-            }
-            Some(state) => &state.problem,
-            None if list.network.is_none() => "",
-            None if !machine.protocols.include(protocol::NETWORK) => {
-                "it runs an earlier release, and its ports are open; upgrade it"
-            }
-            None if peer.is_none() => {
-                "it has no address; it must be a member, and the range must have room"
-            }
-            None => "fleetd has not set it up; see \"journalctl -u fleet\" there",
-        };
-        let is_adjusting = state.is_some_and(|state| state.connecting || state.closed != is_closed);
-        let is_active_here = state.map(|state| state.address.is_some());
-        let should_be_active = list.network.map(|network| network.active);
-        NetworkMachine {
-            machine_id: machine.id.to_string(),
-            address: peer.map(|peer| peer.address),
-            port: list
-                .members
-                .get(&machine.id)
-                .map_or(0, |member| member.port),
-            behind_nat: peer.is_some_and(|peer| peer.behind_nat),
-            changing: is_adjusting || is_active_here != should_be_active,
-            problem: problem.to_owned(),
-            unreachable: silent
-                .filter(|id| cluster.machines.contains_key(*id))
-                .map(ToString::to_string)
-                .collect(),
-        }
-    };
+    let machines = cluster.machines.values();
     NetworkStatus {
         network: list.network,
-        machines: cluster.machines.values().map(describe).collect(),
+        machines: machines
+            .map(|machine| describe_machine(list, cluster, machine))
+            .collect(),
         ..NetworkStatus::default()
+    }
+}
+
+/// Compares the network that the access list prescribes with the state that a machine reports. A
+/// machine without a network reports no state, and it reports an address only in an active one.
+fn describe_machine(list: &AccessList, cluster: &Cluster, machine: &Machine) -> NetworkMachine {
+    let is_closed = list.network.is_some_and(|network| network.is_closed());
+    let (peer, state) = (list.peer(&machine.id), machine.network.as_deref());
+    let silent = state.iter().flat_map(|state| &state.unreachable);
+    let problem = match state {
+        _ if is_closed && !machine.protocols.include(protocol::CLOSED_NETWORK) => {
+            "it runs an earlier release, and undeclared ports are open; upgrade it"
+        }
+        Some(state) => &state.problem,
+        None if list.network.is_none() => "",
+        None if !machine.protocols.include(protocol::NETWORK) => {
+            "it runs an earlier release, and its ports are open; upgrade it"
+        }
+        None if peer.is_none() => {
+            "it has no address; it must be a member, and the range must have room"
+        }
+        None => "fleetd has not set it up; see \"journalctl -u fleet\" there",
+    };
+    let is_adjusting = state.is_some_and(|state| state.connecting || state.closed != is_closed);
+    let is_active_here = state.map(|state| state.address.is_some());
+    let should_be_active = list.network.map(|network| network.active);
+    NetworkMachine {
+        machine_id: machine.id.to_string(),
+        address: peer.map(|peer| peer.address),
+        port: list
+            .members
+            .get(&machine.id)
+            .map_or(0, |member| member.port),
+        behind_nat: peer.is_some_and(|peer| peer.behind_nat),
+        changing: is_adjusting || is_active_here != should_be_active,
+        problem: problem.to_owned(),
+        unreachable: silent
+            .filter(|id| cluster.machines.contains_key(*id))
+            .map(ToString::to_string)
+            .collect(),
     }
 }
 
@@ -210,7 +234,7 @@ pub(crate) fn problems_of_unit(
 }
 
 fn describe_with_ports(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
-    let add = |all: &mut UnitPorts, found: &UnitPorts, except: &BTreeSet<u16>| {
+    let add_except = |all: &mut UnitPorts, found: &UnitPorts, except: &BTreeSet<u16>| {
         for (unit, ports) in found.iter().filter(|(_, ports)| !ports.is_subset(except)) {
             all.entry(unit.clone()).or_default().extend(ports - except);
         }
@@ -218,8 +242,8 @@ fn describe_with_ports(list: &AccessList, cluster: &Cluster) -> NetworkStatus {
     let mut status = describe(list, cluster);
     for (id, ports) in cluster.private_ports() {
         let cluster_port = BTreeSet::from_iter(list.members.get(id).map(|member| member.port));
-        add(&mut status.private_ports, &ports.declared, &cluster_port);
-        add(
+        add_except(&mut status.private_ports, &ports.declared, &cluster_port);
+        add_except(
             &mut status.undeclared_ports,
             &ports.listening,
             &ports.all_declared(),

@@ -45,6 +45,7 @@ struct Submission {
     set: Arc<str>,
     source: Source,
     caller: Caller,
+    /// Applies the admission rules, which warn about a request or refuse it.
     judge: Judge,
 }
 
@@ -206,68 +207,35 @@ impl Submission {
         ))
     }
 
-    /// Plans the deployment, and checks the caller's reach, the addresses and the admission rules.
-    /// Writes nothing.
+    /// Plans the deployment, and checks the caller's namespaces, the addresses and the admission
+    /// rules. Writes nothing.
     async fn plan(&self, api: &Api, cluster: Arc<Cluster>) -> Result<Planned, ApiError> {
         if matches!(&self.source, Source::Directory(request) if request.canary) {
             releases::require(&cluster, CANARIES, "--canary")?;
         }
-        let mut credentials = KnownCredentials::new(api.latest_credentials().await?);
+        let credentials = KnownCredentials::new(api.latest_credentials().await?);
         let origin = Origin {
             id: uuid::Uuid::new_v4().simple().to_string().into(),
             author: Author::of(Some(&self.caller)).0,
             time: clock::unix_time(),
             ..Origin::default()
         };
-        let (set, records) = (Arc::clone(&self.set), Arc::clone(&cluster));
-        let mut values = Vec::new();
-        let plan = match &self.source {
+        let records = Arc::clone(&cluster);
+        let (plan, values) = match &self.source {
             Source::Directory(request) => {
-                let (files, request) = (Arc::clone(request), Arc::clone(request));
-                let (own_set, present) = (Arc::clone(&set), Arc::clone(&records));
-                let read = worker::decode(move || {
-                    UnitDirectory::from_request(&files.files)?
-                        .in_namespace(&files, &own_set, &present)
-                });
-                let mut directory = read.await??;
-                values = self.compare(api, &directory, &mut credentials).await?;
-                let plan = worker::decode(move || {
-                    let directory = &mut directory;
-                    Plan::apply(&set, directory, &request, origin, &records, &credentials)
-                });
-                plan.await??
+                self.plan_directory(api, request, origin, records, credentials)
+                    .await?
             }
             Source::Earlier(undo) => {
-                let (message, keeps) = (undo.message.clone(), undo.keep_credentials);
-                let origin = Origin { message, ..origin };
-                let kept = if keeps {
-                    credentials.present()
-                } else {
-                    Vec::new()
-                };
-                let mut request = Request::undo(&cluster, &set, undo.to, &kept, origin)?;
-                if undo.with_data {
-                    request = request.with_data(&cluster)?;
-                }
-                check_values_exist(api, &request).await?;
-                worker::decode(move || Plan::undo(request, keeps, &records, &credentials)).await??
+                let plan = self.plan_undo(api, undo, origin, records, credentials);
+                (plan.await?, Vec::new())
             }
         };
-        // check every name: another user may have added units or credentials of other namespaces
-        let content = &plan.deployment.content;
-        let units = content.units.iter().map(|unit| unit.name.as_str());
-        Reach::of(&self.caller).check_all(
-            units.chain(
-                content
-                    .credentials
-                    .iter()
-                    .map(|credential| credential.name.as_str()),
-            ),
-        )?;
-        check_new_addresses(api, &self.set, &plan, &cluster)?;
+        self.check_namespaces(&plan)?;
+        check_addresses_and_options(api, &self.set, &plan, &cluster)?;
         let warnings = self
             .judge
-            .verdict(self.change(&plan), plan.findings.clone())
+            .verdict(self.change_to_judge(&plan), plan.findings.clone())
             .await?;
         worker::decode(move || Planned {
             described: v2::Plan {
@@ -281,12 +249,71 @@ impl Submission {
         .await
     }
 
-    fn change(
+    /// Plans the deployment of a directory. Also returns the values of credentials to store with
+    /// it.
+    async fn plan_directory(
         &self,
-        Plan {
-            deployment: plan, ..
-        }: &Plan,
-    ) -> Change {
+        api: &Api,
+        request: &Arc<ApplyRequest>,
+        origin: Origin,
+        cluster: Arc<Cluster>,
+        mut credentials: KnownCredentials,
+    ) -> Result<(Plan, Vec<CredentialValue>), ApiError> {
+        let (set, request) = (Arc::clone(&self.set), Arc::clone(request));
+        let read = {
+            let (set, request, cluster) = (set.clone(), request.clone(), cluster.clone());
+            move || {
+                UnitDirectory::from_request(&request.files)?.in_namespace(&request, &set, &cluster)
+            }
+        };
+        let mut directory = worker::decode(read).await??;
+        let values = self
+            .compare_credentials(api, &directory, &mut credentials)
+            .await?;
+        let plan = worker::decode(move || {
+            let directory = &mut directory;
+            Plan::apply(&set, directory, &request, origin, &cluster, &credentials)
+        });
+        Ok((plan.await??, values))
+    }
+
+    /// Plans the return to an earlier deployment.
+    async fn plan_undo(
+        &self,
+        api: &Api,
+        undo: &UndoRequest,
+        origin: Origin,
+        cluster: Arc<Cluster>,
+        credentials: KnownCredentials,
+    ) -> Result<Plan, ApiError> {
+        let (message, keep_credentials) = (undo.message.clone(), undo.keep_credentials);
+        let origin = Origin { message, ..origin };
+        let kept = if keep_credentials {
+            credentials.present()
+        } else {
+            Vec::new()
+        };
+        let mut request = Request::undo(&cluster, &self.set, undo.to, &kept, origin)?;
+        if undo.with_data {
+            request = request.with_data(&cluster)?;
+        }
+        check_values_exist(api, &request).await?;
+        let plan = move || Plan::undo(request, keep_credentials, &cluster, &credentials);
+        Ok(worker::decode(plan).await??)
+    }
+
+    /// Refuses a plan with a unit or credential outside of the caller's namespaces. Checking the
+    /// name of the set is not enough: another user may have added such members to it.
+    fn check_namespaces(&self, plan: &Plan) -> Result<(), ApiError> {
+        let content = &plan.deployment.content;
+        let units = content.units.iter().map(|unit| unit.name.as_str());
+        let credentials = content.credentials.iter().map(|it| it.name.as_str());
+        Reach::of(&self.caller).check_all(units.chain(credentials))?;
+        Ok(())
+    }
+
+    fn change_to_judge(&self, plan: &Plan) -> Change {
+        let plan = &plan.deployment;
         let allow_shared =
             matches!(&self.source, Source::Directory(request) if request.allow_shared);
         let mut change = Change::of_deployment(
@@ -305,14 +332,16 @@ impl Submission {
     /// Compares the directory's credentials with the stored values. Notes their versions in
     /// `known`, and returns the values to store. Does nothing for a viewer, who could otherwise
     /// test guesses of a secret.
-    async fn compare(
+    async fn compare_credentials(
         &self,
         api: &Api,
         directory: &UnitDirectory,
         known: &mut KnownCredentials,
     ) -> Result<Vec<CredentialValue>, ApiError> {
+        if directory.credentials.is_empty() {
+            return Ok(Vec::new());
+        }
         match self.caller {
-            _ if directory.credentials.is_empty() => return Ok(Vec::new()),
             Caller::Local | Caller::Machine(_) => {}
             Caller::User { role, .. } if role >= Role::Operator => {}
             Caller::User { .. } | Caller::Anonymous => return Ok(Vec::new()),
@@ -374,7 +403,7 @@ async fn check_values_exist(api: &Api, request: &Request) -> Result<(), ApiError
 
 /// Refuses addresses that belong to a machine, or to a unit that stays, and options that a machine
 /// of an earlier release would ignore.
-fn check_new_addresses(
+fn check_addresses_and_options(
     api: &Api,
     set: &str,
     plan: &Plan,
@@ -382,12 +411,13 @@ fn check_new_addresses(
 ) -> Result<(), Refusal> {
     let plan = &plan.deployment;
     let mut files = plan.files.values();
-    let is_checked = |file: &UnitFile| {
+    let needs_check = |file: &UnitFile| {
         let mut releases = required_releases(file).into_iter();
-        file.values(SECTION, ADDRESS).next().is_some()
-            || releases.any(|(_, release)| release.protocol() > DEPLOYMENTS)
+        let has_address = file.values(SECTION, ADDRESS).next().is_some();
+        // a deployment needs the protocol `DEPLOYMENTS` anyway, so only later options matter
+        has_address || releases.any(|(_, release)| release.protocol() > DEPLOYMENTS)
     };
-    if !files.any(|file| is_checked(file)) {
+    if !files.any(|file| needs_check(file)) {
         return Ok(());
     }
     let changed = plan.content.units.iter().filter_map(|unit| {

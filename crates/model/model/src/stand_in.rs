@@ -105,21 +105,18 @@ impl<'a> Switch<'a> {
         state: &UnitState,
         order: UpdateOrder,
     ) -> bool {
-        let (units, is_complete) = (
-            &self.cluster.units,
-            !self.incomplete.contains(unit.prefix()),
-        );
+        let units = &self.cluster.units;
+        let are_doubles_ready = !self.incomplete.contains(unit.prefix());
         if is_double(unit, order) {
-            return !is_complete || !units.contains_key(unit);
+            let is_destroyed = !units.contains_key(unit);
+            return !are_doubles_ready || is_destroyed;
         }
-        let is_replaced = || {
-            let double = double(unit).and_then(|name| units.get(&name));
-            double.is_some_and(|double| double.is_double() && double.hash != state.hash)
-        };
-        !self.cluster.stand_ins.is_empty()
-            && unit.suffix() == "service"
-            && is_complete
-            && is_replaced()
+        let may_have_double = !self.cluster.stand_ins.is_empty() && unit.suffix() == "service";
+        if !may_have_double || !are_doubles_ready {
+            return false;
+        }
+        let double = double(unit).and_then(|name| units.get(&name));
+        double.is_some_and(|double| double.is_double() && double.hash != state.hash)
     }
 }
 
@@ -163,6 +160,9 @@ pub(crate) fn refusal(
     let is_service = unit.suffix() == "service"
         && !requirements.is_job
         && kind.is_none_or(|kind| kind.ends_with(".container"));
+    let may_share_machine =
+        requirements.shares_volume || requirements.update_order == UpdateOrder::BlueGreen;
+    let has_fixed_port = !requirements.ports.is_empty();
     let rules = [
         (
             !is_service,
@@ -177,8 +177,7 @@ pub(crate) fn refusal(
             "the second copy would lack its data; give the volume a name without %N or %i, and VolumeMode=follow or replicate",
         ),
         (
-            (requirements.shares_volume || requirements.update_order == UpdateOrder::BlueGreen)
-                && !requirements.ports.is_empty(),
+            may_share_machine && has_fixed_port,
             "two versions on one machine would need the same port; use Port=NAME:auto",
         ),
         (
@@ -194,7 +193,7 @@ pub(crate) fn refusal(
             "only one copy can have its Address=",
         ),
         (
-            requirements.machine_id.is_some() && !requirements.ports.is_empty(),
+            requirements.machine_id.is_some() && has_fixed_port,
             "two copies on its machine would need the same port; use Port=NAME:auto",
         ),
         (
@@ -216,8 +215,12 @@ pub(crate) fn refusal(
     if let Some((_, reason)) = rules.iter().find(|(applies, _)| *applies) {
         return Some((*reason).to_owned());
     }
-    // Look for a name that both copies would use: the unit's own directory, spelled out, or an
-    // exclusive option without a specifier, such as `PIDFile=/run/web.pid`.
+    shared_name_refusal(unit, file)
+}
+
+/// Refuses a name that both copies would use: the unit's own directory, spelled out as in
+/// `/opt/fleet/web/bin`, or an exclusive option without a specifier, as in `PIDFile=/run/web.pid`.
+fn shared_name_refusal(unit: &UnitName, file: &UnitFile) -> Option<String> {
     let own_files = format!("{DIRECTORY}/{}", unit.prefix());
     file.read_options().iter().find_map(|option| {
         let (name, value) = (&option.name, &option.value);
@@ -225,6 +228,7 @@ pub(crate) fn refusal(
             && !["%N", "%n", "%i"]
                 .iter()
                 .any(|specifier| value.contains(specifier));
+        // the name must end there: `/opt/fleet/web2` is another unit's directory
         let mut rests = value.split(&own_files).skip(1);
         let names_files =
             rests.any(|rest| rest.is_empty() || rest.starts_with(['/', ' ', ':', '"']));

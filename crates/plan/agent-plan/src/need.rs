@@ -43,6 +43,7 @@ pub(crate) enum StopReason {
 /// What happens to a unit in the next *batch*: the file changes that share one reload of systemd.
 #[derive(Debug, Default)]
 pub(crate) struct Change {
+    /// The version to write; none if the unit keeps its file.
     pub(crate) write: Option<Arc<Version>>,
     /// Whether to restart the unit if it is up, and to reset it if it has failed.
     pub(crate) restart: bool,
@@ -73,11 +74,13 @@ impl Need {
 /// Returns the next step of a unit; none if it is as intended. `is_triggered`: it is among the
 /// [`triggered_units`].
 pub(crate) fn need(unit: &Unit, is_triggered: bool) -> Option<Need> {
+    if unit.attempt.operation == Some(Operation::ReadyToStart) {
+        return Some(Need::Start);
+    }
+    if unit.origin.has_lost_claim && unit.may_be_up() {
+        return Some(Need::Stop(StopReason::LostClaim));
+    }
     match unit.goal.intent {
-        _ if unit.attempt.operation == Some(Operation::ReadyToStart) => Some(Need::Start),
-        _ if unit.origin.has_lost_claim && unit.may_be_up() => {
-            Some(Need::Stop(StopReason::LostClaim))
-        }
         Intent::Load(_) if unit.orders.ask_for(Verb::Stop) && unit.may_be_up() => {
             Some(Need::Stop(StopReason::Stopped))
         }
@@ -122,6 +125,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
         return Need::Prepare(hash);
     };
     if unit.needs_fetch() {
+        // a stop that the operator wants must not wait for the download
         let must_stop = !unit.goal.intent.is_run() && unit.phase.is_launched();
         return if must_stop && unit.may_be_up() {
             Need::Stop(StopReason::Stopped)
@@ -131,16 +135,7 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     }
     let action = unit.update_action(version);
     if action != UpdateAction::Restart {
-        let must_reload = action == UpdateAction::Reload || unit.reload.read_version.is_some();
-        return Need::Change(Change {
-            write: Some(Arc::clone(version)),
-            in_place: Some(if must_reload {
-                InPlace::Reload
-            } else {
-                InPlace::Keep
-            }),
-            ..Change::default()
-        });
+        return Need::Change(change_in_place(unit, version, action));
     }
     let has_other_version = unit
         .file
@@ -161,6 +156,22 @@ fn new_version(unit: &Unit, hash: Hash, is_triggered: bool) -> Need {
     })
 }
 
+/// Writes a version while the unit keeps running. Even a version that needs no reload gets one if
+/// a reload is outstanding: the processes have read v1, v2 is on the disk, and v3 replaces it.
+fn change_in_place(unit: &Unit, version: &Arc<Version>, action: UpdateAction) -> Change {
+    let has_outstanding_reload = unit.reload.read_version.is_some();
+    let in_place = if action == UpdateAction::Reload || has_outstanding_reload {
+        InPlace::Reload
+    } else {
+        InPlace::Keep
+    };
+    Change {
+        write: Some(Arc::clone(version)),
+        in_place: Some(in_place),
+        ..Change::default()
+    }
+}
+
 /// Whether anything of the unit may still be running. A container of `docker run` outlives a
 /// service that has failed or exited, and only a stop ends it.
 fn may_have_processes(unit: &Unit) -> bool {
@@ -178,8 +189,10 @@ fn removal(unit: &Unit) -> Option<Need> {
     }
 }
 
-/// Returns the units that a socket or path unit starts again as soon as they are down. A stop before
-/// the file of one is replaced would only start the old version again, so systemd restarts it afterwards.
+/// Returns the units that a socket or path unit starts again as soon as they are down.
+///
+/// An update usually stops a unit, writes its file, and starts it. But web.socket could start the
+/// old web.service again before the write. So these units get their file first, and then a restart.
 ///
 /// Jobs are left out, because they end by themselves. So are units with a claim, which must be down
 /// before they change.

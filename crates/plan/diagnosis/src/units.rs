@@ -23,7 +23,8 @@ const SLOW_START_SECONDS: u64 = 300;
 pub(crate) const FIREWALL_REMEDY: &str =
     "a firewall may block it; \"fleetctl cluster check\" prints the rule that opens it";
 
-/// The units whose own machine lacks a need. One that still runs would not start again.
+/// The units whose own machine lacks a need. One that still runs would not start again. An idle
+/// unit with `Condition...=` is left out, because systemd may have skipped it on purpose.
 pub(crate) fn unmet_needs(
     cluster: &Cluster,
     is_selected: &dyn Fn(&UnitName) -> bool,
@@ -147,7 +148,27 @@ pub(crate) fn judge_endpoint(
     probe: &EndpointProbe<'_>,
     now: Duration,
 ) -> Option<Problem> {
+    let copy = probe.copy;
+    let (severity, text) = describe_endpoint_problem(cluster, probe, now)?;
+    let message = format!("{} on {} {text}.", copy.unit, machine(&copy.machine.id));
+    Some(
+        ProblemKind::Endpoint
+            .with(severity, message)
+            .affecting([copy.unit]),
+    )
+}
+
+/// Returns the severity, and the words that follow "web.service on m1".
+fn describe_endpoint_problem(
+    cluster: &Cluster,
+    probe: &EndpointProbe<'_>,
+    now: Duration,
+) -> Option<(Severity, String)> {
     let (copy, address) = (probe.copy, probe.address);
+    let not_checked_yet = (
+        Severity::Pending,
+        format!("is not checked at {address} yet"),
+    );
     let result = |id: &MachineId| cluster.condition(id, &probe.subject);
     let clients_with = |status| {
         let clients = probe
@@ -156,63 +177,52 @@ pub(crate) fn judge_endpoint(
             .filter(|id| result(id).is_some_and(|found| found.status == status));
         Vec::from_iter(clients.map(|id| machine(id)))
     };
-    let (served, blocked) = (
-        clients_with(ConditionStatus::True),
-        clients_with(ConditionStatus::False),
-    );
+    let served = clients_with(ConditionStatus::True);
+    let blocked = clients_with(ConditionStatus::False);
+    if probe.would_activate {
+        let text = format!("is not checked at {address}: a connection would start its service");
+        return Some((Severity::Unknown, text));
+    }
+
+    // First the result of the unit's own machine.
+    let Some(own) = result(&copy.machine.id) else {
+        return Some(not_checked_yet);
+    };
+    if own.status == ConditionStatus::Unknown {
+        let text = format!("is not checked at {address}: {}", own.reason);
+        return Some((Severity::Unknown, text));
+    }
     let may_be_starting = copy.requirements.health_check.is_none()
         && now.as_secs().abs_diff(copy.state.since) < START_SECONDS;
+    if own.cause() == Cause::Refused && may_be_starting {
+        let text = format!("does not listen at {address} yet");
+        return Some((Severity::Pending, text));
+    }
+    let accepts_without_serving = own.cause() == Cause::Unanswered;
+    // behind NAT, a machine may not reach its own address, so one served client overrules it
+    let is_unreachable = own.is_false() && served.is_empty();
+    if accepts_without_serving || is_unreachable {
+        let text = format!("does not answer at {address}: {}", own.reason);
+        return Some((Severity::Fault, text));
+    }
+
+    // The program listens, so the results of the clients decide.
+    let has_just_begun = own.since.abs_diff(now.as_secs()) < 2;
     let is_refused =
         |id: &&MachineId| result(id).is_some_and(|found| found.cause() == Cause::Refused);
-    let (severity, text) = match result(&copy.machine.id) {
-        _ if probe.would_activate => (
-            Severity::Unknown,
-            format!("is not checked at {address}: a connection would start its service"),
-        ),
-        Some(own) if own.status == ConditionStatus::Unknown => (
-            Severity::Unknown,
-            format!("is not checked at {address}: {}", own.reason),
-        ),
-        Some(own) if own.cause() == Cause::Refused && may_be_starting => (
-            Severity::Pending,
-            format!("does not listen at {address} yet"),
-        ),
-        // `Unanswered` means that the port takes connections which no program serves. Any other
-        // failure on the unit's own machine counts only if no client has succeeded: behind NAT, a
-        // machine may not reach its own address.
-        Some(own) if own.cause() == Cause::Unanswered || (own.is_false() && served.is_empty()) => (
-            Severity::Fault,
-            format!("does not answer at {address}: {}", own.reason),
-        ),
-        // a client may have tried a moment before the program listened
-        Some(own)
-            if own.since.abs_diff(now.as_secs()) < 2 && probe.clients.iter().any(is_refused) =>
-        {
-            (
-                Severity::Pending,
-                format!("is not checked at {address} yet"),
-            )
-        }
-        Some(_) if !blocked.is_empty() => (
-            Severity::Fault,
-            format!(
-                "does not answer at {address}: {} cannot connect; {}",
-                listed(blocked),
-                remedy(probe)
-            ),
-        ),
-        Some(_) if served.len() == probe.clients.len() => return None,
-        _ => (
-            Severity::Pending,
-            format!("is not checked at {address} yet"),
-        ),
-    };
-    let message = format!("{} on {} {text}.", copy.unit, machine(&copy.machine.id));
-    Some(
-        ProblemKind::Endpoint
-            .with(severity, message)
-            .affecting([copy.unit]),
-    )
+    if has_just_begun && probe.clients.iter().any(is_refused) {
+        // that client may have tried a moment before the program listened
+        return Some(not_checked_yet);
+    }
+    if !blocked.is_empty() {
+        let text = format!(
+            "does not answer at {address}: {} cannot connect; {}",
+            listed(blocked),
+            remedy(probe)
+        );
+        return Some((Severity::Fault, text));
+    }
+    (served.len() < probe.clients.len()).then_some(not_checked_yet)
 }
 
 fn remedy(probe: &EndpointProbe<'_>) -> &'static str {

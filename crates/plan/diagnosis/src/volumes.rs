@@ -35,26 +35,11 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             .iter()
             .map(|unit| ((&failover.from, unit), &failover.outcome))
     }));
-    let mut users: BTreeMap<&VolumeName, Vec<&Unit>> = BTreeMap::new();
-    for unit in cluster.units.values().filter(|it| !it.name.is_template()) {
-        for name in unit.requirements.iter().flat_map(|it| it.volume_names()) {
-            users.entry(name).or_default().push(unit);
-        }
-    }
-    // Collect the directories by volume and machine. A holder gets an empty entry first, so that
-    // it appears even if its inventory does not list the volume.
-    let (records, unlisted) = (&cluster.volumes, InventoryEntry::default());
-    let mut entries = BTreeMap::new();
-    for (name, record) in records.all.iter().filter(|(_, it)| !it.ended) {
-        entries.insert((name, &record.machine), &unlisted);
-    }
-    for (machine, inventory) in records.inventories.iter() {
-        let volumes = inventory.volumes.iter();
-        entries.extend(volumes.map(|(name, it)| ((name, machine), it)));
-    }
+    let users_by_volume = users_by_volume(cluster);
+    let empty_entry = InventoryEntry::default();
     let mut all = Vec::new();
-    for ((name, machine), entry) in entries {
-        let users = users.get(name).map_or(&[][..], Vec::as_slice);
+    for ((name, machine), entry) in inventory_entries(cluster, &empty_entry) {
+        let users = users_by_volume.get(name).map_or(&[][..], Vec::as_slice);
         let units = &units_on(cluster, name, machine, users);
         let directory = Directory {
             cluster,
@@ -69,7 +54,8 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             offline: !cluster.machines.contains_key(machine),
             ..Volume::default()
         };
-        // fall back to any user of the volume: the machine of a replica may never have run a unit
+        // List the old directories, whose data was moved or replaced. Name any user of the volume
+        // if the entry has no unit: the machine of a replica may never have run one.
         let owner = entry.unit.as_ref().or(users.first().map(|it| &it.name));
         all.extend(entry.old.iter().map(|old| Volume {
             state: match old.kind {
@@ -78,7 +64,7 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
             },
             units: Vec::from_iter(owner.map(ToString::to_string)),
             path: old.path.clone(),
-            expires: old.expires(records.all.get(name)),
+            expires: old.expires(cluster.volumes.all.get(name)),
             ..common.clone()
         }));
         if is_volume(directory, entry) {
@@ -87,6 +73,35 @@ pub fn volumes(cluster: &Cluster, explainer: &mut Explainer, now: Duration) -> V
     }
     all.sort();
     all
+}
+
+/// The units that name each volume, on whichever machine.
+fn users_by_volume(cluster: &Cluster) -> BTreeMap<&VolumeName, Vec<&Unit>> {
+    let mut users: BTreeMap<&VolumeName, Vec<&Unit>> = BTreeMap::new();
+    for unit in cluster.units.values().filter(|it| !it.name.is_template()) {
+        for name in unit.requirements.iter().flat_map(|it| it.volume_names()) {
+            users.entry(name).or_default().push(unit);
+        }
+    }
+    users
+}
+
+/// The entries of all inventories. A holder whose inventory lacks its volume gets `empty_entry`, so
+/// that the volume is still listed.
+fn inventory_entries<'a>(
+    cluster: &'a Cluster,
+    empty_entry: &'a InventoryEntry,
+) -> BTreeMap<(&'a VolumeName, &'a MachineId), &'a InventoryEntry> {
+    let records = &cluster.volumes;
+    let mut entries = BTreeMap::new();
+    for (name, record) in records.all.iter().filter(|(_, it)| !it.ended) {
+        entries.insert((name, &record.machine), empty_entry);
+    }
+    for (machine, inventory) in records.inventories.iter() {
+        let volumes = inventory.volumes.iter();
+        entries.extend(volumes.map(|(name, it)| ((name, machine), it)));
+    }
+    entries
 }
 
 /// The links that lead from a managed volume to data which no move, replica or backup includes.
@@ -106,6 +121,9 @@ pub(crate) fn outside_links(cluster: &Cluster) -> impl Iterator<Item = Problem> 
 
 /// Returns the machines on which the units of a directory would continue after a failure of its
 /// machine, or why they would not. One unit that manages the volume and can move is enough.
+///
+/// The list is empty if the units have already lost their machine and found no other. `None` means
+/// that there is no forecast, as for inactive units; the replicas alone then decide the protection.
 fn forecast(
     directory: Directory<'_>,
     outcomes: &Outcomes<'_>,
@@ -118,23 +136,9 @@ fn forecast(
     let outcomes = managing
         .clone()
         .filter_map(|unit| outcomes.get(&(directory.machine, &unit.name)));
-    let Some(outcome) =
-        outcomes.min_by_key(|outcome| !matches!(outcome, FailoverOutcome::Moves(_)))
-    else {
-        // There is no forecast for these units. If they should run and none has a live machine, the
-        // failure has already happened, and they have nowhere to continue.
-        let cluster = directory.cluster;
-        let has_machine = |unit: &&Unit| {
-            cluster
-                .targets
-                .get(&unit.name)
-                .is_some_and(|id| cluster.machines.contains_key(id))
-        };
-        let mut wanted = managing
-            .filter(|unit| unit.desired != DesiredState::Inactive)
-            .peekable();
-        let is_stranded = wanted.peek().is_some() && !wanted.any(has_machine);
-        return is_stranded.then_some(Ok(Vec::new()));
+    let cannot_move = |outcome: &FailoverOutcome| !matches!(outcome, FailoverOutcome::Moves(_));
+    let Some(outcome) = outcomes.min_by_key(|outcome| cannot_move(outcome)) else {
+        return are_stranded(directory.cluster, managing.copied()).then_some(Ok(Vec::new()));
     };
     Some(match outcome {
         FailoverOutcome::Moves(machines) => Ok(machines.clone()),
@@ -145,6 +149,16 @@ fn forecast(
         FailoverOutcome::NoReplica(_) => Err(Gap::Unsuitable),
         FailoverOutcome::Refused(refusals) => Err(gap_of(refusals)),
     })
+}
+
+/// Whether some of the units need a machine, and none of those has a live one.
+fn are_stranded<'a>(cluster: &Cluster, units: impl Iterator<Item = &'a Unit>) -> bool {
+    let has_live_machine = |unit: &&Unit| {
+        let target = cluster.targets.get(&unit.name);
+        target.is_some_and(|id| cluster.machines.contains_key(id))
+    };
+    let wanted = Vec::from_iter(units.filter(|unit| unit.desired != DesiredState::Inactive));
+    !wanted.is_empty() && !wanted.iter().any(has_live_machine)
 }
 
 fn gap_of(refusals: &[(MachineId, Refusal)]) -> Gap {
@@ -164,18 +178,21 @@ fn gap_of(refusals: &[(MachineId, Refusal)]) -> Gap {
 }
 
 /// Those of the `users` of a volume whose directory is the one on this machine.
+///
+/// All users of a managed volume belong to its holder. For another volume, a user belongs to its
+/// own machine or, while it has none, to the machine on which the volume was last used.
 fn units_on<'a>(
     cluster: &Cluster,
     name: &VolumeName,
     machine: &MachineId,
     users: &[&'a Unit],
 ) -> Vec<&'a Unit> {
-    let is_last = cluster.volumes.last_used_on(name) == [machine];
+    let was_last_used_here = cluster.volumes.last_used_on(name) == [machine];
     let assigned = cluster.schedule.get(machine);
     let is_here = |unit: &&Unit| match cluster.volumes.managed(name) {
         Some(record) => record.machine == *machine,
         None if assigned.is_some_and(|it| it.contains_key(&unit.name)) => true,
-        None => is_last && !cluster.targets.contains_key(&unit.name),
+        None => was_last_used_here && !cluster.targets.contains_key(&unit.name),
     };
     users.iter().copied().filter(is_here).collect()
 }
@@ -226,12 +243,11 @@ fn describe_directory(
     }
     // Protection is not judged for data that may be lost, nor for a directory of a managed volume
     // on another machine than its holder.
-    let is_scratch = Directory {
+    let with_all_users = Directory {
         units: users,
         ..directory
-    }
-    .mode()
-        == Some(VolumeMode::Scratch);
+    };
+    let is_scratch = with_all_users.mode() == Some(VolumeMode::Scratch);
     let is_superseded = cluster.volumes.managed(name).is_some() && directory.record().is_none();
     if is_scratch || is_superseded {
         return volume;

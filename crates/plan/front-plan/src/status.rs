@@ -1,4 +1,7 @@
 //! Describes the front to operators.
+//!
+//! A host name has either its *own* certificate, which an administrator has supplied, or one that
+//! the leader orders from the ACME authority.
 
 use std::collections::BTreeSet;
 
@@ -9,13 +12,21 @@ use model::format_time_span;
 
 use crate::{Cause, Front, KeyReplacement};
 
-/// How many seconds before it expires an administrator's certificate is reported as a problem, at
-/// most.
+/// An own certificate is reported when less than this many seconds, and less than a third of its
+/// life, remain.
 const NOTICE: u64 = 21 * 86_400;
 
 impl Front {
     /// Describes the machines and domains of the front. `now` is in seconds since the Unix epoch.
     pub fn status(&self, cluster: &Cluster, now: u64) -> FrontStatus {
+        FrontStatus {
+            settings: self.settings.clone(),
+            machines: self.machine_statuses(cluster),
+            domains: self.domain_statuses(cluster, now),
+        }
+    }
+
+    fn machine_statuses(&self, cluster: &Cluster) -> Vec<FrontMachine> {
         let version = self.version();
         let machines = cluster
             .machines
@@ -32,6 +43,10 @@ impl Front {
                         .unwrap_or_default(),
                 }
             });
+        machines.collect()
+    }
+
+    fn domain_statuses(&self, cluster: &Cluster, now: u64) -> Vec<DomainStatus> {
         let copies = cluster
             .copies()
             .into_iter()
@@ -63,13 +78,11 @@ impl Front {
                 .problem(domain.host(), due(domain), now)
                 .unwrap_or_default(),
         });
-        FrontStatus {
-            settings: self.settings.clone(),
-            machines: machines.collect(),
-            domains: domains.collect(),
-        }
+        domains.collect()
     }
 
+    /// The most urgent problem of a host name. `due` is the time of its next order; none if it
+    /// needs no ordered certificate.
     fn problem(&self, host: &str, due: Option<u64>, now: u64) -> Option<String> {
         let mut reports = self
             .machines
@@ -84,19 +97,22 @@ impl Front {
             } else {
                 "has expired"
             };
-            return (own.renewal() < now && own.expires < now + NOTICE).then(|| {
+            let must_be_replaced = own.renewal() < now && own.expires < now + NOTICE;
+            return must_be_replaced.then(|| {
                 format!(
                     "its own certificate {state}; replace it with \"fleetctl cluster front set\""
                 )
             });
         }
+        let wait = due?.saturating_sub(now);
+        if let Some(problem) = self.order_problem(host, wait) {
+            return Some(problem);
+        }
         let is_closing = matches!(
             self.records.key_replacement,
             Some(KeyReplacement::Closes(_))
         );
-        self.order_problem(host, due?.saturating_sub(now)).or_else(|| {
-            is_closing.then(|| "the ACME account from before \"replace-ca\" is not closed yet; see \"journalctl -u fleet\" on the leader".to_owned())
-        })
+        is_closing.then(|| "the ACME account from before \"replace-ca\" is not closed yet; see \"journalctl -u fleet\" on the leader".to_owned())
     }
 
     /// Says why an order has failed or must wait, and for how long. `wait` is in seconds.
@@ -111,7 +127,10 @@ impl Front {
         };
         let orders = self.records.orders.get(host);
         let Some(failed) = orders.filter(|orders| !orders.complaint.is_empty()) else {
-            return (wait > 0 && orders.is_none_or(|orders| orders.requested)).then(|| {
+            // Nothing has failed. A wait for the renewal is normal, but a first order, or one that
+            // an administrator has requested, waits only because of the limits.
+            let is_wanted_now = orders.is_none_or(|orders| orders.requested);
+            return (is_wanted_now && wait > 0).then(|| {
                 format!(
                     "the order of its certificate waits for the authority's hourly limits; {next}"
                 )

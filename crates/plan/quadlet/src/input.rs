@@ -37,7 +37,8 @@ pub struct GeneratorInput {
     pub files: BTreeMap<String, String>,
     /// The name under which the generator prints the unit's service.
     service: UnitName,
-    source: String,
+    /// The name of the unit's own file among `files`, such as `web@1.container`.
+    source_name: String,
     /// Whether it is an `.image` that fleetd pulls before the start.
     is_pulled: bool,
 }
@@ -62,7 +63,7 @@ impl GeneratorInput {
         GeneratorInput {
             files,
             service: name.default_service().clone(),
-            source: name.to_string(),
+            source_name: name.to_string(),
             is_pulled: name.kind == QuadletKind::Image && quadlet.pinned_image().is_some(),
         }
     }
@@ -78,7 +79,7 @@ impl GeneratorInput {
             .partition(|line| line.starts_with("quadlet-generator["));
         let header = format!("---{}---", self.service);
         let Some(start) = lines.iter().position(|line| *line == header) else {
-            return Err(self.error(&messages, &lines, directory));
+            return Err(self.rejection(&messages, &lines, directory));
         };
         let service = lines[start + 1..].iter();
         let service =
@@ -96,20 +97,22 @@ impl GeneratorInput {
         Ok(text.replace(directory, &format!("{}/%N", files::DIRECTORY)))
     }
 
-    fn error(&self, messages: &[&str], lines: &[&str], directory: &str) -> String {
+    /// Says why the output has no service. Prefers an error that names the unit's own file, then
+    /// any other error, then a panic of the generator.
+    fn rejection(&self, messages: &[&str], lines: &[&str], directory: &str) -> String {
         let texts = messages
             .iter()
             .filter_map(|message| Some(message.split_once("]: ")?.1));
         let is_note = |text: &&str| text.starts_with("Loading ") || text.starts_with("Warning: ");
         let errors = Vec::from_iter(texts.filter(|text| !is_note(text)));
-        let own = errors.iter().find(|text| text.contains(&self.source));
+        let own = errors.iter().find(|text| text.contains(&self.source_name));
         let panic = lines.iter().find(|line| line.starts_with("panic: "));
         let Some(error) = own.or(errors.first()).or(panic) else {
             return "it has written no service".to_owned();
         };
         let error = error.replace(&format!("{directory}/"), "");
-        let error = error.replace(&format!("converting \"{}\": ", self.source), "");
-        error.replace(&format!(" in {}", self.source), "")
+        let error = error.replace(&format!("converting \"{}\": ", self.source_name), "");
+        error.replace(&format!(" in {}", self.source_name), "")
     }
 }
 
@@ -130,6 +133,8 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
+    /// Makes all adaptations. `uses` are the Quadlets that this one names, such as `db.volume`;
+    /// `use_pinned_image` may change one of them.
     fn new(unit: &UnitName, quadlet: &'a Quadlet, uses: &mut [Used], has_resolver: bool) -> Self {
         let mut source = Source {
             options: quadlet.file.read_options().to_vec(),
@@ -144,7 +149,7 @@ impl<'a> Source<'a> {
         source.use_pinned_image(uses);
         source.move_relative_mounts(unit);
         source.pass_variable_ports();
-        source.keep_written_name(unit);
+        source.add_alias_without_namespace(unit);
         if has_resolver {
             source.resolve_names();
         }
@@ -197,6 +202,8 @@ impl<'a> Source<'a> {
 
     /// Replaces the image with its pinned digest, and removes the options that would update it. The
     /// image then changes only with the version of the unit, and a start needs no registry.
+    ///
+    /// With `Image=app.image`, the option stays, and the digest goes into the stub of `app.image`.
     fn use_pinned_image(&mut self, uses: &mut [Used]) {
         self.remove("AutoUpdate");
         let Some(pin) = self.quadlet.pinned_image() else {
@@ -239,7 +246,7 @@ impl<'a> Source<'a> {
 
     /// Gives a container or pod such as `staging--db` the alias `db` in the networks of its
     /// namespace. It gets none in other networks, where `db` may belong to another namespace.
-    fn keep_written_name(&mut self, unit: &UnitName) {
+    fn add_alias_without_namespace(&mut self, unit: &UnitName) {
         let quadlet = self.quadlet;
         let has_name = matches!(quadlet.kind(), QuadletKind::Container | QuadletKind::Pod);
         let Some(namespace) = Namespace::of(&quadlet.file).filter(|_| has_name) else {
@@ -287,20 +294,18 @@ impl<'a> Source<'a> {
     /// name servers come from a variable, because they depend on the machine at the start. In a
     /// network with DNS, podman forwards all names except those of containers to them.
     fn resolve_names(&mut self) {
-        let (networks, has_names) = (
-            self.quadlet.networks(),
-            self.quadlet.relayed_servers().is_some(),
-        );
-        let joins = has_names && networks.is_empty();
-        if joins {
+        let networks = self.quadlet.networks();
+        let uses_cluster_dns = self.quadlet.relayed_servers().is_some();
+        let needs_network = uses_cluster_dns && networks.is_empty();
+        if needs_network {
             self.add("Network", NAMES_NETWORK);
         }
-        if joins || networks.contains(&NAMES_NETWORK) {
+        if needs_network || networks.contains(&NAMES_NETWORK) {
             // podman 6 isolates networks by default, even from the ports that others publish
             let create = format!("podman network create --ignore -o isolate=false {NAMES_NETWORK}");
             self.add_to("Service", "ExecStartPre", create);
         }
-        if has_names {
+        if uses_cluster_dns {
             self.add("PodmanArgs", format!("${PODMAN_VARIABLE}"));
         }
     }
@@ -326,7 +331,9 @@ impl<'a> Source<'a> {
         if requirements.fence {
             self.adapt_to_fence();
         }
-        if let Some(check) = quadlet.value("HealthCmd").and(requirements.health_check) {
+        if quadlet.value("HealthCmd").is_some()
+            && let Some(check) = requirements.health_check
+        {
             self.share_health_check(&check.probe);
         }
     }

@@ -16,6 +16,22 @@ impl View<'_> {
 
     /// The unit that keeps a planned move of `unit` off a machine. A unit that shares a port on its
     /// present machine, as with `SO_REUSEPORT`, may share it on the next one.
+    pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
+        let from = self.placements.machine_of(unit)?;
+        if !self.is_port_taken(unit, to) || self.is_port_taken(unit, from) {
+            return None;
+        }
+        let units = &self.snapshot.units;
+        let mut holders = Vec::from_iter(self.port_holders(unit, to));
+        if self.may_try_sharing_port(unit, from)
+            && let Some(template) = units[unit].name.template()
+        {
+            holders.retain(|&other| units[other].name.template().as_ref() != Some(&template));
+        }
+        holders.into_iter().min_by_key(|&other| &units[other].name)
+    }
+
+    /// Whether a unit that leaves `from` may move beside another instance of its template.
     ///
     /// Instances of one template may be designed to share the port, and only a start shows that. So
     /// a drain may move `web@1` beside `web@2` if all of these hold:
@@ -24,27 +40,18 @@ impl View<'_> {
     ///   its machine.
     /// - `web@1` has no failed attempt on any machine since its latest start request.
     /// - `web@1` may move away again if it fails there.
-    pub(crate) fn port_holder_in_move(self, unit: UnitKey, to: MachineKey) -> Option<UnitKey> {
-        let (units, from) = (&self.snapshot.units, self.placements.machine_of(unit)?);
+    fn may_try_sharing_port(self, unit: UnitKey, from: MachineKey) -> bool {
+        let units = &self.snapshot.units;
         let cordon = self.snapshot.machines[from].cordon();
         let must_leave =
             cordon.is_some_and(|cordon| cordon.drain.is_some() && cordon.grace.is_zero());
-        let mut failed_on = units[unit].failed_attempts.keys();
-        let may_try_sharing = must_leave
-            && self.is_port_taken(unit, to)
-            && failed_on.all(|id| units[unit].attempt_since_start(id).is_none())
-            && self
-                .snapshot
-                .may_leave_after_failure(unit, &self.affinity_group_of(unit, from));
-        let exempt_template = may_try_sharing
-            .then(|| units[unit].name.template())
-            .flatten();
-        let holders = self.port_holders(unit, to).filter(|&other| {
-            exempt_template.is_none() || units[other].name.template() != exempt_template
-        });
-        let holder = holders.min_by_key(|&other| &units[other].name)?;
-        let already_shares_port = self.is_port_taken(unit, from);
-        (!already_shares_port).then_some(holder)
+        let mut attempted_on = units[unit].failed_attempts.keys();
+        let has_failed = attempted_on.any(|id| units[unit].attempt_since_start(id).is_some());
+        if !must_leave || has_failed {
+            return false;
+        }
+        let group = self.affinity_group_of(unit, from);
+        self.snapshot.may_leave_after_failure(unit, &group)
     }
 
     /// Finds a way back for a service that keeps failing on `from` beside another unit with its
@@ -75,6 +82,7 @@ impl View<'_> {
         may_leave.then(|| (to, Refusal::PortTaken(holder.clone())))
     }
 
+    /// The other units on a machine that have a port of `unit`, and may bind the same address.
     fn port_holders(self, unit: UnitKey, machine: MachineKey) -> impl Iterator<Item = UnitKey> {
         let units = &self.snapshot.units;
         units[unit].requirements().into_iter().flat_map(move |own| {

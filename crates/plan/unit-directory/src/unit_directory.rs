@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use api_types::v2::ApplyRequest;
-use model::Cluster;
 use model::credentials::{is_credential_name, used_credentials, with_credential_versions};
 use model::requirements::{SECTION, instance_file};
+use model::{Cluster, Namespace};
 use unitfile::{UnitFile, UnitName, UnitOption, drop_in_targets};
 
 use crate::{DirectoryError, FileKind, Refusal, Scope, SourceFile};
@@ -65,8 +65,10 @@ impl UnitDirectory {
         }
     }
 
-    /// Moves the directory into the namespace of a request for `set`, if that has one. References to the
-    /// other units that the cluster has in that namespace follow, too.
+    /// Moves the directory into the namespace of a request for `set`, if that has one.
+    ///
+    /// In `staging`, web.service becomes `staging--web.service`. Its `After=db.service` gets the
+    /// prefix too, if the directory has db.service or the cluster keeps `staging--db.service`.
     ///
     /// # Errors
     /// A name becomes too long.
@@ -79,22 +81,8 @@ impl UnitDirectory {
         let Some(namespace) = &request.namespace else {
             return Ok(self);
         };
-        let mut scope = Scope::new(namespace.clone());
-        for name in self.units().cloned().chain(self.instances_with_drop_ins()) {
-            // `desired_units` reports the error
-            if let Ok(Some(file)) = self.unit_file(&name) {
-                scope.add(&name, &file);
-            }
-        }
-        for unit in cluster.units.values() {
-            let is_pruned = request.prune && unit.set.as_deref() == Some(set);
-            if let Some(record) = cluster.files.get(&unit.hash)
-                && namespace.contains(unit.name.as_str())
-                && !is_pruned
-            {
-                scope.add(&unit.name, &record.file);
-            }
-        }
+        let pruned_set = request.prune.then_some(set);
+        let scope = self.new_scope(namespace, cluster, pruned_set);
         for (name, source) in std::mem::take(&mut self.units) {
             let path = source.path.clone();
             let name = namespace.unit(&name);
@@ -125,6 +113,33 @@ impl UnitDirectory {
         }
         self.scope = Some(scope);
         Ok(self)
+    }
+
+    /// Collects the units whose names get the prefix where a file refers to them: those of the
+    /// directory, and those that the cluster has in the namespace outside of `pruned_set`.
+    fn new_scope(
+        &self,
+        namespace: &Namespace,
+        cluster: &Cluster,
+        pruned_set: Option<&str>,
+    ) -> Scope {
+        let mut scope = Scope::new(namespace.clone());
+        for name in self.units().cloned().chain(self.instances_with_drop_ins()) {
+            // `desired_units` reports the error
+            if let Ok(Some(file)) = self.unit_file(&name) {
+                scope.add(&name, &file);
+            }
+        }
+        for unit in cluster.units.values() {
+            let is_pruned = pruned_set.is_some() && unit.set.as_deref() == pruned_set;
+            if let Some(record) = cluster.files.get(&unit.hash)
+                && namespace.contains(unit.name.as_str())
+                && !is_pruned
+            {
+                scope.add(&unit.name, &record.file);
+            }
+        }
+        scope
     }
 
     /// Its namespace.
@@ -223,7 +238,8 @@ impl UnitDirectory {
                 insert(drop_ins, file_name, path, parsed)
             }
             FileKind::Credential(name) => {
-                if let Some(first) = self.credential_paths.insert(name.clone(), path.clone())
+                let earlier_path = self.credential_paths.insert(name.clone(), path.clone());
+                if let Some(first) = earlier_path
                     && self.credentials.get(&name) != Some(&source.content)
                 {
                     let second = path.clone();

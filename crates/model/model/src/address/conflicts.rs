@@ -58,37 +58,50 @@ pub fn conflict_with_machine(ip: IpAddr, machines: &MachineAddresses) -> Option<
 /// Returns the first conflict of a unit with one of the `launched` units. `units` has all units that
 /// `MachineOf=` may name, including these.
 ///
-/// Units that always run on the same machine share an address, as do units whose options leave them
-/// only the same one of the `machines`. Jobs take turns with it.
+/// Two units may have the same address in three cases:
+///
+/// - They are tied to each other by `MachineOf=` or `MachineID=`.
+/// - Their options leave both the same single machine, as `MachineMetadata=idx=1` may.
+/// - One of them is a job, which has the address only during its run.
 pub fn conflict_with_unit<'a>(
     name: &UnitName,
     launched: impl IntoIterator<Item = &'a UnitName>,
     units: &BTreeMap<&UnitName, &Requirements>,
     machines: &MachineMetadata,
 ) -> Option<AddressConflict> {
-    let keeps_addresses = |name: &UnitName| {
+    let lasting_addresses = |name: &UnitName| {
         let requirements = units
             .get(name)
             .filter(|it| !it.is_job && !name.is_template());
         requirements.map_or(&[][..], |requirements| &requirements.addresses)
     };
-    let own = keeps_addresses(name);
+    let own = lasting_addresses(name);
+    // computed only if another unit has one of the addresses
     let mut tied = None;
-    launched.into_iter().find_map(|other| {
-        let mut addresses = keeps_addresses(other).iter().map(|address| address.ip());
-        let ip = addresses.find(|ip| other != name && own.iter().any(|own| own.ip() == *ip))?;
-        let tied = tied.get_or_insert_with(|| tied_units(name, units));
-        let are_confined_to_one_machine = || {
-            let selected = selected_machines(tied, units, machines);
-            selected.is_some_and(|selected| {
-                selected.len() <= 1
-                    && Some(selected)
-                        == selected_machines(&tied_units(other, units), units, machines)
-            })
+    for other in launched.into_iter().filter(|other| *other != name) {
+        let mut addresses = lasting_addresses(other).iter().map(|address| address.ip());
+        let Some(ip) = addresses.find(|ip| own.iter().any(|own| own.ip() == *ip)) else {
+            continue;
         };
-        let share_a_machine = tied.contains(other) || are_confined_to_one_machine();
-        (!share_a_machine).then(|| AddressConflict::Unit(ip, other.clone()))
-    })
+        let tied = tied.get_or_insert_with(|| tied_units(name, units));
+        if !tied.contains(other) && !are_confined_to_same_machine(tied, other, units, machines) {
+            return Some(AddressConflict::Unit(ip, other.clone()));
+        }
+    }
+    None
+}
+
+/// Whether the `tied` units and `other` accept only the same machine, or both accept none yet.
+fn are_confined_to_same_machine(
+    tied: &BTreeSet<&UnitName>,
+    other: &UnitName,
+    units: &BTreeMap<&UnitName, &Requirements>,
+    machines: &MachineMetadata,
+) -> bool {
+    let Some(own) = selected_machines(tied, units, machines) else {
+        return false;
+    };
+    own.len() <= 1 && Some(own) == selected_machines(&tied_units(other, units), units, machines)
 }
 
 /// Returns the machines that all `tied` units accept; `None` if no option restricts them. The list
@@ -129,9 +142,10 @@ fn tied_units<'a>(
         // a global unit is on many machines
         for (&other_name, other) in units.iter().filter(|(_, other)| !other.global) {
             let ids = unit.machine_id.as_ref().zip(other.machine_id.as_ref());
-            let is_tied = follows(unit, other_name)
-                || follows(other, name)
-                || ids.is_some_and(|(one, other)| one.starts_with(other) || other.starts_with(one));
+            // `MachineID=` may be a prefix of the ID
+            let name_same_machine =
+                ids.is_some_and(|(one, other)| one.starts_with(other) || other.starts_with(one));
+            let is_tied = follows(unit, other_name) || follows(other, name) || name_same_machine;
             if is_tied && tied.insert(other_name) {
                 unvisited.push(other_name);
             }

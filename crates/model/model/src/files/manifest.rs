@@ -112,10 +112,13 @@ impl Manifest {
         let lines = text.and_then(|text| text.strip_prefix(HEADER));
         let lines = lines.ok_or(ManifestError::Malformed(1))?;
         let mut entries = Vec::new();
-        let mut previous = None;
+        let mut previous: Option<&str> = None;
         for (line, number) in lines.split_terminator('\n').zip(2..) {
-            let parsed = parse_line(line).filter(|(path, _)| previous < Some(*path));
-            let (path, entry) = parsed.ok_or(ManifestError::Malformed(number))?;
+            let (path, entry) = parse_line(line).ok_or(ManifestError::Malformed(number))?;
+            let is_in_order = previous.is_none_or(|previous| previous < path);
+            if !is_in_order {
+                return Err(ManifestError::Malformed(number));
+            }
             limits::FILES.check(entries.len() + 1)?;
             entries.push((path.to_owned(), entry));
             previous = Some(path);
@@ -156,24 +159,33 @@ impl Manifest {
     /// Follows the links in a path. Returns the path and the entry at which it ends; none if nothing
     /// is there.
     pub fn resolve(&self, path: &str) -> Option<(String, &Entry)> {
-        let mut open: Vec<&str> = path.rsplit('/').collect();
-        let mut found: Vec<&str> = Vec::new();
+        // a stack, with the next component at its end
+        let mut remaining: Vec<&str> = path.rsplit('/').collect();
+        let mut resolved: Vec<&str> = Vec::new();
         let mut links = 0;
-        while let Some(name) = open.pop() {
+        while let Some(name) = remaining.pop() {
             match name {
                 "" | "." => {}
-                ".." => drop(found.pop()?),
+                ".." if resolved.is_empty() => return None,
+                ".." => {
+                    resolved.pop();
+                }
                 name => {
-                    found.push(name);
-                    if let Entry::Link(target) = self.entries.get(&found.join("/"))? {
+                    resolved.push(name);
+                    if let Entry::Link(target) = self.entries.get(&resolved.join("/"))? {
                         links += 1;
-                        found.pop().filter(|_| links <= MAX_LINKS)?;
-                        open.extend(target.rsplit('/'));
+                        if links > MAX_LINKS {
+                            return None;
+                        }
+                        // the target takes the place of the link's name
+                        resolved.pop();
+                        remaining.extend(target.rsplit('/'));
                     }
                 }
             }
         }
-        let path = found.join("/");
+        let path = resolved.join("/");
+        // only the root directory has no entry
         let entry = self.entries.get(&path).unwrap_or(&Entry::Directory);
         Some((path, entry))
     }

@@ -9,27 +9,49 @@ use api_types::v2::{ClusterStatus, Problem, ProblemKind, Severity, Volume};
 
 use super::votes::tolerated_failures;
 
+/// The units of each clause of the sentence.
+struct AffectedUnits<'a> {
+    /// They would wait for the machine with their data.
+    waiting: Vec<&'a str>,
+    /// They would continue elsewhere, and leave their data behind.
+    without_data: Vec<&'a str>,
+    /// They have a failover problem.
+    may_not_recover: BTreeSet<&'a str>,
+}
+
+impl<'a> AffectedUnits<'a> {
+    /// A unit that would wait and also has a failover problem is named in only one of these two
+    /// clauses. The severity of the problem decides:
+    ///
+    /// - A fault, such as a program that the next machine lacks, can be repaired. The unit is
+    ///   named as "may not recover", and no user of its volume is named as waiting.
+    /// - A limit, such as `Sticky=yes`, says less than the wait. The unit is named as waiting.
+    fn of(status: &'a ClusterStatus) -> Self {
+        let (mut waiting, without_data) = units_that_need_their_machine(status);
+        let mut may_not_recover = units_without_failover(status, Severity::Fault);
+        for volume in &status.volumes_at_risk {
+            let users = BTreeSet::from_iter(volume.units.iter().map(String::as_str));
+            if users.iter().any(|unit| may_not_recover.contains(unit)) {
+                waiting.retain(|unit| !users.contains(unit));
+            }
+        }
+        let limited = units_without_failover(status, Severity::Limit);
+        may_not_recover.extend(limited.into_iter().filter(|unit| !waiting.contains(unit)));
+        AffectedUnits {
+            waiting,
+            without_data,
+            may_not_recover,
+        }
+    }
+}
+
 /// The end of the sentence that names the machines which may fail; empty if all units would continue.
 pub fn exceptions(status: &ClusterStatus) -> String {
-    let (mut waiting, emptied) = units_that_need_their_machine(status);
-    // a unit is named once, with the cause that an operator can remove first
-    let mut stranded = units_without_failover(status, Severity::Fault);
-    // A unit that would fail on its next machine still takes its volume along. So no user of that
-    // volume counts as waiting for the old machine.
-    let volumes = status.volumes_at_risk.iter();
-    let moving = volumes.filter(|volume| {
-        volume
-            .units
-            .iter()
-            .any(|unit| stranded.contains(unit.as_str()))
-    });
-    let moving = BTreeSet::from_iter(moving.flat_map(|volume| &volume.units).map(String::as_str));
-    waiting.retain(|unit| !moving.contains(unit));
-    stranded.extend(
-        units_without_failover(status, Severity::Limit)
-            .into_iter()
-            .filter(|unit| !waiting.contains(unit)),
-    );
+    let AffectedUnits {
+        waiting,
+        without_data,
+        may_not_recover,
+    } = AffectedUnits::of(status);
     let (place, machines) = match tolerated_failures(status) {
         Some(2..) => ("too few machines", "them"),
         _ => ("one machine", "it"),
@@ -42,12 +64,12 @@ pub fn exceptions(status: &ClusterStatus) -> String {
             &format!("have their {waits}"),
         ),
         clause(
-            &emptied,
+            &without_data,
             "would continue without its data",
             "would continue without their data",
         ),
         clause(
-            &Vec::from_iter(stranded),
+            &Vec::from_iter(may_not_recover),
             "may not recover",
             "may not recover",
         ),
@@ -57,10 +79,11 @@ pub fn exceptions(status: &ClusterStatus) -> String {
             .any(endangers_failovers)
             .then(|| "a problem of the cluster may prevent a failover".to_owned()),
     ];
-    match Vec::from_iter(clauses.into_iter().flatten()).join(", and that ") {
-        none if none.is_empty() => none,
-        exceptions => format!(", except that {exceptions}"),
+    let clauses = Vec::from_iter(clauses.into_iter().flatten());
+    if clauses.is_empty() {
+        return String::new();
     }
+    format!(", except that {}", clauses.join(", and that "))
 }
 
 fn units_without_failover(status: &ClusterStatus, severity: Severity) -> BTreeSet<&str> {

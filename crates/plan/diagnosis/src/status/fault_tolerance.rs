@@ -50,43 +50,56 @@ fn describe_next_failure(status: &ClusterStatus, votes: &Votes<'_>, name: Naming
         // the answering machine has not heard of all voters yet
         return String::new();
     }
+    // a store client of which nothing is known counts as neither online nor missing
     let (online, missing): (Vec<&Member>, Vec<&Member>) = members
         .iter()
         .filter(|member| member.online.is_some() || !member.store_client)
         .partition(|member| member.online == Some(true));
-    let necessary = ids(&votes.necessary(status), name);
-    let except = exceptions(status);
-    let tolerated_failures = votes.spare(status);
-    match (tolerated_failures, members.len()) {
-        (0, 1) => format!(
-            "No failure tolerated: {necessary} has the only copy of the cluster's store. Add two machines."
-        ),
-        (0, 2) => {
-            format!("No failure tolerated: {necessary} must stay online. Add a third machine.")
-        }
-        (0, _) if !votes.offline.is_empty() => {
-            format!(
-                "No failure tolerated: {necessary} must stay online. {}",
-                remedy(status, &votes.offline, name)
-            )
-        }
-        // all voters are online, so there is none to start; a broken link is reported separately
-        (0, _) if votes.all() > 1 => format!("No failure tolerated: {necessary} must stay online."),
-        (0, _) if missing.is_empty() => format!(
-            "No failure tolerated: {necessary} must stay online until the other machines have copied the cluster's store."
-        ),
-        (0, _) => format!(
-            "No failure tolerated: {necessary} must stay online. {}",
-            remedy(status, &missing, name)
-        ),
-        (spare, all) if missing.is_empty() => {
-            format!("Any {spare} of {all} machines may fail{except}.")
-        }
-        (spare, _) => format!(
-            "Any {spare} of the {} machines that are online may fail{except}.",
-            online.len()
-        ),
+    let spare = votes.spare(status);
+    if spare == 0 {
+        let reason = why_no_failure_is_tolerated(status, votes, &missing, name);
+        return format!("No failure tolerated: {reason}");
     }
+    let except = exceptions(status);
+    if missing.is_empty() {
+        return format!(
+            "Any {spare} of {} machines may fail{except}.",
+            members.len()
+        );
+    }
+    format!(
+        "Any {spare} of the {} machines that are online may fail{except}.",
+        online.len()
+    )
+}
+
+/// Names the machines that must not fail, and what would change that.
+fn why_no_failure_is_tolerated(
+    status: &ClusterStatus,
+    votes: &Votes<'_>,
+    missing: &[&Member],
+    name: Naming<'_>,
+) -> String {
+    let necessary = ids(&votes.necessary(status), name);
+    if status.members.len() == 1 {
+        return format!("{necessary} has the only copy of the cluster's store. Add two machines.");
+    }
+    let must_stay = format!("{necessary} must stay online");
+    if status.members.len() == 2 {
+        return format!("{must_stay}. Add a third machine.");
+    }
+    if !votes.offline.is_empty() {
+        return format!("{must_stay}. {}", remedy(status, &votes.offline, name));
+    }
+    if votes.all() > 1 {
+        // all voters are online, so there is none to start; a broken link is reported separately
+        return format!("{must_stay}.");
+    }
+    // there are enough members, but only one of them is a voter yet
+    if missing.is_empty() {
+        return format!("{must_stay} until the other machines have copied the cluster's store.");
+    }
+    format!("{must_stay}. {}", remedy(status, missing, name))
 }
 
 /// Selects the missing members that may be switched off. The others are known to run or to lack a
@@ -119,14 +132,14 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
             remedy(status, &votes.offline, name)
         );
     }
-    let since = match status.without_leader_seconds {
+    let no_leader = match status.without_leader_seconds {
         0 => "no leader".to_owned(),
         seconds => format!("no leader for {}", format_time_span(seconds)),
     };
     let elsewhere = writable_elsewhere(status);
     if !elsewhere.is_empty() {
         return format!(
-            "This machine has {since}, but the cluster is writable on {}. This machine's addresses and \
+            "This machine has {no_leader}, but the cluster is writable on {}. This machine's addresses and \
              fenced units are down; its other units continue.",
             list(&elsewhere, name)
         );
@@ -142,11 +155,11 @@ fn describe_outage(status: &ClusterStatus, votes: &Votes<'_>, name: Naming<'_>) 
     let consequences = consequences(status.down.as_ref());
     if is_from_client(status) {
         return format!(
-            "The cluster is not writable through this machine: it has reached {since}. If it is cut \
+            "The cluster is not writable through this machine: it has reached {no_leader}. If it is cut \
              off, the others continue without it; ask one of them. {consequences} {remedy}"
         );
     }
-    format!("The cluster is not writable: {since}. {consequences} {remedy}")
+    format!("The cluster is not writable: {no_leader}. {consequences} {remedy}")
 }
 
 /// Whether the machine that reports has no copy of the store.

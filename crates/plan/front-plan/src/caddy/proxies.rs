@@ -8,6 +8,9 @@
 //! | `all` | all | kept | if the local instances are busy; first with other values |
 //! | `last` | all | new | if no instance was reached, or the connection of a safe request broke |
 //!
+//! A *safe* request is a GET, HEAD or OPTIONS. Each stage finds its instances in the SRV records of
+//! a DNS name for the domain. The stages `local` and `last` add a prefix to that name.
+//!
 //! Only the last stage tries again, and only until it has a connection. It must not keep connections:
 //! if a kept connection ends, Go's HTTP client connects again and reports only the refusal. A request
 //! that crashes its server would then go on to each instance.
@@ -47,6 +50,8 @@ pub(super) struct Proxies<'a> {
 }
 
 impl Proxies<'_> {
+    /// Returns Caddy's handler for the domain. Streams of events and requests with an idempotency
+    /// key go straight to the last stage.
     pub(super) fn handler(&self) -> Value {
         let probed = json!({"enabled": false, "probe_interval": "1s"});
         // Streams of events get no keep-alive probes. That is how the module `connections`
@@ -54,11 +59,11 @@ impl Proxies<'_> {
         let unprobed = json!({"enabled": false, "probe_interval": -1});
         let wants_events = json!({"header": {"Accept": ["text/event-stream"]}, "method": ["GET"]});
         // on a kept connection, Go's client repeats requests with these headers whatever their method
-        let has_key = ["Idempotency-Key", "X-Idempotency-Key"].map(has_header);
+        let has_idempotency_key = ["Idempotency-Key", "X-Idempotency-Key"].map(has_header);
         let last = self.last_stage(&probed);
         let mut routes = vec![
             json!({"match": [wants_events], "handle": [self.last_stage(&unprobed)]}),
-            json!({"match": has_key, "handle": [last]}),
+            json!({"match": has_idempotency_key, "handle": [last]}),
             json!({"handle": [self.first_stages(&last)]}),
         ];
         if self.edition == Edition::Early {
@@ -84,26 +89,27 @@ impl Proxies<'_> {
         ]);
         let is_unsent = matches(ERROR, "^(dial |no upstreams)");
         let to_last = json!({"match": [is_unsent, has_broken], "handle": [last]});
-        let all = self.with_kept_connections("", &Value::Null, vec![to_last.clone()]);
+        let (no_prefix, no_health_checks) = ("", Value::Null);
+        let all = self.with_kept_connections(no_prefix, &no_health_checks, vec![to_last.clone()]);
         if self.path.routing.balance != Balance::Local {
             return all;
         }
-        let limits = json!({"passive": {
+        let busy_limits = json!({"passive": {
             "unhealthy_request_count": MAX_LOCAL_REQUESTS,
             "unhealthy_latency": SLOW_RESPONSE,
             "fail_duration": BUSY_TIME,
             "max_fails": 1,
         }});
         let to_all = json!({"match": [matches(ERROR, "^no upstreams")], "handle": [all]});
-        self.with_kept_connections(&format!("{LOCAL}."), &limits, vec![to_all, to_last])
+        self.with_kept_connections(&format!("{LOCAL}."), &busy_limits, vec![to_all, to_last])
     }
 
     /// Returns a stage that makes one attempt. After an error, the first matching route of
     /// `next_stages` continues.
     fn with_kept_connections(
         &self,
-        label: &str,
-        limits: &Value,
+        dns_prefix: &str,
+        health_checks: &Value,
         mut next_stages: Vec<Value>,
     ) -> Value {
         // A server with one thread serves no other front while a connection is open. So an idle
@@ -118,9 +124,9 @@ impl Proxies<'_> {
         // second
         let is_first_turn = matches("{time.now.unix}", "[01456]$");
         let kept = json!({"probe_interval": "1s", "idle_timeout": idle_timeout, "max_idle_conns_per_host": 256});
-        let mut proxy = self.proxy(label, &kept);
+        let mut proxy = self.proxy(dns_prefix, &kept);
         proxy["load_balancing"]["try_duration"] = json!(ONE_ATTEMPT);
-        proxy["health_checks"] = limits.clone();
+        proxy["health_checks"] = health_checks.clone();
         let mut stage = either(&is_first_turn, std::slice::from_ref(&proxy), &proxy);
         let cause = match self.edition {
             Edition::Early => "an instance has got the request, and has sent no valid response",
@@ -134,7 +140,7 @@ impl Proxies<'_> {
     }
 
     fn last_stage(&self, keep_alive: &Value) -> Value {
-        // Caddy stores the limit with the cached answer for a name, so this stage has its own label.
+        // Caddy stores the limit with the cached answer for a name, so this stage has its own name.
         // It counts failures by address, and those of the local stage must not count here.
         let mut proxy = self.proxy("last.", keep_alive);
         proxy["health_checks"] = json!({"passive": {"unhealthy_request_count": LAST_STAGE_MARK, "max_fails": LAST_STAGE_MARK}});
@@ -149,7 +155,7 @@ impl Proxies<'_> {
         proxy
     }
 
-    fn proxy(&self, label: &str, keep_alive: &Value) -> Value {
+    fn proxy(&self, dns_prefix: &str, keep_alive: &Value) -> Value {
         let SitePath {
             dns_name, routing, ..
         } = self.path;
@@ -162,7 +168,7 @@ impl Proxies<'_> {
             "handler": "reverse_proxy",
             "dynamic_upstreams": {
                 "source": "srv",
-                "name": format!("{label}{dns_name}.{}.", names::DOMAIN),
+                "name": format!("{dns_prefix}{dns_name}.{}.", names::DOMAIN),
                 "refresh": "500ms",
                 "resolver": resolver(),
             },
@@ -193,42 +199,46 @@ fn has_header(name: &str) -> Value {
 /// Completes the proxies in an administrator's directives, including those of `forward_auth`. They
 /// resolve the cluster's DNS names, trust its load balancers, and keep WebSockets through a reload.
 pub(super) fn complete_proxies(handler: &mut Value, settings: &FrontSettings, edition: Edition) {
-    let is_in_cluster = |name: &Value| {
-        name.as_str()
-            .is_some_and(|name| names::are_mentioned_in(name.as_bytes()))
-    };
     if handler
         .get("handler")
         .is_some_and(|name| name == "reverse_proxy")
     {
-        edition.keep_streams(handler);
-        if handler["trusted_proxies"].is_null() {
-            handler["trusted_proxies"] = json!(settings.trusted_proxies);
-        }
-        let is_dynamic = handler
-            .pointer("/dynamic_upstreams/name")
-            .is_some_and(is_in_cluster);
-        if is_dynamic {
-            handler["dynamic_upstreams"]["resolver"] = resolver();
-        }
-        // use the cluster's name server only if all upstreams are in the cluster, because it
-        // refuses other names
-        let upstreams = handler.get("upstreams").and_then(Value::as_array);
-        let are_all_in_cluster = upstreams.map_or(is_dynamic, |all| {
-            all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))
-        });
-        let uses_http = handler
-            .pointer("/transport/protocol")
-            .is_none_or(|protocol| protocol == "http");
-        if are_all_in_cluster && uses_http {
-            handler["transport"]["protocol"] = json!("http");
-            handler["transport"]["resolver"] = resolver();
-        }
+        complete_proxy(handler, settings, edition);
     }
     let complete = |part| complete_proxies(part, settings, edition);
     match handler {
         Value::Array(parts) => parts.iter_mut().for_each(complete),
         Value::Object(parts) => parts.values_mut().for_each(complete),
         _ => {}
+    }
+}
+
+fn complete_proxy(handler: &mut Value, settings: &FrontSettings, edition: Edition) {
+    let is_in_cluster = |name: &Value| {
+        name.as_str()
+            .is_some_and(|name| names::are_mentioned_in(name.as_bytes()))
+    };
+    edition.keep_streams(handler);
+    if handler["trusted_proxies"].is_null() {
+        handler["trusted_proxies"] = json!(settings.trusted_proxies);
+    }
+    let has_dynamic_name_in_cluster = handler
+        .pointer("/dynamic_upstreams/name")
+        .is_some_and(is_in_cluster);
+    if has_dynamic_name_in_cluster {
+        handler["dynamic_upstreams"]["resolver"] = resolver();
+    }
+    // use the cluster's name server only if all upstreams are in the cluster, because it
+    // refuses other names
+    let upstreams = handler.get("upstreams").and_then(Value::as_array);
+    let are_all_in_cluster = upstreams.map_or(has_dynamic_name_in_cluster, |all| {
+        all.iter().all(|upstream| is_in_cluster(&upstream["dial"]))
+    });
+    let uses_http = handler
+        .pointer("/transport/protocol")
+        .is_none_or(|protocol| protocol == "http");
+    if are_all_in_cluster && uses_http {
+        handler["transport"]["protocol"] = json!("http");
+        handler["transport"]["resolver"] = resolver();
     }
 }

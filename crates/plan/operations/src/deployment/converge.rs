@@ -1,4 +1,8 @@
 //! Which records and rollouts bring units to a version.
+//!
+//! A running unit gets its version from a rollout; the record of any other unit is written
+//! directly. The methods only collect writes. Those that return a `bool` return true once the
+//! records need no further write, so the planner calls them again in each round until then.
 
 use std::sync::Arc;
 
@@ -30,6 +34,19 @@ pub(super) struct Goal<'a> {
     pub(super) set: Option<Arc<str>>,
 }
 
+impl Goal<'_> {
+    /// Whether the unit lacks the version, or the service's `previous` rollout must be replaced.
+    /// For example, web@2 has its goal v1, but that rollout is about to give it v2. A paused
+    /// rollout is replaced even if it leads to the goal, because it would never end.
+    fn needs_update(&self, previous: Option<&Rollout>) -> bool {
+        let must_be_replaced = |rollout: &Rollout| {
+            let next = rollout.next_version(&self.unit.name);
+            next.is_some_and(|next| next != self.hash || rollout.is_paused())
+        };
+        self.hash != self.unit.hash || previous.is_some_and(must_be_replaced)
+    }
+}
+
 impl<'a> Run<'a, '_> {
     /// Requests what the units of a service lack. Returns whether the records have it all; a rollout
     /// may still be running then.
@@ -46,38 +63,48 @@ impl<'a> Run<'a, '_> {
             Direction::Forward => Arc::clone(&self.deployment.id),
             Direction::Back => self.deployment.withdrawal_id(),
         };
-        // `stored` is the service's latest rollout. It is also `requested` if an earlier call has
-        // written it; otherwise a `new` one may be needed.
-        let stored = self.cluster.rollouts.get(service);
-        let requested = stored.filter(|rollout| rollout.id == id);
-        let new = match requested {
-            Some(_) => None,
-            None => self.new_rollout(id, goals, stored),
+        let latest = self.cluster.rollouts.get(service);
+        // an earlier round of this deployment may have written the rollout already
+        if let Some(own) = latest.filter(|rollout| rollout.id == id) {
+            // the promotion of a canary clears `canary`
+            let must_resume = own.pause.is_some() && !self.deployment.canary;
+            if must_resume {
+                self.resume(service, own);
+            }
+            let are_current = self.update_unit_records(goals, direction, Some(own));
+            return Ok(are_current && !must_resume);
+        }
+        let Some(mut rollout) = self.new_rollout(id, goals, latest) else {
+            return Ok(self.update_unit_records(goals, direction, None));
         };
-        let pause = self.pause().filter(|_| direction == Direction::Forward);
-        let new = new.map(|rollout| Rollout { pause, ..rollout });
-        let mut is_complete = new.is_none();
-        if let Some(paused) =
-            requested.filter(|rollout| rollout.pause.is_some() && !self.deployment.canary)
-        {
-            self.resume(service, paused);
-            is_complete = false;
-        }
-        if let Some(rollout) = &new {
-            let too_large = |error| failure(service, format!("cannot be updated: {error}"));
-            rollout.check_size().map_err(too_large)?;
-            self.write(|| Write::Rollout {
-                service: service.clone(),
-                revision: stored.map_or(0, |stored| stored.revision),
-                rollout: rollout.clone(),
-            });
-        }
+        rollout.pause = match direction {
+            Direction::Forward => self.pause(),
+            Direction::Back => None,
+        };
+        let too_large = |error| failure(service, format!("cannot be updated: {error}"));
+        rollout.check_size().map_err(too_large)?;
+        self.write(|| Write::Rollout {
+            service: service.clone(),
+            revision: latest.map_or(0, |latest| latest.revision),
+            rollout: rollout.clone(),
+        });
+        self.update_unit_records(goals, direction, Some(&rollout));
+        Ok(false)
+    }
+
+    /// Gives each unit the record for its goal. Returns whether all have that already.
+    fn update_unit_records(
+        &mut self,
+        goals: &[Goal<'a>],
+        direction: Direction,
+        rollout: Option<&Rollout>,
+    ) -> bool {
+        let mut are_current = true;
         for goal in goals {
-            let rollout = requested.or(new.as_ref());
             let is_target = rollout.is_some_and(|rollout| has_target(rollout, &goal.unit.name));
-            is_complete &= self.update(goal.unit, self.record_of(goal, direction, is_target));
+            are_current &= self.update(goal.unit, self.record_of(goal, direction, is_target));
         }
-        Ok(is_complete)
+        are_current
     }
 
     /// The rollout that the running units of a service need; none if all can be written at once.
@@ -88,14 +115,7 @@ impl<'a> Run<'a, '_> {
         previous: Option<&Rollout>,
     ) -> Option<Rollout> {
         let cluster = self.cluster;
-        let differs = |goal: &&Goal<'_>| {
-            let next = previous.and_then(|rollout| rollout.next_version(&goal.unit.name));
-            // also replace the paused rollout of an earlier deployment, which would otherwise never
-            // end
-            let is_paused = previous.is_some_and(Rollout::is_paused);
-            goal.hash != goal.unit.hash || next.is_some_and(|next| next != goal.hash || is_paused)
-        };
-        let changed = goals.iter().filter(differs);
+        let changed = goals.iter().filter(|goal| goal.needs_update(previous));
         let changed = changed.filter_map(|goal| Some((goal, self.file(goal.hash)?)));
         let (needing, others): (Vec<_>, Vec<_>) = changed.partition(|(goal, file)| {
             needs_rollout(cluster, goal.unit, file, goal.desired, previous)
@@ -113,7 +133,8 @@ impl<'a> Run<'a, '_> {
         if let Some(previous) = previous {
             rollout.continue_from(previous);
         }
-        // a surplus instance does not get the version of the replaced deployment
+        // `continue_from` has taken over the targets of `previous`. A target that this deployment
+        // removes, such as a surplus instance, is to keep its old version until then.
         for (id, target) in &mut rollout.targets {
             let planned = self.layout.content.unit(id.unit.as_str());
             if planned.is_some_and(|planned| !planned.is_present()) {
@@ -128,15 +149,15 @@ impl<'a> Run<'a, '_> {
         let mut record = UnitRecord::from(goal.unit);
         record.desired = goal.desired;
         record.set.clone_from(&goal.set);
-        let is_outdated = record.hash != goal.hash && !is_target;
+        let sets_version = record.hash != goal.hash && !is_target;
         match direction {
             Direction::Forward => {
                 record.start_request = record.start_request.max(goal.planned.start_request);
-                if is_outdated {
+                if sets_version {
                     record.replace_version(self.version(goal.hash));
                 }
             }
-            Direction::Back if is_outdated => record.restore_version(goal.hash),
+            Direction::Back if sets_version => record.restore_version(goal.hash),
             Direction::Back => record.forget_version(goal.planned.hash),
         }
         record

@@ -25,13 +25,16 @@ pub(super) fn plan_orders(
     rollouts.sort_by_key(|(_, rollout, _)| (&rollout.id, rollout.turn));
     let mut steps = Vec::new();
     for request in rollouts.chunk_by(|(_, a, _), (_, b, _)| a.id == b.id) {
-        // The rollouts of one request run in turn, so only the first of these advances. If it has
-        // failed, all later ones fail with it.
+        // `fleetctl restart db web@` makes two rollouts with one ID, which run in turn. Only the
+        // first unfinished rollout advances. If it has failed, all later ones fail with it.
         let failure = request
             .first()
             .and_then(|(_, rollout, _)| rollout.failure.as_ref());
-        let due = request.iter().take(failure.map_or(1, |_| usize::MAX));
-        for &(service, previous, order) in due.filter(|(_, rollout, _)| rollout.is_active()) {
+        let due = if failure.is_some() { request.len() } else { 1 };
+        for &(service, previous, order) in request.iter().take(due) {
+            if !previous.is_active() {
+                continue;
+            }
             let mut step = Step::new(cluster, observer.now(), service, previous);
             match failure {
                 Some(failure) => step.fail_with(failure),
@@ -55,12 +58,13 @@ impl Step<'_> {
         if let Some(failure) = self.judge_order(order, observer, crashes) {
             return self.fail(failure);
         }
+        // a service that needs a stand-in waits until that is healthy
         if self.has_cover(observer, stand_ins) {
             self.order_next_targets(order, observer);
         }
-        if self.count_units(Progress::Waiting) + self.count_units(Progress::InProgress) == 0
-            && self.is_without_stand_in(observer)
-        {
+        let unfinished =
+            self.count_units(Progress::Waiting) + self.count_units(Progress::InProgress);
+        if unfinished == 0 && self.is_without_stand_in(observer) {
             self.succeed();
         }
     }
@@ -77,10 +81,12 @@ impl Step<'_> {
         let mut failure = None;
         for (id, target) in &mut self.rollout.targets {
             let unit = cluster.units.get(&id.unit);
-            let is_changed = unit.is_none_or(|unit| unit.hash != target.from || unit.is_stand_in())
-                || (order.verb == Verb::Restart && !is_launched(cluster, id));
+            let is_same_unit =
+                unit.is_some_and(|unit| unit.hash == target.from && !unit.is_stand_in());
+            let is_restart_of_stopped = order.verb == Verb::Restart && !is_launched(cluster, id);
+            let is_superseded = !is_same_unit || is_restart_of_stopped;
             match target.state {
-                Progress::Waiting | Progress::InProgress if is_changed => {
+                Progress::Waiting | Progress::InProgress if is_superseded => {
                     target.state = Progress::Superseded;
                 }
                 Progress::InProgress => {
@@ -93,7 +99,8 @@ impl Step<'_> {
                 }
                 _ => {}
             }
-            if target.state == Progress::Done && !is_changed {
+            // a crash of web@1 fails the rollout even if web@2 has its turn by then
+            if target.state == Progress::Done && !is_superseded {
                 let crash = crashes.find(cluster, id, now);
                 failure = failure.or(crash.filter(|crash| !is_clean_exit(&crash.reason)));
             }
@@ -113,9 +120,10 @@ impl Step<'_> {
         let mut waiting = Vec::from_iter(waiting.map(|(id, target)| (id.clone(), target.from)));
         waiting.sort_by_cached_key(|(id, _)| readiness(cluster, id) == Readiness::Ready);
         for (id, from) in waiting {
-            let state = if free == 0 {
+            if free == 0 {
                 break;
-            } else if !has_machine(cluster, &id) {
+            }
+            let state = if !has_machine(cluster, &id) {
                 Progress::Pending
             } else if order.verb == Verb::Reload && !is_up(cluster, &id) {
                 Progress::Superseded
@@ -128,6 +136,7 @@ impl Step<'_> {
                 }
                 Progress::InProgress
             } else {
+                // the disruption budget keeps this target waiting
                 continue;
             };
             self.set_state(&id, state);

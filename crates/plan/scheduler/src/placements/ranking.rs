@@ -2,7 +2,10 @@
 //!
 //! Without it every unit would have to look at every machine.
 //!
-//! A *selector* is what a unit requires and prefers of a machine's metadata.
+//! A *selector* is what a unit requires and prefers of a machine's metadata. The machines that meet
+//! its requirements are its *pool*, which is divided into groups that it prefers equally. With
+//! `MachineMetadata=disk=ssd` and `Spread=zone`, the pool has the machines with an SSD, in one
+//! group for each zone.
 
 use std::collections::BTreeMap;
 
@@ -24,6 +27,7 @@ pub(super) struct Ranking {
 #[derive(Default)]
 struct Pool {
     groups: Vec<RankedGroup>,
+    /// The index in `groups` for each combination of traits.
     positions: BTreeMap<MachineTraits, usize>,
 }
 
@@ -100,16 +104,17 @@ impl Ranking {
         *super::entry(&mut self.pools, selector) = Pool::default();
         let machines = self.machines.iter_mut().enumerate();
         for (machine, ranked) in machines {
-            let Some((ranked, member)) = ranked
-                .as_mut()
-                .and_then(|ranked| Some((ranked, snapshot.machines[machine].member.as_ref()?)))
-            else {
+            let Some(ranked) = ranked else {
+                continue;
+            };
+            let Some(member) = &snapshot.machines[machine].member else {
                 continue;
             };
             let pool = &mut self.pools[selector];
-            let selector_of = &snapshot.selectors[selector];
-            let group = pool.insert(selector_of, &member.metadata, &ranked.rank, machine);
-            ranked.groups.extend(group.map(|group| (selector, group)));
+            let criteria = &snapshot.selectors[selector];
+            if let Some(group) = pool.insert(criteria, &member.metadata, &ranked.rank, machine) {
+                ranked.groups.push((selector, group));
+            }
         }
     }
 
@@ -164,7 +169,8 @@ impl Ranking {
 }
 
 impl Pool {
-    /// Adds a machine that meets the selector. Returns the position of its group.
+    /// Adds a machine, and returns the position of its group; none if it does not meet the
+    /// selector.
     fn insert(
         &mut self,
         selector: &MachineSelector,

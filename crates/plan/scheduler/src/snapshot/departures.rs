@@ -129,6 +129,15 @@ impl Departure {
     }
 }
 
+/// The machines that are still registered.
+#[derive(Clone, Copy)]
+struct MemberCounts {
+    responsive: usize,
+    /// Those that do not respond, and may be lost next. A machine that is leaving or has a grace
+    /// period is expected to stop responding, and is not counted here.
+    unresponsive: usize,
+}
+
 /// All lost and leaving machines.
 #[derive(Default)]
 pub(crate) struct Departures {
@@ -155,21 +164,19 @@ impl Departures {
             mass_failure: false,
             now: context.now,
         };
-        let (responsive, unresponsive) = count_members(cluster, context);
-        let several_failed = cluster
-            .lost_machines
-            .values()
-            .filter(|machine| machine.mass_failure)
-            .count()
-            > 1;
-        let is_mass_failure = departures.exceeds_limit(unresponsive, responsive, context);
-        departures.apply_protection(is_mass_failure, several_failed);
+        let members = count_members(cluster, context);
+        let is_mass_failure = departures.exceeds_limit(members, context);
+        departures.apply_protection(cluster, is_mass_failure);
         if !is_mass_failure && !departures.all.is_empty() {
             // Would it be a mass failure if the machines that have just returned were still lost?
             // For example, 4 of 5 leases expire and 3 machines are back before the next plan. The
             // fourth then gets time to follow.
             let returned = count_returned(cluster, context);
-            if departures.exceeds_limit(unresponsive + returned, responsive - returned, context) {
+            let before_return = MemberCounts {
+                responsive: members.responsive - returned,
+                unresponsive: members.unresponsive + returned,
+            };
+            if departures.exceeds_limit(before_return, context) {
                 departures.grant_return_grace();
             }
         }
@@ -179,26 +186,31 @@ impl Departures {
     /// Whether the recently lost and the unresponsive machines together are more than
     /// `brake_percent` of all. They must be at least two, and one must be lost. At 50 percent, 3 of
     /// 5 exceed the limit, and 2 of 4 do not.
-    fn exceeds_limit(&self, unresponsive: usize, responsive: usize, context: &PlanContext) -> bool {
+    fn exceeds_limit(&self, members: MemberCounts, context: &PlanContext) -> bool {
         let lost = self
             .all
             .iter()
             .filter(|departure| departure.is_recent(self.now) || departure.is_mass_failure())
             .count();
-        let failed = lost + unresponsive;
-        let all = failed + responsive;
+        let failed = lost + members.unresponsive;
+        let all = failed + members.responsive;
         lost > 0 && failed > 1 && failed * 100 > context.brake_percent as usize * all
     }
 
     /// Marks the machines that were lost together, for as long as they are too many. When that
-    /// ends, they get time to return if the records had marked more than one (`several_failed`).
-    fn apply_protection(&mut self, is_mass_failure: bool, several_failed: bool) {
+    /// ends, they get [`RETURN_GRACE`] to return, if the records had marked more than one.
+    ///
+    /// For example, m1, m2 and m3 of five machines are lost and marked. When m1 returns, m2 and m3
+    /// lose the mark, and keep their units for another 30 seconds.
+    fn apply_protection(&mut self, cluster: &Cluster, is_mass_failure: bool) {
+        let recorded = cluster.lost_machines.values();
+        let were_several_marked = recorded.filter(|machine| machine.mass_failure).count() > 1;
         let now = self.now;
         for departure in &mut self.all {
             let was_protected = departure.is_mass_failure();
             let is_protected = is_mass_failure && (was_protected || departure.is_recent(now));
             departure.record.mass_failure = is_protected;
-            if was_protected && !is_protected && several_failed {
+            if was_protected && !is_protected && were_several_marked {
                 departure.record.retain_until = Some(now + RETURN_GRACE);
             }
         }
@@ -236,19 +248,19 @@ impl Departures {
 
 /// The record of a departed machine, or the one that will be written.
 fn record_of(cluster: &Cluster, id: &MachineId, now: Duration) -> LostMachine {
-    let is_member = cluster.machines.contains_key(id);
+    // a departed machine that is still registered has announced that it leaves
+    let is_leaving = cluster.machines.contains_key(id);
     let record = cluster.lost_machines.get(id);
-    // a member that is leaving has returned since it was recorded as lost
-    let current = record.filter(|record| record.announced || !is_member);
+    // for such a machine, the record of an unannounced loss is from an earlier absence
+    let current = record.filter(|record| record.announced || !is_leaving);
     current.cloned().unwrap_or_else(|| LostMachine {
         since: now,
-        announced: is_member,
+        announced: is_leaving,
         ..LostMachine::default()
     })
 }
 
-/// How many members respond, and how many unexpectedly do not.
-fn count_members(cluster: &Cluster, context: &PlanContext) -> (usize, usize) {
+fn count_members(cluster: &Cluster, context: &PlanContext) -> MemberCounts {
     let is_expected = |machine: &Machine| {
         let cordon = cluster.cordons.get(&machine.id);
         machine.leaving || cordon.is_some_and(|cordon| !cordon.grace.is_zero())
@@ -262,7 +274,10 @@ fn count_members(cluster: &Cluster, context: &PlanContext) -> (usize, usize) {
     let unexpected = unresponsive
         .into_iter()
         .filter(|machine| !is_expected(machine));
-    (responsive, unexpected.count())
+    MemberCounts {
+        responsive,
+        unresponsive: unexpected.count(),
+    }
 }
 
 /// How many responsive machines have registered again since their schedule was confirmed: their

@@ -21,7 +21,9 @@ pub(super) struct Position {
     /// The text of the line before its `=`.
     name: String,
     part: Part,
+    /// The quotation mark that is open.
     quote: Option<char>,
+    /// Whether a backslash escapes the next character.
     is_escaped: bool,
 }
 
@@ -30,7 +32,7 @@ enum Part {
     #[default]
     Name,
     /// After the `=`, before anything but white space.
-    Beginning,
+    BeforeValue,
     Value,
 }
 
@@ -46,30 +48,36 @@ impl Position {
     /// Moves past a text.
     pub(super) fn advance(&mut self, text: &str) {
         for c in text.chars().filter(|c| *c != '\r') {
-            let is_literal = self.is_environment_file && self.quote == Some('\'');
-            // in an environment file, only the first character of a value opens quotes
-            let may_quote = !self.is_environment_file || self.part == Part::Beginning;
+            if self.is_escaped {
+                self.is_escaped = false;
+                continue;
+            }
             let value_spans_lines = self.is_environment_file && self.quote.is_some();
             match (c, self.part) {
-                // skip the character after a backslash
-                _ if std::mem::take(&mut self.is_escaped) => {}
                 ('\n', _) if !value_spans_lines => {
                     self.name.clear();
                     (self.part, self.quote) = (Part::Name, None);
                 }
-                ('=', Part::Name) if !is_comment(&self.name) => self.part = Part::Beginning,
-                (' ' | '\t', Part::Name | Part::Beginning) => {}
+                ('=', Part::Name) if !is_comment(&self.name) => self.part = Part::BeforeValue,
+                (' ' | '\t', Part::Name | Part::BeforeValue) => {}
                 (_, Part::Name) => self.name.push(c),
-                _ => {
-                    self.part = Part::Value;
-                    match c {
-                        '\\' => self.is_escaped = !is_literal,
-                        _ if self.quote == Some(c) => self.quote = None,
-                        '"' | '\'' if may_quote => self.quote = self.quote.or(Some(c)),
-                        _ => {}
-                    }
-                }
+                (_, Part::BeforeValue | Part::Value) => self.advance_in_value(c),
             }
+        }
+    }
+
+    /// Moves past one character of a value. Environment files differ from unit files in two ways:
+    /// only the first character opens quotes, and a backslash in single quotes escapes nothing.
+    fn advance_in_value(&mut self, c: char) {
+        let may_open_quotes = !self.is_environment_file || self.part == Part::BeforeValue;
+        let is_literal = self.is_environment_file && self.quote == Some('\'');
+        self.part = Part::Value;
+        if c == '\\' {
+            self.is_escaped = !is_literal;
+        } else if self.quote == Some(c) {
+            self.quote = None;
+        } else if self.quote.is_none() && may_open_quotes && matches!(c, '"' | '\'') {
+            self.quote = Some(c);
         }
     }
 
@@ -78,7 +86,7 @@ impl Position {
         let ends_line = rest.is_empty() || rest.starts_with(['\r', '\n']);
         if self.part == Part::Name {
             None
-        } else if self.quote.is_some_and(|quote| value.contains(quote)) && self.has_words() {
+        } else if self.quote.is_some_and(|quote| value.contains(quote)) && self.resolves_quotes() {
             Some(QUOTE)
         } else if self.is_environment_file {
             self.in_environment_file(value, ends_line)
@@ -88,7 +96,7 @@ impl Position {
     }
 
     fn in_environment_file(&self, value: &str, ends_line: bool) -> Option<&'static str> {
-        let begins = |with: &[char]| self.part == Part::Beginning && value.starts_with(with);
+        let begins = |with: &[char]| self.part == Part::BeforeValue && value.starts_with(with);
         match self.quote {
             Some('\'') => None,
             Some(_) => {
@@ -107,20 +115,20 @@ impl Position {
     }
 
     fn in_unit_file(&self, value: &str, ends_line: bool) -> Option<&'static str> {
-        let is_bare = self.has_words() && self.quote.is_none();
+        let is_unquoted = self.resolves_quotes() && self.quote.is_none();
         // a variable that stands for the whole value may hold several assignments
         let is_in_assignment = self.name == "Environment" && self.part == Part::Value;
         let reasons = [
             (has_specifier(value), SPECIFIER),
-            (self.has_words() && value.contains('\\'), ESCAPE),
+            (self.resolves_quotes() && value.contains('\\'), ESCAPE),
             (ends_line && value.ends_with('\\'), ESCAPE),
             (
                 self.name.starts_with("Exec") && value.contains('$'),
                 EXPANSION,
             ),
-            (is_bare && value.contains(['"', '\'']), QUOTE),
+            (is_unquoted && value.contains(['"', '\'']), QUOTE),
             (
-                is_bare && is_in_assignment && value.contains([' ', '\t']),
+                is_unquoted && is_in_assignment && value.contains([' ', '\t']),
                 SPACE,
             ),
         ];
@@ -130,7 +138,7 @@ impl Position {
     }
 
     /// Whether systemd resolves quotes and escapes in the value.
-    fn has_words(&self) -> bool {
+    fn resolves_quotes(&self) -> bool {
         self.is_environment_file
             || self.name.starts_with("Exec")
             || ["Environment", "SetCredential", "PodmanArgs"].contains(&self.name.as_str())
@@ -152,9 +160,11 @@ pub fn environment_warnings(content: &[u8]) -> Vec<(usize, &'static str)> {
     for (number, line) in (1..).zip(text.split_inclusive('\n')) {
         let continues_value = position.part != Part::Name;
         position.advance(line);
+        if continues_value {
+            continue;
+        }
         let assignment = line.trim().split_once('=');
         let warning = match assignment.filter(|(name, _)| !is_comment(name)) {
-            _ if continues_value => continue,
             Some((name, _)) if name.starts_with('\u{feff}') => {
                 "systemd ignores a line that begins with a byte order mark; save the file without it"
             }
@@ -171,6 +181,7 @@ pub fn environment_warnings(content: &[u8]) -> Vec<(usize, &'static str)> {
     warnings
 }
 
+/// Whether a comment follows the value: true for `3 # c` and `'3' # c`, false for `'3 # c'`.
 fn has_comment(value: &str) -> bool {
     let quote = value
         .trim_start()

@@ -1,16 +1,17 @@
 //! In which form the machine has the address of a unit, and which changes lead there.
 //!
-//! The address must never take the place of the machine's own. So it has no network, whatever the prefix
-//! in `Address=`: the machine's own address and routes reach the neighbours.
+//! The unit's address must never take the place of the machine's own. Take a machine with
+//! 10.0.0.7/24 and a unit with `Address=10.0.0.50/24`. The interface gets 10.0.0.50/32, and the
+//! machine's own route reaches the neighbours. With its /24, the unit's address could do harm:
 //!
-//! | with a network, the address would | instead |
-//! |---|---|
-//! | be the primary one if it is added first, and take the others along when it is deleted | IPv4: it is a /32 |
-//! | be the source of connections to a network inside the machine's own | the same |
-//! | limit the route of the network to its own lifetime | IPv6: it has `noprefixroute` |
+//! - If it were added first, it would be the kernel's *primary* address of the network. Deleting
+//!   it would also delete the *secondary* address 10.0.0.7.
+//! - On a machine with 10.0.0.7/16, it would be the source of all connections to the /24.
 //!
-//! A connection whose route suggests no source gets the first address of the interface, so an IPv4
-//! address stays behind the machine's own. An IPv6 address is deprecated for the same reason.
+//! An IPv6 address gets `noprefixroute` instead, or the route of its network would expire with it.
+//!
+//! A connection whose route suggests no source gets the first address of the interface. So a unit's
+//! IPv4 address is listed after the machine's own, and an IPv6 address is marked as deprecated.
 
 use std::net::IpAddr;
 
@@ -43,27 +44,27 @@ pub(crate) fn changes(
     must_renew: bool,
     interfaces: &Interfaces,
 ) -> Vec<Change> {
-    // `before` and `after` are the changes that precede and follow the `Put` of the address
-    let (mut before, mut after, mut is_in_place) = (Vec::new(), Vec::new(), false);
+    let (mut before_put, mut after_put) = (Vec::new(), Vec::new());
+    let mut is_in_place = false;
     for interface in &interfaces.0 {
         let is_target = target.is_some_and(|target| target.interface == interface.index);
         let present = interfaces.of_unit(ip);
         for address in present.filter(|it| it.interface == interface.index) {
             if has_legacy_form(address) {
                 // the new form comes first, so that no packet is lost
-                after.extend(undo_legacy_form(address, interface, is_target));
+                after_put.extend(undo_legacy_form(address, interface, is_target));
             } else if is_target && !precedes_own(address, interface) {
                 is_in_place = true;
             } else {
-                before.push(Change::Delete(*address));
+                before_put.push(Change::Delete(*address));
             }
         }
     }
     let put = target.filter(|_| must_renew || !is_in_place);
-    before
+    before_put
         .into_iter()
         .chain(put.map(Change::Put))
-        .chain(after)
+        .chain(after_put)
         .collect()
 }
 
@@ -93,7 +94,7 @@ fn undo_legacy_form(
     }
     // IPv6: restore the machine's own addresses that provide the route to this network
     let with_route = in_network.filter(|it| it.is_own() && it.has_prefix_route && !it.is_secondary);
-    // an interface has an IPv6 address only once, and `Put` has changed it
+    // on the target, `Put` has converted the IPv6 address in place, so no legacy form remains
     let delete = (!is_target).then_some(delete);
     delete
         .into_iter()

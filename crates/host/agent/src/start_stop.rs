@@ -54,20 +54,8 @@ impl StartStop {
         related: BTreeSet<UnitName>,
         mut turn: Turn,
     ) {
-        let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
-        for unit in versions.iter().map(|version| &version.spec.names.record) {
-            // mark the unit before the stop: if this process ends first, the next agent must know
-            // that the unit was stopped
-            if let Err(error) = self.agent.files.mark_stopping(unit) {
-                tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
-            }
-        }
-        // record the runs first, because a stop lets systemd forget a job that has just ended
-        self.agent
-            .runs
-            .observe(self.agent.systemd(), &versions)
-            .await;
-        // set paused units aside: they cannot stop cleanly yet, and must not delay the others
+        self.prepare_stops(&stops).await;
+        // units that the guard has frozen cannot stop cleanly yet, and must not delay the others
         let is_paused = |stop: &Stop| self.agent.fence.is_paused(&stop.version.spec.names.record);
         let (paused, mut stops): (Vec<_>, Vec<_>) = stops.into_iter().partition(is_paused);
         // sockets, timers and paths are first, so that they do not start their services again
@@ -82,19 +70,36 @@ impl StartStop {
             .into_iter()
             .zip(queued)
             .partition(|(_, job)| is_cycle(job));
-        // Wait for the queued jobs, and then repeat those that were refused as a cycle, one at a
-        // time. Meanwhile, stop each paused unit when its pause ends. `None` means that `stop_unit`
-        // must still queue the job.
-        let queued = queued.into_iter().map(|(stop, job)| (stop, Some(job)));
-        let paused = paused.into_iter().map(|stop| (stop, None));
-        let stop_unit = |(stop, queued)| self.stop_unit(stop, queued, requested_at);
-        let in_order = async {
-            run_all(queued.map(stop_unit)).await;
+        let stop_running = async {
+            let results = queued
+                .into_iter()
+                .map(|(stop, job)| self.await_stop(stop, job, requested_at));
+            run_all(results).await;
+            // systemd has refused these as an ordering cycle with the jobs that have now ended
             for (stop, _) in cyclic {
-                stop_unit((stop, None)).await;
+                self.stop_alone(stop, requested_at).await;
             }
         };
-        tokio::join!(in_order, run_all(paused.map(stop_unit)));
+        let stop_paused = paused
+            .into_iter()
+            .map(|stop| self.stop_alone(stop, requested_at));
+        tokio::join!(stop_running, run_all(stop_paused));
+    }
+
+    async fn prepare_stops(&self, stops: &[Stop]) {
+        let versions = Vec::from_iter(stops.iter().map(|stop| Arc::clone(&stop.version)));
+        for unit in versions.iter().map(|version| &version.spec.names.record) {
+            // mark the unit before the stop: if this process ends first, the next agent must know
+            // that the unit was stopped
+            if let Err(error) = self.agent.files.mark_stopping(unit) {
+                tracing::warn!(%unit, error = %with_causes(&error), "cannot write launch mark");
+            }
+        }
+        // record the runs of one-shot units first: a stop lets systemd forget how they have ended
+        self.agent
+            .runs
+            .observe(self.agent.systemd(), &versions)
+            .await;
     }
 
     /// Keeps systemd from running the jobs of a batch until the result is dropped, so that `After=`
@@ -127,21 +132,22 @@ impl StartStop {
         self.agent.systemd.stop(&names.systemd).await
     }
 
-    /// Stops a unit, unless its stop is queued already, and waits until it is down.
-    async fn stop_unit(
+    /// Stops a unit outside of a batch, as soon as it is not paused.
+    async fn stop_alone(&self, stop: Stop, requested_at: SystemTime) {
+        let unit = &stop.version.spec.names.record;
+        self.agent.fence.await_end_of_pause(unit).await;
+        let queued = self.queue_stop(&stop).await;
+        self.await_stop(stop, queued, requested_at).await;
+    }
+
+    /// Waits until a unit is down, and reports the result.
+    async fn await_stop(
         &self,
         stop: Stop,
-        queued: Option<Result<Queued, SystemdError>>,
+        queued: Result<Queued, SystemdError>,
         requested_at: SystemTime,
     ) {
         let names = &stop.version.spec.names;
-        let queued = match queued {
-            Some(queued) => queued,
-            None => {
-                self.agent.fence.await_end_of_pause(&names.record).await;
-                self.queue_stop(&stop).await
-            }
-        };
         let mut stopped = self.wait_until_down(&stop, queued).await;
         // add the cause from the journal, such as "umount: /srv: target is busy."
         if let Err(failure) = &mut stopped

@@ -44,9 +44,30 @@ struct Entry {
     failures: u32,
     /// When the check began that has given the present result.
     checked: Option<Instant>,
+    /// Until when the entry stays even if the leader does not list its subject.
     keep_until: Instant,
-    /// One permit, so that a hanging file system blocks one thread at most.
+    /// Admits one check at a time, so that a hanging file system blocks one thread at most.
     turn: Arc<Semaphore>,
+}
+
+impl Entry {
+    /// The time from a result to the next check. `interval` is the regular time.
+    fn pause_after(&self, subject: &Subject, result: &Condition, interval: Duration) -> Duration {
+        if crate::needs::starts_service(subject) {
+            return LONG_INTERVAL;
+        }
+        if result.is_false() && !subject.is_need() {
+            let is_site = matches!(subject, Subject::Site(_));
+            let longest = if is_site { MAX_SITE_PAUSE } else { interval };
+            // 0.5 s, 1 s, 2 s and so on; the limit of the exponent only prevents an overflow
+            return longest.min(FIRST_PAUSE * (1 << self.failures.min(16)));
+        }
+        let lacks_health_check = matches!(subject, Subject::Site(site) if site.request.is_none());
+        if lacks_health_check && self.added.elapsed() < NEW_SITE_TIME {
+            return NEW_SITE_PAUSE;
+        }
+        interval
+    }
 }
 
 impl Timetable {
@@ -76,7 +97,9 @@ impl Timetable {
         let (now, mut removed) = (Instant::now(), Vec::new());
         self.0.retain(|subject, entry| {
             let is_wanted = is_listed(subject) || now < entry.keep_until;
-            removed.extend((!is_wanted).then(|| subject.clone()));
+            if !is_wanted {
+                removed.push(subject.clone());
+            }
             is_wanted
         });
         removed
@@ -118,27 +141,14 @@ impl Timetable {
     ) -> bool {
         let interval =
             INTERVAL.max(TIME_PER_SUBJECT * u32::try_from(self.0.len()).unwrap_or(u32::MAX));
-        let Some(entry) = self
-            .0
-            .get_mut(subject)
-            .filter(|entry| entry.checked <= Some(began))
-        else {
+        let Some(entry) = self.0.get_mut(subject) else {
             return false;
         };
-        let pause = if crate::needs::starts_service(subject) {
-            LONG_INTERVAL
-        } else if result.is_false() && !subject.is_need() {
-            // 0.5 s, 1 s, 2 s and so on; the limit of the exponent only prevents an overflow
-            let is_site = matches!(subject, Subject::Site(_));
-            let longest = if is_site { MAX_SITE_PAUSE } else { interval };
-            longest.min(FIRST_PAUSE * (1 << entry.failures.min(16)))
-        } else if matches!(subject, Subject::Site(site) if site.request.is_none())
-            && entry.added.elapsed() < NEW_SITE_TIME
-        {
-            NEW_SITE_PAUSE
-        } else {
-            interval
-        };
+        let is_overtaken = entry.checked.is_some_and(|latest| latest > began);
+        if is_overtaken {
+            return false;
+        }
+        let pause = entry.pause_after(subject, result, interval);
         entry.failures = if result.is_false() {
             entry.failures.saturating_add(1)
         } else {

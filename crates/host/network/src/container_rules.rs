@@ -26,21 +26,27 @@ const RELOAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Restores podman's rules whenever they disappear. Runs until the kernel stops announcing changes.
 pub(crate) async fn keep() -> io::Result<()> {
-    let (tables, mut had_rules) = (nftables::monitor()?, false);
+    let tables = nftables::monitor()?;
+    // missing rules are normal without containers, so only rules that were seen are restored
+    let mut expects_rules = false;
     loop {
-        had_rules = match has_rules().await {
-            Ok(false) if had_rules => restore().await.unwrap_or_else(|error| {
-                eprintln!("<3>cannot restore the firewall rules of containers: {error}");
+        match has_rules().await {
+            Ok(true) => expects_rules = true,
+            Ok(false) if expects_rules => match restore().await {
+                Ok(has_rules_again) => expects_rules = has_rules_again,
                 // the next change of the tables leads to another attempt
-                true
-            }),
-            found => found.unwrap_or(had_rules),
-        };
+                Err(error) => {
+                    eprintln!("<3>cannot restore the firewall rules of containers: {error}");
+                }
+            },
+            Ok(false) | Err(_) => {}
+        }
         tables.changed().await?;
         sleep(PAUSE).await;
     }
 }
 
+/// Whether nftables has the rules of podman. Fails if podman is not installed.
 async fn has_rules() -> io::Result<bool> {
     find("podman")?;
     // the option leaves out the elements of sets, of which a list of banned addresses has thousands

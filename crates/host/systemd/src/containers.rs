@@ -1,7 +1,9 @@
 //! Finds the control groups and the ports of the containers that ordinary services run.
 //!
-//! The agent notes the unit of each container's name, and the engine has the name of each container's ID
-//! in its files. No engine is asked: the guard must find a container even if dockerd hangs.
+//! Two lookups lead from the control group `docker-ID.scope` to web.service. The files of the
+//! engine, Docker or podman, give the container's name for the ID. A symbolic link that the agent
+//! has made below `/run/fleet` gives the unit for that name. No engine is asked: the guard must
+//! find a container even if dockerd hangs.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -108,20 +110,11 @@ impl ContainerUnits {
             .flat_map(os::file::entries)
             .filter_map(|entry| {
                 let unit = self.units.get(&docker_container(&entry.path())?)?;
-                let settings: Value = read_json(&entry.path().join("hostconfig.json"))?;
-                // only the state has the ports that Docker has chosen
-                let state: Value = read_json(&entry.path().join("config.v2.json"))?;
-                let tables = [
-                    &settings["PortBindings"],
-                    &state["NetworkSettings"]["Ports"],
-                ];
-                let lists = tables
-                    .into_iter()
-                    .filter_map(Value::as_object)
-                    .flat_map(|table| table.values());
-                let mut bindings = lists.filter_map(Value::as_array).flatten();
-                bindings.find(|binding| binding["HostPort"] == *port)?;
-                Some((entry.metadata().ok()?.modified().ok()?, unit.as_str()))
+                if !docker_publishes(&entry.path(), &port)? {
+                    return None;
+                }
+                let modified = entry.metadata().ok()?.modified().ok()?;
+                Some((modified, unit.as_str()))
             });
         publishers.max().map(|(_, unit)| unit)
     }
@@ -149,9 +142,9 @@ impl ContainerUnits {
             settings["data-root"].as_str().map(str::to_owned)
         };
         let data = self.data_root_of_dockerd().or_else(configured);
-        let of_snap = Some(SNAP_DATA).filter(|path| self.inside(path).exists());
+        let of_snap = Some(SNAP_DATA).filter(|path| self.below_root(path).exists());
         let data = data.as_deref().or(of_snap).unwrap_or("/var/lib/docker");
-        self.inside(data)
+        self.below_root(data)
     }
 
     fn data_root_of_dockerd(&self) -> Option<String> {
@@ -175,7 +168,7 @@ impl ContainerUnits {
             value.split('"').nth(1).filter(|_| is_directory)
         });
         let usual = ["/var/lib/containers/storage", "/run/containers/storage"];
-        let directories = configured.chain(usual).map(|path| self.inside(path));
+        let directories = configured.chain(usual).map(|path| self.below_root(path));
         let of_drivers = directories.flat_map(os::file::entries).map(|it| it.path());
         let lists = of_drivers.flat_map(|it| {
             ["containers.json", "volatile-containers.json"].map(|list| it.join(list))
@@ -187,7 +180,7 @@ impl ContainerUnits {
         Container::new(Engine::Podman, entry.names.first()?)
     }
 
-    fn inside(&self, path: &str) -> PathBuf {
+    fn below_root(&self, path: &str) -> PathBuf {
         self.root.join(path.trim_start_matches('/'))
     }
 }
@@ -195,6 +188,23 @@ impl ContainerUnits {
 fn docker_container(directory: &Path) -> Option<Container> {
     let configuration: DockerConfiguration = read_json(&directory.join("config.v2.json"))?;
     Container::new(Engine::Docker, configuration.name.trim_start_matches('/'))
+}
+
+/// Whether the container with this directory publishes a port; none if its files are unreadable.
+fn docker_publishes(directory: &Path, port: &str) -> Option<bool> {
+    let settings: Value = read_json(&directory.join("hostconfig.json"))?;
+    // only the state has the ports that Docker has chosen
+    let state: Value = read_json(&directory.join("config.v2.json"))?;
+    let tables = [
+        &settings["PortBindings"],
+        &state["NetworkSettings"]["Ports"],
+    ];
+    let lists = tables
+        .into_iter()
+        .filter_map(Value::as_object)
+        .flat_map(|table| table.values());
+    let mut bindings = lists.filter_map(Value::as_array).flatten();
+    Some(bindings.any(|binding| binding["HostPort"] == *port))
 }
 
 fn read_json<T: DeserializeOwned>(path: &Path) -> Option<T> {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use agent_plan::FileState;
+use agent_plan::{Failure, FileState, Version};
 use records::RecordKind;
 use tokio::time::{Instant, sleep};
-use unitfile::UnitFile;
+use unitfile::{UnitFile, UnitName};
 
 use crate::agent::Agent;
 use crate::failure::with_causes;
@@ -25,15 +25,18 @@ impl Agent {
     /// and then. Never returns.
     pub(crate) async fn follow_podman(&self) {
         let podman = &self.containers.podman;
-        let (mut generated_for, mut collect_at) = (None, Instant::now());
+        // the installation of podman that has generated all present services
+        let mut generated_for = None;
+        let mut collect_at = Instant::now();
         let mut must_reload = false;
         loop {
             let installation = podman.installation();
-            if installation != generated_for
-                && self.containers.read_version().await
-                && self.regenerate_services(&mut must_reload).await
-            {
-                generated_for = installation;
+            if installation != generated_for {
+                // after a failure of either step, the next round tries again
+                let has_read_version = self.containers.read_version().await;
+                if has_read_version && self.regenerate_services(&mut must_reload).await {
+                    generated_for = installation;
+                }
             }
             if installation.is_some() && Instant::now() >= collect_at {
                 collect_at = Instant::now() + COLLECTION_INTERVAL;
@@ -62,24 +65,14 @@ impl Agent {
             let FileState::Present(version) = found.file else {
                 continue;
             };
-            if self
+            let is_outdated = self
                 .files
                 .installed_quadlet(&unit)
-                .is_none_or(|installed| installed.podman == podman)
-            {
+                .is_some_and(|installed| installed.podman != podman);
+            if !is_outdated {
                 continue;
             }
-            let replaced = self.containers.generate(&version).await.and_then(|text| {
-                // Rewrite the unit's drop-in for the cluster's DNS names if its files are missing.
-                // The drop-in of release 1.2.0 lacks the options that the new service expects.
-                if self.files.lacks_view(&unit) {
-                    self.files.write_names(&version, &Credentials::default())?;
-                }
-                Ok(self
-                    .files
-                    .replace_generated(&version, &text.unwrap_or_default())?)
-            });
-            match replaced {
+            match self.regenerate_service(&unit, &version).await {
                 Ok(()) => *must_reload = true,
                 Err(failure) => {
                     tracing::warn!(%unit, problem = failure.problem, "keeping the service of an earlier podman");
@@ -96,6 +89,17 @@ impl Agent {
             *must_reload = false;
         }
         is_complete
+    }
+
+    async fn regenerate_service(&self, unit: &UnitName, version: &Version) -> Result<(), Failure> {
+        let text = self.containers.generate(version).await?.unwrap_or_default();
+        // Rewrite the unit's drop-in for the cluster's DNS names if the files that it refers to are
+        // missing. The drop-in of release 1.2.0 lacks the options that the new service expects.
+        if self.files.lacks_view(unit) {
+            self.files.write_names(version, &Credentials::default())?;
+        }
+        self.files.replace_generated(version, &text)?;
+        Ok(())
     }
 
     /// Removes the pulled images that no unit file names. Checks this machine's files first, so

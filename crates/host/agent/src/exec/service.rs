@@ -1,4 +1,8 @@
-//! The unit file of the service that runs a command.
+//! The unit file of the temporary service that runs a command of `fleetctl exec`.
+//!
+//! The file usually does not contain the command. For `ls` in the container `web`, it has
+//! `ExecStart=-fleetd run-task SOCKET podman exec ... web`. That process gets `ls` and the streams
+//! from the agent's socket, and becomes `podman exec ... web ls`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -50,9 +54,10 @@ impl Service<'_> {
         let shell = command_line(["/bin/sh", "-c", r#"exec "$@""#, "sh"]);
         let command = command_line(words(self.start).iter().map(String::as_str));
         let confined = format!("{}ExecStart=-{shell} {command}\n", self.stream_options);
+        let (no_wrapper, no_options) = ("", "");
         Texts {
             confined: Some(self.text(files, execution, &confined)),
-            ..self.task(files, execution, "", "")
+            ..self.task(files, execution, no_wrapper, no_options)
         }
     }
 
@@ -90,22 +95,21 @@ impl Service<'_> {
         };
         // start the container's volumes and networks, but with `Wants=`: `Requires=` would run the
         // command again after their restart
-        let needed = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
-        let needed = Vec::from_iter(needed.filter(|unit| {
-            unit.ends_with("-volume.service") || unit.ends_with("-network.service")
-        }))
-        .join(" ");
+        let is_volume_or_network =
+            |unit: &String| unit.ends_with("-volume.service") || unit.ends_with("-network.service");
+        let dependencies = generated("Unit", "Requires").chain(generated("Unit", "BindsTo"));
+        let needed = Vec::from_iter(dependencies.filter(is_volume_or_network)).join(" ");
         let mut commands = format!("[Unit]\nWants={needed}\nAfter={needed}\n[Service]\n");
         // writing to a string cannot fail
         for line in generated("Service", "ExecStartPre") {
             let _ = writeln!(commands, "ExecStartPre={}", silenced(&line));
         }
         let remove = format!("-podman rm --force --ignore --volumes --time=0 {}", self.id);
-        let secrets =
+        let remove_secrets =
             generated("Service", "ExecStopPost").filter(|line| line.contains(" secret rm "));
         // remove the container twice: after systemd has killed conmon, the first attempt only
         // notices that conmon is gone
-        for line in [remove.clone(), remove].into_iter().chain(secrets) {
+        for line in [remove.clone(), remove].into_iter().chain(remove_secrets) {
             let _ = writeln!(commands, "ExecStopPost={}", silenced(&line));
         }
         commands += "Delegate=yes\nKillMode=mixed\n";
@@ -135,11 +139,11 @@ impl Service<'_> {
             [&own_program(), self.socket].map(|path| path.display().to_string());
         let runner = command_line([&program, "run-task", &socket]);
         // only systemd can make the unit's user the owner of a terminal
-        let terminal = self
-            .start
-            .terminal
-            .as_ref()
-            .map_or("", |_| self.stream_options);
+        let terminal = if self.start.terminal.is_some() {
+            self.stream_options
+        } else {
+            ""
+        };
         let commands =
             format!("{terminal}StandardError=journal\n{options}ExecStart=-{runner} {wrapper}\n");
         Texts {

@@ -2,6 +2,9 @@
 //!
 //! systemd connects the service to a socket of fleetd before it drops any rights. The service ends when
 //! that connection does, so it does not outlive fleetd.
+//!
+//! One service runs many checks. For each, fleetd sends the line [`REQUEST`]. The service runs the
+//! command, and answers with the output, the same text, and the exit status.
 
 use std::fs;
 use std::io;
@@ -56,32 +59,32 @@ impl<'a> CommandRunner<'a> {
     pub(super) async fn run(&mut self, command: &str, limit: Duration) -> Verdict {
         let mut connection = match self.connection.take() {
             Some(connection) => connection,
-            None => {
-                let started = timeout(START_TIMEOUT, self.start(command)).await;
-                let late = |_| {
-                    Err(format!(
-                        "systemd has not started it within {START_TIMEOUT:?}"
-                    ))
-                };
-                let started = started.unwrap_or_else(late);
-                started.map_err(|error| format!("cannot run the command: {error}"))?
-            }
+            None => self
+                .start_in_time(command)
+                .await
+                .map_err(|error| format!("cannot run the command: {error}"))?,
         };
         let mut output = Vec::new();
-        let failure = match timeout(limit, request(&mut connection, &mut output)).await {
-            Ok(Ok(0)) => None,
-            Ok(Ok(status)) => Some(format!("exit status {status}")),
-            Ok(Err(_)) => return Err(with_last_line("the command was killed", &output)),
-            Err(_) => {
-                self.close().await;
-                return Err(with_last_line(
-                    &format!("no result within {limit:?}"),
-                    &output,
-                ));
-            }
+        let Ok(answer) = timeout(limit, request(&mut connection, &mut output)).await else {
+            self.close().await;
+            let failure = format!("no result within {limit:?}");
+            return Err(with_last_line(&failure, &output));
         };
+        let Ok(status) = answer else {
+            return Err(with_last_line("the command was killed", &output));
+        };
+        // only a service that has answered is kept for the next check
         self.connection = Some(connection);
-        failure.map_or(Ok(()), |failure| Err(with_last_line(&failure, &output)))
+        if status != 0 {
+            return Err(with_last_line(&format!("exit status {status}"), &output));
+        }
+        Ok(())
+    }
+
+    async fn start_in_time(&mut self, command: &str) -> Result<UnixStream, String> {
+        timeout(START_TIMEOUT, self.start(command))
+            .await
+            .map_err(|_| format!("systemd has not started it within {START_TIMEOUT:?}"))?
     }
 
     /// Stops the service, and removes its files.
@@ -113,8 +116,8 @@ impl<'a> CommandRunner<'a> {
         };
         let service =
             service.ok_or_else(|| format!("the name fleet-health-{unit} is too long or in use"))?;
-        // stop the service first: an earlier agent may have left it, and systemd reads the file of
-        // a stopped service again
+        // Stop the service first: an earlier agent may have left it, and systemd reads the file of
+        // a stopped service again. `close` needs `self.service` and clears it, so it is set twice.
         self.service = Some(service.clone());
         self.close().await;
         self.service = Some(service.clone());

@@ -1,13 +1,18 @@
 //! Takes the data of Quadlets out of the trees of their files.
 //!
-//! Where `/opt/fleet` is `/var/opt/fleet`, releases before 1.6.0 gave a Quadlet's link the path of its
-//! data. The container then wrote into the tree, and each new version began without the data.
+//! A *tree* is the directory with the shipped files of one version. db.container finds its tree
+//! through the *usual link* `/opt/fleet/db`, and keeps its data in `/var/opt/fleet/db`. On some
+//! machines, `/opt/fleet` and `/var/opt/fleet` are *joined*: they are one directory. Before release
+//! 1.6.0, the container then wrote through the link into the tree, and each new version began
+//! without the data.
+//!
+//! The recovery has three steps:
+//!
+//! 1. The service switches to the *link apart*, `/opt/fleet/.files/db`.
+//! 2. The usual link is removed.
+//! 3. The data moves from the tree to the freed path.
 //!
 //! Each step can be repeated, and a container keeps running: its mount follows the directory.
-//!
-//! For db.container, the recovery has three steps. The service switches from the link
-//! `/opt/fleet/db` to `/opt/fleet/.files/db`. The first link is removed. The data moves from the
-//! *tree*, which is the directory with the shipped files of one version, to the freed path.
 
 use std::fs;
 use std::io;
@@ -43,15 +48,20 @@ impl UnitFiles {
             let unit = &version.spec.names.record;
             tracing::error!(%unit, error = %with_causes(error), "cannot separate data from shipped files");
         };
-        versions.retain(|version| {
-            let switched = self.switch_to_link_apart(version);
-            must_reload |= matches!(switched, Ok(true));
-            switched.inspect_err(|error| warn(version, error)).is_ok()
-        });
+        let mut switched = Vec::new();
+        for version in &versions {
+            match self.switch_to_link_apart(version) {
+                Ok(has_rewritten_service) => {
+                    must_reload |= has_rewritten_service;
+                    switched.push(version);
+                }
+                Err(error) => warn(version, &error),
+            }
+        }
         if must_reload {
             systemd.reload().await?;
         }
-        for version in &versions {
+        for version in switched {
             if let Err(error) = self.trees.move_data(version).await {
                 warn(version, &error);
             }
@@ -90,23 +100,21 @@ impl Trees {
         }
         let previous = linked_manifest(&self.link_path_in(PREVIOUS, unit)).map(|it| self.tree(it));
         for path in data_paths(version) {
-            let place = data.join(&path);
+            let destination = data.join(&path);
             if let Some(tree) = self.tree_of(unit) {
                 // a link in the tree means that another instance has shared this directory and has
                 // moved it out already; keep sharing it
-                if let Some(shared) = fs::read_link(tree.path.join(&path))
-                    .ok()
-                    .filter(|_| had_link)
-                {
+                if had_link && let Ok(shared) = fs::read_link(tree.path.join(&path)) {
                     tracing::warn!(%unit, path = %shared.display(), "sharing the data of another unit, as before");
-                    create_directory(place.parent().unwrap_or(&data), 0o755)?;
-                    super::replace_link(&place, &shared.display().to_string())?;
+                    create_directory(destination.parent().unwrap_or(&data), 0o755)?;
+                    super::replace_link(&destination, &shared.display().to_string())?;
                 }
-                let is_free = os::file::entries(&place).next().is_none();
+                let is_free = os::file::entries(&destination).next().is_none();
                 tree.move_out(&path, &data, is_free).await?;
             }
             if let Some(tree) = previous.as_ref().filter(|tree| tree.has_data_at(&path)) {
-                tree.move_out(&path, &data, !place.exists()).await?;
+                let is_free = !destination.exists();
+                tree.move_out(&path, &data, is_free).await?;
             }
         }
         if let Some(tree) = self.tree_of(unit).filter(|it| had_link && it.has_data()) {

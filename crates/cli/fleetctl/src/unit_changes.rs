@@ -1,5 +1,7 @@
 //! Sends changes of units to the server and waits for them. Shared by `submit`, `load`, `start`,
 //! `stop`, `unload` and `restart`.
+//!
+//! A unit *settles* when it has run for its settle time without a crash.
 
 mod replace;
 
@@ -81,11 +83,13 @@ impl UnitChange {
         }
     }
 
-    /// As [`set_state`](Self::set_state), but the start of a global unit is waited for, too.
+    /// As [`set_state`](Self::set_state), but the command also waits for the start of a global
+    /// unit that is not pending.
     pub(crate) fn awaited(before: UnitStatus) -> Self {
+        let awaits_global_start = before.global && before.pending_reason.is_empty();
         UnitChange {
-            settle_time: (before.global && before.pending_reason.is_empty())
-                .then_some(Duration::ZERO),
+            // `wait_for_changes` waits for a global unit if it has any settle time, even zero
+            settle_time: awaits_global_start.then_some(Duration::ZERO),
             ..UnitChange::set_state(before)
         }
     }
@@ -181,6 +185,8 @@ pub(crate) async fn wait_for_changes(
         .iter()
         .map(|change| change.name.as_str())
         .collect();
+    // `Wait` follows the units of rollouts through `sent.rollouts`, so they are left out here. With
+    // `--no-block` nothing follows them, and they get a "Triggered" line like the others.
     let (global, single): (Vec<&UnitChange>, Vec<&UnitChange>) = changes
         .iter()
         .filter(|change| !failed.contains(change.name()) && !change.is_template())
@@ -241,18 +247,25 @@ impl Sent {
         }
         result.warnings.iter().for_each(warnings::warn);
         let is_in_rollout = !result.rollout.is_empty();
-        // fleet 1.0 prints "Unit ... inactive" for each submitted file, and scripts may read that.
-        // They get the line even in a rollout, except for a change with a settle time, which fleet
-        // 1.0 does not have.
-        let is_terminal = std::io::stdout().is_terminal();
-        let is_for_scripts = change.settle_time.is_none() && !is_terminal;
-        let is_expected = !is_terminal || client.keeps_fleet_messages();
-        if has_file && is_expected && (!is_in_rollout || is_for_scripts) {
+        if has_file && prints_inactive(client, change, is_in_rollout) {
             output::print(&format!("Unit {name} inactive"));
         }
         if is_in_rollout {
             self.rollouts.push(result);
         }
+    }
+}
+
+/// Whether a submitted file gets the line "Unit web.service inactive", as in fleet 1.0.
+///
+/// The line is misleading in a rollout, where the unit keeps running. Scripts may read it, so they
+/// get it even then, except for a change with a settle time, which fleet 1.0 does not have.
+fn prints_inactive(client: &Client, change: &UnitChange, is_in_rollout: bool) -> bool {
+    let is_script = !std::io::stdout().is_terminal();
+    if is_in_rollout {
+        is_script && change.settle_time.is_none()
+    } else {
+        is_script || client.keeps_fleet_messages()
     }
 }
 
@@ -270,13 +283,13 @@ pub(crate) async fn send_changes(
 ) -> anyhow::Result<Sent> {
     let to_send = || changes.iter().filter(|change| change.needs_request(goal));
     let updates: Vec<&UnitChange> = to_send().filter(|change| change.is_update()).collect();
-    let must_settle = |change: &&UnitChange| change.global || change.settle_time.is_some();
-    let rollout = updates.len() > 1 || updates.iter().any(must_settle);
+    let needs_rollout = |change: &&UnitChange| change.global || change.settle_time.is_some();
+    let allows_rollout = updates.len() > 1 || updates.iter().any(needs_rollout);
     check_rollout_size(client, &updates)
         .await
         .context(goal.error_prefix())?;
     let (mut changes, mut sent) = (Vec::from_iter(to_send()), Sent::default());
-    if rollout && changes.len() > BATCH_SIZE {
+    if allows_rollout && changes.len() > BATCH_SIZE {
         // send running units first: the first batch must begin the rollout that later batches join
         changes.sort_by_key(|change| {
             let mut states = change.before.states.iter();
@@ -290,7 +303,7 @@ pub(crate) async fn send_changes(
             .first()
             .map(|change| change.set.clone())
             .unwrap_or_default(),
-        rollout,
+        rollout: allows_rollout,
         start: changes.iter().any(|change| change.start_again),
     };
     let results = client
@@ -358,6 +371,7 @@ pub(crate) async fn destroy_units<'a>(
     while let Some((name, result)) = results.next().await {
         match result {
             Ok(true) => output::print(&format!("Destroyed {name}")),
+            // the unit does not exist
             Ok(false) => continue,
             Err(error) if error.remedy().is_some() => return Err(error),
             Err(error) => {

@@ -39,21 +39,21 @@ impl Vault {
         view: &watch::Sender<T>,
     ) -> io::Result<()> {
         let mut watches = Vec::from_iter(prefixes.iter().map(|prefix| self.0.watch_vault(prefix)));
-        let (mut first, mut names) = (T::default(), BTreeSet::new());
+        let (mut initial, mut names) = (T::default(), BTreeSet::new());
         for watch in &mut watches {
             let (entries, _) = watch.next().await;
             for entry in self.decrypt(entries).await? {
-                enter(&mut first, &entry.name, entry.value.as_deref());
+                enter(&mut initial, &entry.name, entry.value.as_deref());
                 names.insert(entry.name);
             }
         }
-        view.send_replace(first);
+        view.send_replace(initial);
         loop {
             let updates = Vec::from_iter(watches.iter_mut().map(|watch| Box::pin(watch.next())));
-            let ((entries, is_complete), index, _) = select_all(updates).await;
+            let ((entries, is_full_listing), index, _) = select_all(updates).await;
             let entries = self.decrypt(entries).await?;
             view.send_modify(|view| {
-                if is_complete {
+                if is_full_listing {
                     // the watch has listed its prefix again, so drop all earlier values below it
                     let replaced = names
                         .iter()
@@ -91,7 +91,11 @@ impl Vault {
             let mut value = before.as_deref().map(serde_json::from_slice).transpose()?;
             let result = change(&mut value);
             let after = value.as_ref().map(serde_json::to_vec).transpose()?;
-            if after == before || self.write(name, revision, after).await? {
+            if after == before {
+                return Ok(result);
+            }
+            let is_written = self.write(name, revision, after).await?;
+            if is_written {
                 return Ok(result);
             }
         }
@@ -114,6 +118,8 @@ impl Vault {
         Ok(())
     }
 
+    /// Encrypts and stores a value; `None` deletes it. Returns false if the entry has changed since
+    /// `revision`, which is 0 for an entry that did not exist.
     async fn write(&self, name: &str, revision: i64, plain: Option<Vec<u8>>) -> io::Result<bool> {
         let cipher = self.cipher().await?;
         let value = plain

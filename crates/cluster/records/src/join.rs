@@ -20,7 +20,9 @@
 //! Registering with another boot id ends the machine's claims, its rights to run fenced units. But
 //! the claims may be those of a *twin*: another computer with the same id, such as the original of
 //! a cloned machine, whose units may still run. The machine then waits until the claims are gone,
-//! or the registration has been absent for as long as they last.
+//! or the registration has been absent for as long as they last. For example, the original of
+//! m1 is cut off, and its claim says that db.service stops within 30 seconds. The clone lets the
+//! registration expire, sees it absent for 30 seconds, and only then registers.
 //!
 //! A registration that moves to another lease keeps its create-revision, the machine's generation:
 //! the schedule stays valid.
@@ -106,7 +108,9 @@ impl Registry {
                 min_epoch: self.epoch(),
                 ..machine.clone()
             };
-            let was_absent_for = std::mem::take(&mut absent_for);
+            // every branch below restarts the count, except the wait for the twin
+            let was_absent_for = absent_for;
+            absent_for = Duration::ZERO;
             let twin_may_run_units = twin_stops_after.is_some_and(|time| was_absent_for < time);
             // `None` means that this attempt has not joined, and the loop reads everything again
             let joined = match owner {
@@ -117,12 +121,7 @@ impl Registry {
                             "another computer with this machine's ID may still run fenced units: waiting"
                         );
                     }
-                    sleep(TWIN_INTERVAL).await;
-                    // count only short gaps between reads: in a longer gap, the twin may have
-                    // registered and lost its lease again
-                    if read_at.elapsed() < ttl.max(TWIN_INTERVAL * 2) {
-                        absent_for = was_absent_for + TWIN_INTERVAL;
-                    }
+                    absent_for = wait_for_twin(was_absent_for, read_at, ttl).await;
                     None
                 }
                 None => self.register(machine, ttl_seconds, no_new_claim).await?,
@@ -260,7 +259,7 @@ impl Registry {
             Err(error) if error.is_lease_not_found() => return Ok(None),
             written => written?,
         };
-        let membership = self.membership(machine, lease, &response);
+        let membership = self.membership_if_written(machine, lease, &response);
         Ok(membership.map(|membership| Membership {
             inherited_states: self.units_with_states(&info.keys),
             write_sequence: Arc::new(WriteSequence::after_earlier_process()),
@@ -333,14 +332,15 @@ impl Registry {
             ttl_seconds,
             requested,
         };
-        let membership = self.membership(machine, lease, &response);
+        let membership = self.membership_if_written(machine, lease, &response);
         if membership.is_none() {
             self.etcd.revoke_lease(id).await?;
         }
         Ok(membership)
     }
 
-    /// Writes the registration if all `guards` hold. Reads it in either case.
+    /// Writes the registration if all `guards` hold, and no other machine has locked it in order to
+    /// switch this one off. Reads the registration in either case.
     async fn write_registration(
         &self,
         machine: &Machine,
@@ -360,7 +360,7 @@ impl Registry {
     ///
     /// The comparison may have failed all the same: a repeated request fails when the first one was
     /// executed.
-    fn membership(
+    fn membership_if_written(
         &self,
         machine: &Machine,
         lease: Lease,
@@ -401,6 +401,19 @@ impl Registry {
 
     pub(crate) fn machine_key(&self, id: &MachineId) -> String {
         self.keyspace.key::<Machine>(id)
+    }
+}
+
+/// Sleeps until the next read, and returns for how long the registration is then known to be
+/// absent. After a long gap since `read_at`, the count begins again: the twin may have registered
+/// and lost its lease unnoticed.
+async fn wait_for_twin(absent_for: Duration, read_at: Instant, ttl: Duration) -> Duration {
+    sleep(TWIN_INTERVAL).await;
+    let max_gap = ttl.max(TWIN_INTERVAL * 2);
+    if read_at.elapsed() < max_gap {
+        absent_for + TWIN_INTERVAL
+    } else {
+        Duration::ZERO
     }
 }
 

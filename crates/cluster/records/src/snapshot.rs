@@ -13,6 +13,9 @@ use crate::decoding::without_delaying_others;
 use crate::records::{self, Record};
 use crate::{MAX_TXN_OPS, Registry};
 
+/// Asks etcd to read at its latest revision.
+const CURRENT_REVISION: i64 = 0;
+
 /// A kind of record that a snapshot can contain. `records/mod.rs` describes all kinds.
 // the kinds are read in this order, so that files come before the units that need them
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -88,7 +91,9 @@ impl Registry {
     pub async fn snapshot(&self, kinds: &[RecordKind]) -> Result<Cluster, Error> {
         let kinds: BTreeSet<RecordKind> = kinds.iter().copied().collect();
         let ranges: Vec<Range> = kinds.into_iter().map(|kind| self.range_of(kind)).collect();
-        let (revision, found) = self.read_ranges("reading the registry", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading the registry", CURRENT_REVISION, &ranges)
+            .await?;
         Ok(self.to_cluster(revision, &found))
     }
 
@@ -135,7 +140,9 @@ impl Registry {
             .iter()
             .map(|hash| self.key_range::<records::File>(hash))
             .collect();
-        let (revision, found) = self.read_ranges("reading unit files", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading unit files", CURRENT_REVISION, &ranges)
+            .await?;
         let files = self.to_cluster(revision, &found).files.into_iter();
         Ok(files.map(|(hash, record)| (hash, record.file)).collect())
     }
@@ -156,6 +163,8 @@ impl Registry {
         }
     }
 
+    /// Reads three times at one revision, because each read gives the keys of the next: the units
+    /// and their targets, then their files and states, then the volumes that the files name.
     async fn try_placements(&self, units: &[UnitName]) -> Result<Cluster, Error> {
         let ranges_of = |unit| {
             [
@@ -164,7 +173,9 @@ impl Registry {
             ]
         };
         let ranges = Vec::from_iter(units.iter().flat_map(ranges_of));
-        let (revision, found) = self.read_ranges("reading units", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading units", CURRENT_REVISION, &ranges)
+            .await?;
         let mut cluster = self.to_cluster(revision, &found);
         let files = BTreeSet::from_iter(cluster.units.values().map(|unit| unit.hash));
         let files = files
@@ -196,7 +207,9 @@ impl Registry {
             self.key_range::<Machine>(machine),
             self.keyspace.schedule_of(machine),
         ];
-        let (revision, found) = self.read_ranges("reading a schedule", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading a schedule", CURRENT_REVISION, &ranges)
+            .await?;
         Ok(self.to_cluster(revision, &found))
     }
 
@@ -207,7 +220,9 @@ impl Registry {
     #[boxed::future]
     pub async fn set_snapshot(&self, set: &str) -> Result<Cluster, Error> {
         let ranges = [self.key_range::<model::deployment::SetRecord>(&set.to_owned())];
-        let (revision, found) = self.read_ranges("reading a set", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading a set", CURRENT_REVISION, &ranges)
+            .await?;
         Ok(self.to_cluster(revision, &found))
     }
 
@@ -237,7 +252,9 @@ impl Registry {
             .iter()
             .map(|unit| self.keyspace.states_of(unit))
             .collect();
-        let (revision, found) = self.read_ranges("reading unit states", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading unit states", CURRENT_REVISION, &ranges)
+            .await?;
         Ok(self.to_cluster(revision, &found).unit_states)
     }
 
@@ -254,7 +271,9 @@ impl Registry {
         let services = BTreeMap::from_iter(units.iter().map(|unit| (service(unit), unit)));
         let range = |unit| self.keyspace.states_of_service(unit);
         let ranges: Vec<Range> = services.into_values().map(range).collect();
-        let (revision, found) = self.read_ranges("reading unit states", 0, &ranges).await?;
+        let (revision, found) = self
+            .read_ranges("reading unit states", CURRENT_REVISION, &ranges)
+            .await?;
         Ok(self.to_cluster(revision, &found).unit_states)
     }
 
@@ -287,7 +306,8 @@ impl Registry {
             ]
         };
         let ranges: Vec<Range> = units.iter().flat_map(ranges_of).collect();
-        self.read_ranges("reading units", 0, &ranges).await
+        self.read_ranges("reading units", CURRENT_REVISION, &ranges)
+            .await
     }
 
     /// Returns the keys of the files that the units use, and of the machines in their targets and
@@ -373,7 +393,7 @@ impl Registry {
             match self.try_read_ranges(operation, revision, ranges).await {
                 // try again: the revision of the first transaction was compacted before the last
                 // one
-                Err(error) if revision == 0 && error.is_compacted() => {}
+                Err(error) if revision == CURRENT_REVISION && error.is_compacted() => {}
                 result => return result,
             }
         }
@@ -390,7 +410,7 @@ impl Registry {
             let reads: Vec<TxnOp> = batch.iter().map(|range| read(range, revision)).collect();
             let txn = Txn::new().and_then(reads);
             let response = self.etcd.read_txn(operation, txn).await?;
-            if revision == 0 {
+            if revision == CURRENT_REVISION {
                 revision = response.header().map_or(0, |header| header.revision());
             }
             found.extend(txn_records(&response));

@@ -3,6 +3,9 @@
 //!
 //! It asks the other machines for their instances, as a fleetd without the records does. For its own
 //! machine, the kernel tells whether each port still has the same owner.
+//!
+//! The *routes* are a file that leads each domain to its instances. They expire unless they are
+//! renewed, and the front is *open* until then.
 
 use std::convert::Infallible;
 use std::io;
@@ -65,40 +68,46 @@ impl RouteKeeper {
     /// has what the keeper wrote, and so stops as soon as fleetd writes again.
     #[boxed::future]
     pub async fn run(&self) -> Infallible {
-        let (reader, mut written) = (self.names.routes().cached(), None);
+        let reader = self.names.routes().cached();
+        // what the keeper wrote last; none while fleetd renews the routes
+        let mut written: Option<Routes> = None;
         let mut previous = reader.get();
         loop {
             let (latest, now) = (reader.get(), boot_time());
-            let is_new = std::mem::replace(&mut previous, latest.clone()) != latest;
-            let is_own = *latest == written;
-            let is_due =
-                |routes: &&Routes| routes.is_open(now) && (is_own || routes.age(now) > PATIENCE);
+            let is_from_keeper = *latest == written;
+            let fleetd_has_written = latest != previous && !is_from_keeper;
+            previous = latest.clone();
+            let is_due = |routes: &&Routes| {
+                routes.is_open(now) && (is_from_keeper || routes.age(now) > PATIENCE)
+            };
             let Some(routes) = Option::as_ref(&latest).filter(is_due) else {
-                if is_new && !is_own {
+                if fleetd_has_written {
                     written = None;
                     self.note_owners().await;
                 }
                 sleep(IDLE_INTERVAL).await;
                 continue;
             };
-            // fleetd may have written the routes while the machines were asked
-            if let Some(next) = self
-                .plan(routes, now)
-                .await
-                .filter(|_| reader.get() == latest)
+            // read the file again: fleetd may have written it while `plan` asked the machines
+            if let Some(next) = self.plan(routes, now).await
+                && reader.get() == latest
             {
-                match self.names.routes().write_as_deputy(&next) {
-                    Ok(()) if written.replace(next).is_none() => {
-                        tracing::warn!(
-                            "fleetd does not renew the routes of the front: keeping them"
-                        );
-                    }
-                    Ok(()) => {}
-                    Err(error) => tracing::error!(%error, "cannot write the routes of the front"),
-                }
+                self.write(next, &mut written);
             }
             sleep(INTERVAL).await;
         }
+    }
+
+    /// Replaces the file, and on success notes its content in `written`.
+    fn write(&self, routes: Routes, written: &mut Option<Routes>) {
+        if let Err(error) = self.names.routes().write_as_deputy(&routes) {
+            tracing::error!(%error, "cannot write the routes of the front");
+            return;
+        }
+        if written.is_none() {
+            tracing::warn!("fleetd does not renew the routes of the front: keeping them");
+        }
+        *written = Some(routes);
     }
 
     /// Returns none if the machine has no front any more.

@@ -45,11 +45,11 @@ Example:
 
 pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<ExitCode> {
     let template = parse_template(client, &options.template).await?;
-    let service = [
+    let patterns = [
         template.to_string(),
         template.as_str().replacen('@', "@*", 1),
     ];
-    let service = crate::unit_argument::parse_arguments(client.namespace(), &service);
+    let service = crate::unit_argument::parse_arguments(client.namespace(), &patterns);
     crate::wait::after_deployments(client, &service, &options.blocking).await;
     let Options {
         count, blocking, ..
@@ -62,9 +62,7 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     let scaled = client.scale(template.as_str(), &request).await;
     // a user who may change nothing still succeeds if the count is right already
     if let Err(ClientError::Api { code: 403, .. }) = scaled
-        && let Ok(units) = client.unit_summaries().await
-        && unit_directory::scale(&template, *count, &units)
-            .is_ok_and(|scaling| scaling.start.is_empty() && scaling.remove.is_empty())
+        && has_count(client, &template, *count).await
     {
         output::eprint(&format!("{template} has {count} instances already"));
         return Ok(ExitCode::SUCCESS);
@@ -74,11 +72,12 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
         ClientError::Api { code: 409, .. } => anyhow::Error::new(error),
         error => anyhow::Error::new(error).context(format!("Unable to scale {template}")),
     })?;
-    let (succeeded, instances) = match scaled {
+    let (succeeded, instances_in_file) = match scaled {
         Some(scaled) => (follow(client, &scaled, options).await?, scaled.instances),
+        // the cluster is too old for this operation, so fleetctl changes the instances itself
         None => earlier_release::operations::scale(client, &template, *count, blocking).await?,
     };
-    if let Some(instances) = instances.filter(|instances| instances != count) {
+    if let Some(instances) = instances_in_file.filter(|instances| instances != count) {
         output::eprint(&format!(
             "{template} has Instances={instances}: the next \"fleetctl apply\" returns to this number"
         ));
@@ -86,9 +85,17 @@ pub(crate) async fn run(client: &Client, options: &Options) -> anyhow::Result<Ex
     Ok(exit_code(succeeded))
 }
 
-/// Waits for the scaling, and returns whether it has succeeded. Prints the same lines as
-/// `fleetctl start` and `fleetctl destroy`, because scripts read them.
-async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::Result<bool> {
+/// Whether scaling to `count` is known to change nothing.
+async fn has_count(client: &Client, template: &UnitName, count: u32) -> bool {
+    let Ok(units) = client.unit_summaries().await else {
+        return false;
+    };
+    unit_directory::scale(template, count, &units)
+        .is_ok_and(|scaling| scaling.start.is_empty() && scaling.remove.is_empty())
+}
+
+/// Prints the same lines as `fleetctl start`, because scripts read them.
+fn report_starts(scaled: &Scaled, options: &Options) {
     let (operation, no_block) = (&scaled.operation, options.blocking.no_block);
     let template = &operation.subject;
     if operation.steps.is_empty() {
@@ -114,16 +121,31 @@ async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::
         }
     }
     let kind = if scaled.global { "global unit" } else { "unit" };
-    for unit in launched.iter().filter(|_| no_block || scaled.global) {
-        output::print(&format!("Triggered {kind} {unit} start"));
+    if no_block || scaled.global {
+        for unit in launched {
+            output::print(&format!("Triggered {kind} {unit} start"));
+        }
     }
-    let only_starts_units = launched.len() == operation.steps.len();
+}
+
+/// Waits for the scaling, and returns whether it has succeeded. With `--no-block`, it waits only if
+/// an instance is removed or was refused, and for at most [`REMOVAL_LIMIT`].
+async fn follow(client: &Client, scaled: &Scaled, options: &Options) -> anyhow::Result<bool> {
+    report_starts(scaled, options);
+    let (operation, no_block) = (&scaled.operation, options.blocking.no_block);
+    let template = &operation.subject;
+    let only_starts_units = operation
+        .steps
+        .iter()
+        .all(|step| step.action != Action::Remove && step.progress != Progress::Refused);
     if no_block && only_starts_units {
         return Ok(true);
     }
-    let limit = no_block
-        .then_some(REMOVAL_LIMIT)
-        .or(wait_limit(options.blocking.block_attempts));
+    let limit = if no_block {
+        Some(REMOVAL_LIMIT)
+    } else {
+        wait_limit(options.blocking.block_attempts)
+    };
     let continues = || format!("Stopped waiting for {template}; the cluster continues to scale it");
     let outcome = until_operation_ends(client, operation.clone(), limit, output::print).await;
     let latest = outcome.with_context(continues)?;

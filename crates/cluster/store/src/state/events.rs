@@ -32,6 +32,9 @@ pub(crate) struct BatchLimit {
 
 /// Reads events from revision `from` on. A batch never splits a revision, so it may slightly exceed
 /// the limit.
+///
+/// # Errors
+/// The revision of the latest compaction, if that has discarded `from`.
 pub(crate) fn read(
     mvcc: &MvccStore,
     filter: &WatchFilter,

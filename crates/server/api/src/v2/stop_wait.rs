@@ -69,12 +69,16 @@ fn of_rename(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
     let set = cluster.units.get(unit)?.set.as_ref()?;
     let deployment = cluster.sets.get(set)?.active()?;
     let content = cluster.deployment_content(deployment)?;
-    let group = content
-        .unit(unit.as_str())
-        .filter(|planned| !planned.is_present())?
-        .group?;
-    let machine = cluster.targets.get(unit);
-    let machine = machine.filter(|_| deployment.group_state(group) == GroupState::TakingOver)?;
+    let planned = content.unit(unit.as_str())?;
+    if planned.is_present() {
+        return None;
+    }
+    // the group of a removed unit is the group that takes its place
+    let successor = planned.group?;
+    let machine = cluster.targets.get(unit)?;
+    if deployment.group_state(successor) != GroupState::TakingOver {
+        return None;
+    }
     let wait = DisruptionBudget::new(cluster)
         .may_stop(machine, &[unit], Cause::Rename)
         .err()?;
@@ -87,7 +91,10 @@ fn of_relocation(cluster: &Cluster, explainer: &Explainer, unit: &UnitName) -> O
         return Some(describe(Cause::Move, &of_move(cluster, explainer, unit)?));
     }
     let machine = cluster.targets.get(unit)?;
-    cluster.cordons.get(machine)?.drain?;
+    let is_draining = cluster.cordons.get(machine)?.drain.is_some();
+    if !is_draining {
+        return None;
+    }
     let wait = explainer.drain_waits(cluster, machine).remove(unit)?;
     Some(describe(Cause::Drain, &wait))
 }
@@ -114,9 +121,13 @@ fn of_restore(cluster: &Cluster, unit: &UnitName) -> Option<StopWait> {
         .operations
         .values()
         .filter(|operation| operation.is_running() && operation.subject == unit.as_str());
-    let mut due =
+    let mut next_steps =
         own.filter_map(|operation| operation.steps.iter().find(|step| step.progress.is_open()));
-    due.find(|step| (step.action, step.progress) == (Action::Replace, Progress::Waiting))?;
+    let awaits_replacement =
+        next_steps.any(|step| step.action == Action::Replace && step.progress == Progress::Waiting);
+    if !awaits_replacement {
+        return None;
+    }
     let wait = DisruptionBudget::new(cluster)
         .may_stop(cluster.targets.get(unit)?, &[unit], Cause::Restore)
         .err()?;

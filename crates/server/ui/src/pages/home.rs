@@ -155,13 +155,14 @@ impl Overview<'_> {
         });
         let units = self.units.iter().filter(|unit| unit.health.is_problem());
         problems.add(units, Some("/units?state=problem"), |unit| self.unit(unit));
-        let unlisted = self
+        // a job that is idle again is not among those units, but its last run may have failed
+        let idle = self
             .units
             .iter()
             .filter(|unit| unit.health == Health::Idle && !unit.is_global);
-        let unlisted: HashSet<&str> = unlisted.map(|unit| unit.name).collect();
+        let idle: HashSet<&str> = idle.map(|unit| unit.name).collect();
         let runs = failed_runs(self.statuses, self.runs).into_iter();
-        let runs = runs.filter(|last| unlisted.contains(&*last.unit));
+        let runs = runs.filter(|last| idle.contains(&*last.unit));
         problems.add(runs, Some("/jobs"), |UnitRun { unit, run, .. }| {
             html! {
                 (Health::Bad.badge(&format!("run {}", run.result.as_str()))) " " b { (unit_link(unit)) }
@@ -230,6 +231,7 @@ fn add_cluster_problems(
         html! { (Health::Bad.badge("cluster")) " " (machines.reason(&fault.message)) }
     });
     let orphans: Vec<&str> = orphans.iter().map(|orphan| orphan.name.as_str()).collect();
+    // all orphans together are one problem
     problems.add(orphans.iter().take(1), None, |_| {
         html! {
             (Health::Warning.badge("orphaned")) " " (names(&orphans))

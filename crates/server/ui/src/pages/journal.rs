@@ -108,6 +108,7 @@ pub(crate) async fn latest(visit: &Visit, unit: &UnitView, lines: u64, update: &
         return html! { p.muted { "No machine that is online has run the unit lately." } };
     }
     let mut entries = VecDeque::new();
+    // a live update of an open page needs no entries, because its script follows the journal
     if !update.is_update {
         match timeout(
             READ_TIMEOUT,
@@ -167,8 +168,11 @@ pub(crate) async fn follow(
     let journal = visit.client.journal(selection.request(&name, true)).await?;
     let lines = stream::unfold((journal, machines), |(mut journal, machines)| async move {
         loop {
-            // after an error, the browser connects again
-            if let Some(line) = line(&journal.next_item().await.ok()??, &machines) {
+            // end the stream even after an error: the browser connects again
+            let Ok(Some(item)) = journal.next_item().await else {
+                return None;
+            };
+            if let Some(line) = line(&item, &machines) {
                 let event = sse::Event::default().data(to_text(&line));
                 return Some((Ok::<_, Infallible>(event), (journal, machines)));
             }

@@ -14,7 +14,7 @@ use model::routing::PORT_RESERVATION;
 use model::{UnitSpec, glob};
 use unitfile::{UnitName, UnitType};
 
-use crate::unit::Units;
+use crate::unit::{Unit, Units};
 use crate::version::Version;
 
 /// The ports to which fronts may have a route, each with its unit.
@@ -40,8 +40,10 @@ impl SitePorts {
     /// Renews the reservations of the started sites. Any other reservation gets an end, and is
     /// dropped when that has come.
     pub(crate) fn follow(&mut self, units: &Units, now: Duration) {
+        // start the countdown of every reservation; the loop below resets it for started sites
         self.0.retain(|_, reservation| {
-            now < *reservation.until.get_or_insert(now + PORT_RESERVATION)
+            let end = *reservation.until.get_or_insert(now + PORT_RESERVATION);
+            now < end
         });
         // a site that is down may have been up a moment before this fleetd started
         let started = units
@@ -69,19 +71,24 @@ impl SitePorts {
         if starting.requirements.ports.is_empty() {
             return None;
         }
-        self.reserved_against(starting).or_else(|| {
-            // a started unit competes with its present version, any other with its next version
-            let mut others = units.values().filter_map(|other| {
-                let next = &other.starting_version()?.spec;
-                if other.seen.is_up() || other.should_run() {
-                    return Some(&other.file.version()?.spec);
-                }
-                let is_first =
-                    other.goal.intent.is_run() && next.names.record < starting.names.record;
-                (is_first && self.reserved_against(next).is_none()).then_some(next)
-            });
-            others.find_map(|other| contest(other, starting, None))
-        })
+        if let Some(holder) = self.reserved_against(starting) {
+            return Some(holder);
+        }
+        units
+            .values()
+            .filter_map(|other| self.version_ahead_of(starting, other))
+            .find_map(|ahead| contest(ahead, starting, None))
+    }
+
+    /// Returns the version of `other` whose ports take precedence over those of `starting`: the
+    /// version with which it was started, or its next version if it is first in line.
+    fn version_ahead_of<'a>(&self, starting: &UnitSpec, other: &'a Unit) -> Option<&'a UnitSpec> {
+        let next = &other.starting_version()?.spec;
+        if other.seen.is_up() || other.should_run() {
+            return Some(&other.file.version()?.spec);
+        }
+        let is_first = other.goal.intent.is_run() && next.names.record < starting.names.record;
+        (is_first && self.reserved_against(next).is_none()).then_some(next)
     }
 
     fn reserved_against(&self, starting: &UnitSpec) -> Option<Holder<'_>> {
@@ -117,8 +124,9 @@ fn contest<'a>(
     })
 }
 
-/// Whether two units give their domains to the same server. A helper unit may declare a domain for
-/// a server that it follows or requires, and so may two helpers of one server.
+/// Whether two units give their domains to the same server. For example, `shop` and `blog` may
+/// both name `nginx.service` in `Requires=` or `MachineOf=`, and declare its port. They then share
+/// the server with each other and with nginx itself. A container engine is not such a server.
 fn share_server(one: &UnitSpec, other: &UnitSpec) -> bool {
     fn servers(unit: &UnitSpec) -> BTreeSet<&str> {
         let required = unit

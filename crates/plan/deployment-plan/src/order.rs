@@ -212,12 +212,7 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
     let updated: BTreeMap<&str, (&DeployedUnit, usize)> = units
         .filter_map(|unit| Some((unit.name.as_str(), (unit, unit.group?))))
         .collect();
-    let credentials = content.credentials.iter();
-    // for each credential with a new value, the first group that uses it; later users join that one
-    let mut first_users: BTreeMap<&str, Option<usize>> = credentials
-        .filter(|credential| credential.action == CredentialAction::Set)
-        .map(|credential| (credential.name.as_str(), None))
-        .collect();
+    // the ties of the previous version count as well as those of the new version
     let versions = updated.values().flat_map(|&(unit, group)| {
         let hashes = unit
             .before
@@ -228,19 +223,31 @@ fn tied_groups(content: &Content, files: &Files) -> Graph {
     });
     let group_of = |unit: &str| updated.get(unit).map(|&(_, group)| group);
     let mut graph = Graph::of_ties(content.groups.len(), &Vec::from_iter(versions), group_of);
+
+    let new_values: BTreeSet<&str> = content
+        .credentials
+        .iter()
+        .filter(|credential| credential.action == CredentialAction::Set)
+        .map(|credential| credential.name.as_str())
+        .collect();
+    // each user of a new value joins the group of its first user
+    let mut first_users: BTreeMap<String, usize> = BTreeMap::new();
     for &(unit, group) in updated.values() {
-        let file = files.get(&unit.hash);
-        for credential in file.into_iter().flat_map(|file| used_credentials(file)) {
-            if let Some(first) = first_users.get_mut(credential.name.as_str()) {
-                graph.join(group, *first.get_or_insert(group));
-                // also tie the unit to its servers, which may have the same password in another
-                // credential
-                let servers = file
-                    .into_iter()
-                    .flat_map(|file| UpdatePolicy::servers(&unit.name, file));
-                servers
-                    .filter_map(|server| group_of(&server))
-                    .for_each(|server| graph.join(group, server));
+        let Some(file) = files.get(&unit.hash) else {
+            continue;
+        };
+        for credential in used_credentials(file) {
+            if !new_values.contains(credential.name.as_str()) {
+                continue;
+            }
+            let first_user = *first_users.entry(credential.name).or_insert(group);
+            graph.join(group, first_user);
+            // With `LogsInTo=db.service`, `web.env` and `db.env` may contain the same new password.
+            // A rollback of only one unit would lock web out.
+            for server in UpdatePolicy::servers(&unit.name, file) {
+                if let Some(server_group) = group_of(&server) {
+                    graph.join(group, server_group);
+                }
             }
         }
     }

@@ -1,4 +1,6 @@
 //! Turns a request into the next deployment of its set.
+//!
+//! The *content* of a deployment lists its units and credentials, and what happens to each of them.
 
 use std::collections::BTreeMap;
 use std::fmt::Write;
@@ -71,8 +73,6 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
     let number = latest.map_or(1, |latest| latest.number.saturating_add(1));
     let mut deployment = new_deployment(request, number, fingerprint(request, &hashes));
     let latest = latest.and_then(|latest| Some((latest, cluster.deployment_content(latest)?)));
-    // The same request joins the deployment in progress. Any other request gets a new content,
-    // which continues the unfinished changes of that deployment unless the request prunes.
     let (effect, content) = match latest {
         Some((latest, content))
             if latest.phase.is_active() && latest.fingerprint == deployment.fingerprint =>
@@ -85,23 +85,20 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
             if let Some(error) = check_set(cluster, request).or(restoring) {
                 return Err(vec![error]);
             }
-            let content =
-                match latest.filter(|(latest, _)| latest.phase.is_active() && !request.prune) {
-                    Some(replaced) => {
-                        let request = continued(cluster, request, replaced);
-                        deployment.canary = request.canary;
-                        let hashes = add_files(&request, &mut files);
-                        new_content(cluster, &request, &hashes, latest, &mut files)?
-                    }
-                    None => new_content(cluster, request, &hashes, latest, &mut files)?,
-                };
-            let repeated = latest.filter(|(latest, earlier)| {
-                latest.phase == Phase::Succeeded && is_repetition(&content, earlier)
-            });
-            let effect = repeated.map_or(Effect::Record, |(latest, _)| {
-                Effect::Unchanged(latest.number)
-            });
-            (effect, content)
+            // A request that replaces a deployment in progress inherits its unfinished changes,
+            // unless the request prunes and so describes the whole set.
+            let unfinished = latest.filter(|(latest, _)| latest.phase.is_active());
+            let content = if let Some(unfinished) = unfinished
+                && !request.prune
+            {
+                let merged = continued(cluster, request, unfinished);
+                deployment.canary = merged.canary;
+                let merged_hashes = add_files(&merged, &mut files);
+                new_content(cluster, &merged, &merged_hashes, latest, &mut files)?
+            } else {
+                new_content(cluster, request, &hashes, latest, &mut files)?
+            };
+            (effect_of(&content, latest), content)
         }
     };
     let files = files_of(&content, &files, cluster);
@@ -117,6 +114,17 @@ pub fn plan(cluster: &Cluster, request: &Request) -> Result<Plan, Vec<PlanError>
         skipped: skipped_units(cluster, request, &content),
         content,
     })
+}
+
+/// Decides whether a new content is recorded, or only repeats the latest deployment.
+fn effect_of(content: &Content, latest: Option<(&Deployment, &Content)>) -> Effect {
+    if let Some((latest, latest_content)) = latest
+        && latest.phase == Phase::Succeeded
+        && is_repetition(content, latest_content)
+    {
+        return Effect::Unchanged(latest.number);
+    }
+    Effect::Record
 }
 
 /// Adds the unit files of a request to `files`, and returns their hashes.
@@ -143,10 +151,12 @@ fn remembered_variables(
         let size = variables.iter().map(String::len).sum();
         limits::VARIABLE_NAMES.check(size).map(|()| variables)
     };
-    let earlier = set.map(|set| request.variables.over(&set.variables));
-    match earlier.map(checked) {
-        Some(all) if all.is_ok() || !request.prune => all,
-        _ => checked(request.variables.clone()),
+    let Some(set) = set else {
+        return checked(request.variables.clone());
+    };
+    match checked(request.variables.over(&set.variables)) {
+        Err(_) if request.prune => checked(request.variables.clone()),
+        with_earlier => with_earlier,
     }
 }
 
@@ -234,8 +244,8 @@ fn fingerprint(request: &Request, hashes: &BTreeMap<&UnitName, Hash>) -> Hash {
         let _ = writeln!(text, "restore {}", backup.id);
     }
     for (unit, (name, hash)) in request.units.values().zip(hashes) {
-        // leave the states out for an undo with data: those of jobs depend on files that such an
-        // undo replaces early
+        // An undo that restores data replaces unit files early, and the desired states of its jobs
+        // depend on these files. Leave the states out, so that a repeated request still joins it.
         let state = unit.state.filter(|_| request.restores.is_empty());
         let state = state.map_or("", |state| state.as_str());
         let _ = writeln!(text, "{name} {hash} {state}");

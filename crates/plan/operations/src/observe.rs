@@ -170,6 +170,7 @@ impl<'c> Observer<'c> {
         }
         let refusals = self.explainer().refusals(&unit.name);
         let machines = self.cluster.machines.len();
+        // an unmet `Condition...=` on every possible machine is not a failure, as in systemd
         if is_skipped(&refusals, machines) {
             return Verdict::Healthy;
         }
@@ -343,12 +344,19 @@ fn has_exited_cleanly(state: &UnitState) -> bool {
     model::activity::is_clean_exit(&state.crash) || state.activity() == model::Activity::Exited
 }
 
-/// Whether a machine still reports how this version had ended before it was asked to start it.
+/// Whether a state describes an attempt from before the present request to start this version.
+///
+/// For example, web has failed, and a deployment starts it again. Its machine reports the old
+/// failure until it has handled the request, and that report must not fail the deployment.
 fn is_of_earlier_attempt(unit: &Unit, state: &UnitState) -> bool {
     let is_unhandled = match state.current_state {
         DesiredState::Launched => state.start_request < unit.start_request,
-        // a problem without a crash belongs to the present start
-        _ => !state.crash.is_empty() || state.problem.is_empty(),
+        // The machine has not launched the unit. It has handled the request only if it reports
+        // what prevents the start: a problem that is not the crash of an earlier run.
+        _ => {
+            let is_start_prevented = !state.problem.is_empty() && state.crash.is_empty();
+            !is_start_prevented
+        }
     };
     state.hash == unit.hash && is_unhandled && !state.starting
 }

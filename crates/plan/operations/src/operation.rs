@@ -17,8 +17,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use model::Cluster;
 use model::operation::{Edit, Operation, RecordWrite, Step, Write};
+use model::{Cluster, MachineId};
 
 use crate::observe::Observer;
 use source::Source;
@@ -90,9 +90,13 @@ pub fn check_cancellable(cluster: &Cluster, operation: &Operation) -> Result<(),
     }
 }
 
-/// Returns the ended operations to delete. The latest operation is kept, so that no number is used
-/// twice, and so is the drain of a machine that is still drained: it tells the scheduler not to
-/// send failed units back there.
+/// Returns the ended operations to delete. These are kept:
+///
+/// - The operation with the highest number, so that no number is used twice.
+/// - The drain of a machine that is still drained. It tells the scheduler not to send failed units
+///   back there.
+/// - For [`RETENTION`], the newest operations within [`MAX_KEPT`] and [`MAX_TOTAL_STEPS`], and each
+///   operation that the API finds by its subject, such as the latest scaling of `web@.service`.
 fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
     let latest = cluster
         .operations
@@ -107,22 +111,28 @@ fn expired(cluster: &Cluster, now: Duration) -> Vec<&Operation> {
             .filter(|operation| !operation.is_running()),
     );
     ended.sort_by_key(|operation| Reverse((operation.revision, operation.number)));
-    let (mut count, mut steps, mut named) = (0, 0, BTreeSet::new());
-    // go from the newest to the oldest, and leave the operations to delete in the list
-    ended.retain(|operation| {
+    let mut expired = Vec::new();
+    let mut newer_steps = 0;
+    let mut seen_subjects = BTreeSet::new();
+    for (newer_operations, operation) in ended.into_iter().enumerate() {
         let is_latest_of_subject =
-            operation.kind.is_named_by_subject() && named.insert(&operation.subject);
-        let has_room = count < MAX_KEPT && steps < MAX_TOTAL_STEPS;
-        (count, steps) = (count + 1, steps + operation.steps.len());
+            operation.kind.is_named_by_subject() && seen_subjects.insert(&operation.subject);
+        let has_room = newer_operations < MAX_KEPT && newer_steps < MAX_TOTAL_STEPS;
+        newer_steps += operation.steps.len();
+        if Some(operation.number) == latest || is_drain_in_effect(cluster, operation) {
+            continue;
+        }
         let is_recent = now.saturating_sub(operation.since) < RETENTION;
-        let finished_drain = operation
-            .subject
-            .parse()
-            .ok()
-            .and_then(|id| cluster.finished_drain(&id));
-        Some(operation.number) != latest
-            && finished_drain != Some(operation)
-            && !(is_recent && (has_room || is_latest_of_subject))
-    });
-    ended
+        let is_kept = is_recent && (has_room || is_latest_of_subject);
+        if !is_kept {
+            expired.push(operation);
+        }
+    }
+    expired
+}
+
+/// Whether an operation has emptied a machine that is still drained.
+fn is_drain_in_effect(cluster: &Cluster, operation: &Operation) -> bool {
+    let machine = operation.subject.parse::<MachineId>();
+    machine.is_ok_and(|machine| cluster.finished_drain(&machine) == Some(operation))
 }

@@ -1,4 +1,6 @@
 //! Reads `app.json`. Each key is converted, known to change nothing, or reported.
+//!
+//! `app.json` is the manifest of an application on Heroku or Dokku.
 
 use serde_json::Value;
 
@@ -134,6 +136,7 @@ impl Converter<'_> {
         );
     }
 
+    /// Finds a process of the Procfile. Reports a problem at `node` if there is none.
     fn process(&mut self, name: &str, node: Node<'_>) -> Option<&mut Process> {
         if !self.processes.contains_key(&safe_name(name)) {
             self.report(
@@ -191,14 +194,13 @@ impl Converter<'_> {
             );
         }
         // as in Dokku, the command may be the name of a process, which then runs only as this job
-        let named = self
-            .processes
-            .get_mut(command)
-            .filter(|_| command != WEB)
-            .and_then(|process| {
-                process.instances.get_or_insert(0);
-                process.command.clone()
-            });
+        let mut named: Option<String> = None;
+        if command != WEB
+            && let Some(process) = self.processes.get_mut(command)
+        {
+            process.instances.get_or_insert(0);
+            named.clone_from(&process.command);
+        }
         self.processes.insert(
             name,
             Process {
@@ -212,14 +214,18 @@ impl Converter<'_> {
     fn read_variable(&mut self, name: &str, node: Node<'_>) {
         let is_provided =
             self.variables.contains_key(name) || self.addons().any(|addon| addon.variable == name);
+        if is_provided {
+            return;
+        }
+        if !environment::is_name(name) {
+            return self.report_key(name, node);
+        }
         let given = if node.value.is_object() {
             &node.value["value"]
         } else {
             node.value
         };
         let value = match given {
-            _ if is_provided => return,
-            _ if !environment::is_name(name) => return self.report_key(name, node),
             _ if node.value["generator"] == "secret" => self.project.new_secret(),
             Value::String(text) => text.clone(),
             Value::Null if node.value["required"] == false => return,
@@ -242,10 +248,11 @@ impl Converter<'_> {
         }
         for (key, item) in node.entries() {
             match (key, item.value.as_u64()) {
-                ("quantity", Some(count)) => self
-                    .process(name, node)
-                    .into_iter()
-                    .for_each(|process| process.instances = Some(count)),
+                ("quantity", Some(count)) => {
+                    if let Some(process) = self.process(name, node) {
+                        process.instances = Some(count);
+                    }
+                }
                 ("size" | "max_parallel", _) => {}
                 _ => self.report_key(key, item),
             }

@@ -1,4 +1,8 @@
 //! A plan while it is being made.
+//!
+//! The planner does no I/O. To learn a fact, such as whether another machine still runs a unit, it
+//! plans an [`Action::Ask`], and a later plan finds the answer in the state. A *topic* is one
+//! question about one unit.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -31,10 +35,8 @@ impl<'a> Draft<'a> {
         let interval_timers = state.units.iter().filter_map(|(name, timer)| {
             let spec = &timer.starting_version()?.spec;
             let is_waiting_for_run = spec.needs_first_run && timer.goal.intent.is_run();
-            Some((
-                spec.kind.activated_unit().filter(|_| is_waiting_for_run)?,
-                name,
-            ))
+            let job = spec.kind.activated_unit()?;
+            is_waiting_for_run.then_some((job, name))
         });
         Draft {
             interval_timers: interval_timers.collect(),
@@ -77,10 +79,10 @@ impl<'a> Draft<'a> {
         question: Question,
     ) -> Option<&'a (Answer, Duration)> {
         let (topic, inquiries) = ((name.clone(), question), &self.state.inquiries);
-        if self.topics.insert(topic.clone())
-            && inquiries
-                .due_at(&topic)
-                .is_some_and(|time| self.has_come(time))
+        let is_new_in_plan = self.topics.insert(topic.clone());
+        if is_new_in_plan
+            && let Some(due_at) = inquiries.due_at(&topic)
+            && self.has_come(due_at)
         {
             self.act(name, Action::Ask(question));
         }

@@ -76,20 +76,6 @@ pub(super) fn gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitNa
 /// has stopped, so it waits until the start of `db` is queued.
 fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'a UnitName> {
     let own_wait = &units.get(name)?.wait;
-    let is_restarting = |other: &UnitName, unit: &Unit| {
-        let is_replaced =
-            unit.next_version.is_some() && unit.spec().is_some() && !unit.needs_fetch();
-        let was_awaited =
-            matches!(own_wait, Some(Wait::DependencyStopping(awaited)) if awaited == other);
-        let is_about_to_start = was_awaited && !unit.phase.is_launched() && !unit.may_be_up();
-        let is_under_way = matches!(
-            unit.wait,
-            None | Some(Wait::DependencyStopping(_) | Wait::Clients(_))
-        );
-        let will_run = unit.goal.intent.is_run() && unit.attempt.failure.is_none();
-        let starts_soon = is_under_way && (is_replaced || is_about_to_start);
-        will_run && (unit.phase.is_stopping() || starts_soon)
-    };
     let predecessors = |name: &'a UnitName| {
         let own = starting_spec(units, name);
         let earlier = units.iter().filter(move |(_, unit)| {
@@ -100,8 +86,33 @@ fn restarting_predecessor<'a>(units: &'a Units, name: &'a UnitName) -> Option<&'
     };
     // skip a predecessor that is also ordered after `name`: the two would wait for each other
     predecessors(name).find(|other| {
-        is_restarting(other, &units[*other]) && !reachable([*other], predecessors).contains(name)
+        let was_awaited =
+            matches!(own_wait, Some(Wait::DependencyStopping(awaited)) if awaited == *other);
+        is_restarting(&units[*other], was_awaited)
+            && !reachable([*other], predecessors).contains(name)
     })
+}
+
+/// Whether a unit is to be replaced, is stopping, or is between its stop and its next start.
+///
+/// The last stage looks like a first start. It counts only if the unit `was_awaited`: the previous
+/// plan has already made the later unit wait for it.
+fn is_restarting(unit: &Unit, was_awaited: bool) -> bool {
+    let will_run = unit.goal.intent.is_run() && unit.attempt.failure.is_none();
+    if !will_run {
+        return false;
+    }
+    if unit.phase.is_stopping() {
+        return true;
+    }
+    // these waits are part of a restart; any other wait may last long
+    let is_under_way = matches!(
+        unit.wait,
+        None | Some(Wait::DependencyStopping(_) | Wait::Clients(_))
+    );
+    let is_replaced = unit.next_version.is_some() && unit.spec().is_some() && !unit.needs_fetch();
+    let is_about_to_start = was_awaited && !unit.phase.is_launched() && !unit.may_be_up();
+    is_under_way && (is_replaced || is_about_to_start)
 }
 
 /// Decides whether one unit may start, judged by its volumes, the units that are stopping here, its
@@ -112,18 +123,12 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
     if let Some(wait) = volume_wait.or_else(|| local_wait(stopping, name, spec?)) {
         return Gate::Closed(wait);
     }
-    let state = draft.state;
-    if let Some(holder) = spec.and_then(|spec| state.site_ports.holder(&state.units, spec))
-        && !holder.until.is_some_and(|end| draft.has_come(end))
-        // do not wait if a program of the machine has the port: both units then only declare
-        // domains for that web server
-        && !matches!(
-            draft.ask(name, Question::ForeignServer(holder.port)),
-            Some((Answer::ForeignServer(true), _))
-        )
+    if let Some(spec) = spec
+        && let Some(wait) = site_port_wait(draft, name, spec)
     {
-        return Gate::Closed(Wait::SitePort(holder.port, holder.unit.clone()));
+        return Gate::Closed(wait);
     }
+    // a machine that has booted without the cluster cannot ask for other copies
     if draft.state.basis == Basis::Alone || spec.is_some_and(may_overlap) {
         return Gate::Open;
     }
@@ -135,20 +140,37 @@ fn own_gate(draft: &mut Draft<'_>, stopping: &Stopping<'_>, name: &UnitName) -> 
     }
 }
 
+/// Returns why a start waits for a port at which the front reaches a unit; see
+/// [`crate::site_ports`].
+fn site_port_wait(draft: &mut Draft<'_>, name: &UnitName, spec: &UnitSpec) -> Option<Wait> {
+    let state = draft.state;
+    let holder = state.site_ports.holder(&state.units, spec)?;
+    if holder.until.is_some_and(|end| draft.has_come(end)) {
+        return None;
+    }
+    match draft.ask(name, Question::ForeignServer(holder.port)) {
+        // a web server of the machine has the port, and both units only declare domains for it
+        Some((Answer::ForeignServer(true), _)) => None,
+        _ => Some(Wait::SitePort(holder.port, holder.unit.clone())),
+    }
+}
+
 /// Returns why `name` must wait for the claim of the unit `fenced`, which systemd would start
 /// together with it. Without the claim, both starts would fail.
 fn claim_wait(draft: &Draft<'_>, name: &UnitName, fenced: &UnitName) -> Option<Wait> {
     let units = &draft.state.units;
     let unit = units.get(fenced)?;
-    let is_due = starting_spec(units, fenced)?.requirements.fence
+    let needs_claim = starting_spec(units, fenced)?.requirements.fence
         && draft.state.basis.is_schedule()
         && unit.goal.intent.is_run()
         && !unit.phase.is_launched()
-        && !draft.state.claims.held.contains_key(fenced)
-        // do not wait for a unit that starts this one in turn, or neither would ever begin
-        && !started_together(units, fenced).contains(name);
+        && !draft.state.claims.held.contains_key(fenced);
+    // do not wait for a unit that starts this one in turn, or neither would ever begin
+    if !needs_claim || started_together(units, fenced).contains(name) {
+        return None;
+    }
     match &unit.attempt.failure {
-        _ if !is_due => None,
+        // a claim that another machine has is a wait; a real failure does not hold `name` up
         Some(failure) => failure.wait().cloned(),
         None => Some(Wait::ClaimChanging),
     }

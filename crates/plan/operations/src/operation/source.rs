@@ -30,19 +30,61 @@ pub(super) enum Source<'a> {
     Replaced,
 }
 
+/// A request in progress, as its deployment, rollouts or reboot describe it.
+struct Request<'a> {
+    kind: Kind,
+    /// The set, or the first service by name. Empty for a reboot.
+    subject: &'a str,
+    author: &'a str,
+}
+
 /// Gives operations to the requests in progress that have none.
 pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
-    // the kind, subject and author of each request, by its ID
-    let mut requests = BTreeMap::<&str, (Kind, &str, &str)>::new();
+    let mut requests = requests_in_progress(cluster);
+    for operation in cluster.operations.values() {
+        if operation.is_running() {
+            requests.remove(&*operation.id);
+        }
+    }
+    if requests.is_empty() {
+        return Vec::new();
+    }
+    // there is no number, and so no operation, while an earlier release may become the leader
+    let Some(first_number) = cluster.next_operation_number() else {
+        return Vec::new();
+    };
+    let numbered = requests.into_iter().zip(first_number..u64::MAX);
+    let operations = numbered.map(|((id, request), number)| Operation {
+        number,
+        id: id.to_owned(),
+        state: Phase::Running,
+        ..Operation::new(
+            request.kind,
+            request.subject,
+            request.author,
+            Vec::new(),
+            now,
+        )
+    });
+    operations
+        .map(|operation| Edit::default().putting(&operation).into())
+        .collect()
+}
+
+/// Returns the requests by their IDs. The rollouts of one request share an ID.
+fn requests_in_progress(cluster: &Cluster) -> BTreeMap<&str, Request<'_>> {
+    let mut requests = BTreeMap::<&str, Request<'_>>::new();
     for (service, rollout) in cluster
         .rollouts
         .iter()
         .filter(|(_, rollout)| rollout.is_active())
     {
         let (kind, _) = describe(rollout);
-        requests
-            .entry(&rollout.id)
-            .or_insert((kind, service.as_str(), &rollout.author));
+        requests.entry(&rollout.id).or_insert(Request {
+            kind,
+            subject: service.as_str(),
+            author: &rollout.author,
+        });
     }
     if !requests.is_empty() {
         // the rollouts of a deployment are its steps, and get no operation of their own
@@ -51,43 +93,26 @@ pub(crate) fn begin(cluster: &Cluster, now: Duration) -> Vec<Write> {
         }
     }
     for (set, record) in &cluster.sets {
-        requests.extend(
-            record
-                .active()
-                .map(|deployment| (&*deployment.id, (Kind::Deploy, &**set, &*deployment.author))),
-        );
+        if let Some(deployment) = record.active() {
+            let request = Request {
+                kind: Kind::Deploy,
+                subject: set,
+                author: &deployment.author,
+            };
+            requests.insert(&deployment.id, request);
+        }
     }
-    let reboot = cluster
-        .reboot
-        .iter()
-        .filter(|reboot| reboot.machine().is_some());
-    requests.extend(reboot.map(|reboot| (&*reboot.id, (Kind::Reboot, "", &*reboot.author))));
-    for operation in cluster
-        .operations
-        .values()
-        .filter(|operation| operation.is_running())
+    if let Some(reboot) = &cluster.reboot
+        && reboot.machine().is_some()
     {
-        requests.remove(&*operation.id);
+        let request = Request {
+            kind: Kind::Reboot,
+            subject: "",
+            author: &reboot.author,
+        };
+        requests.insert(&reboot.id, request);
     }
-
-    // there is no number, and so no operation, while an earlier release may become the leader
-    let first = requests
-        .first_key_value()
-        .and_then(|_| cluster.next_operation_number());
-    let numbers = first.into_iter().flat_map(|first| first..u64::MAX);
-    let operations =
-        requests
-            .into_iter()
-            .zip(numbers)
-            .map(|((id, (kind, subject, author)), number)| Operation {
-                number,
-                id: id.to_owned(),
-                state: Phase::Running,
-                ..Operation::new(kind, subject, author, Vec::new(), now)
-            });
-    operations
-        .map(|operation| Edit::default().putting(&operation).into())
-        .collect()
+    requests
 }
 
 impl<'a> Source<'a> {

@@ -55,31 +55,46 @@ impl Snapshot {
             .flatten()
             .map(|(id, state)| (self.machines.find_or_add(id), id, state));
         let states = States(by_machine.collect());
-        let is_failing = self.is_failing(unit, &states) || self.cannot_be_fetched(unit, &states);
-        set_membership(&mut self.failing_units, unit, is_failing);
-        self.update_start_result(cluster, unit, &states);
-        let is_first_run = self.is_first_run(cluster, unit, &states);
-        set_membership(&mut self.first_runs, unit, is_first_run);
-        let skipped = self.skipped_by(cluster, unit, &states);
-        set_membership(&mut self.skipped_units, unit, skipped.is_some());
-        self.units.get_mut(unit).skipped = skipped;
-        let requirements = self.units[unit].requirements();
-        let is_job = requirements.is_some_and(|requirements| requirements.is_job);
-        let is_running =
-            |(_, _, state): &(_, _, &UnitState)| state.active_state() == ActiveState::Activating;
-        self.units.get_mut(unit).runs_job = is_job && states.0.iter().any(is_running);
-        self.units.get_mut(unit).settled = match self.placement_of(unit) {
-            Some((target, desired)) => states
-                .on(target)
-                .is_some_and(|state| has_settled(state, desired)),
-            None => true,
-        };
+        self.update_reasons_to_move(cluster, unit, &states);
+        self.units.get_mut(unit).runs_job = self.is_job_reported_running(unit, &states);
+        self.units.get_mut(unit).settled = self.is_reported_settled(unit, &states);
         let writable_machines = self.update_unwritable_units(cluster, unit, &states);
         let reports = self.reports_from(cluster, unit, &states);
         ReportChange {
             writable_machines,
             ..self.replace_reports(unit, reports)
         }
+    }
+
+    /// Updates the three sets of troubled units, and notes where the unit has run.
+    fn update_reasons_to_move(&mut self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) {
+        let is_failing = self.is_failing(unit, states) || self.cannot_be_fetched(unit, states);
+        set_membership(&mut self.failing_units, unit, is_failing);
+
+        self.update_start_result(cluster, unit, states);
+
+        let is_first_run = self.is_first_run(cluster, unit, states);
+        set_membership(&mut self.first_runs, unit, is_first_run);
+        let skipped = self.skipped_by(cluster, unit, states);
+        set_membership(&mut self.skipped_units, unit, skipped.is_some());
+        self.units.get_mut(unit).skipped = skipped;
+    }
+
+    fn is_job_reported_running(&self, unit: UnitKey, states: &States<'_>) -> bool {
+        let requirements = self.units[unit].requirements();
+        let is_job = requirements.is_some_and(|requirements| requirements.is_job);
+        let mut all = states.0.iter();
+        is_job && all.any(|(.., state)| state.active_state() == ActiveState::Activating)
+    }
+
+    /// Whether a unit [`has_settled`] on its target. True if it is global or not placed.
+    fn is_reported_settled(&self, unit: UnitKey, states: &States<'_>) -> bool {
+        let Some((target, desired)) = self.placement_of(unit) else {
+            return true;
+        };
+        states
+            .on(target)
+            .is_some_and(|state| has_settled(state, desired))
     }
 
     /// The one machine that a unit is assigned to, and its desired state.
@@ -166,7 +181,8 @@ impl Snapshot {
             && is_failed_or_unhealthy(state)
     }
 
-    /// Notes where the present version works, or that it has failed.
+    /// Notes where the present version works, and whether the unit is in `failed_services`. For a
+    /// failed service, it also notes whether the failure persists, and where the unit has run.
     fn update_start_result(&mut self, cluster: &Cluster, unit: UnitKey, states: &States<'_>) {
         let has_failed = self.is_failed_service(unit, states);
         set_membership(&mut self.failed_services, unit, has_failed);

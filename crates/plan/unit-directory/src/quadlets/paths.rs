@@ -1,4 +1,8 @@
 //! The files that travel with a Quadlet, and the data that stays on its machine.
+//!
+//! A [`Member`] is one Quadlet of the applied directory. With `Volume=./conf:/etc/app:ro`, `conf`
+//! *travels*: it is added to `Files=`, and each version replaces it. With `Volume=./db:/data` and
+//! no files in `db`, that directory is *data*: it stays on the machine, and outlasts the versions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -30,17 +34,7 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
         paths.extend(classify_mounts(member, around, &without_data, &mut writers));
         paths.extend(host_paths(member, around));
         let paths = Vec::from_iter(paths.iter().flat_map(|path| expand(member, path, around)));
-        let named = named_paths(&member.quadlet.file);
-        for path in paths.iter().filter(|path| !named.contains(path)) {
-            if (around.look)(&beside(member, path)) == Found::Missing {
-                member.refuse(path, format!("{path} is not beside the Quadlet"));
-                continue;
-            }
-            let quote = if path.contains([' ', '\'']) { "\"" } else { "" };
-            member
-                .implied
-                .add_fleet(FILES, format_args!("{quote}{path}{quote}"));
-        }
+        imply_files(member, &paths, around);
         if mentions_names(member, &paths, files, around) {
             with_names.insert(member.quadlet.name.clone());
         }
@@ -48,11 +42,34 @@ pub(super) fn imply(members: &mut [Member], files: &[SourceFile], around: &Surro
     for member in members.iter_mut() {
         warn_of_unseen_writes(member, &writers);
     }
+    imply_resolve_names(members, with_names);
+}
+
+/// Adds the paths to `Files=`, unless it names them already. Refuses a path that does not exist.
+fn imply_files(member: &mut Member, paths: &[String], around: &Surroundings<'_>) {
+    let named = named_paths(&member.quadlet.file);
+    for path in paths.iter().filter(|path| !named.contains(path)) {
+        if (around.look)(&beside(member, path)) == Found::Missing {
+            member.refuse(path, format!("{path} is not beside the Quadlet"));
+            continue;
+        }
+        let quote = if path.contains([' ', '\'']) { "\"" } else { "" };
+        member
+            .implied
+            .add_fleet(FILES, format_args!("{quote}{path}{quote}"));
+    }
+}
+
+/// Adds `ResolveNames=yes` to the Quadlets in `with_names`, and to the owners of their networks.
+fn imply_resolve_names(members: &mut [Member], mut with_names: BTreeSet<QuadletName>) {
     // a container uses the resolv.conf of the pod or container whose network it joins
     let mut open = Vec::from_iter(with_names.iter().cloned());
     while let Some(name) = open.pop() {
-        let owner = network_owner(&name, members);
-        open.extend(owner.filter(|owner| with_names.insert(owner.clone())));
+        if let Some(owner) = network_owner(&name, members)
+            && with_names.insert(owner.clone())
+        {
+            open.push(owner);
+        }
     }
     for member in members
         .iter_mut()

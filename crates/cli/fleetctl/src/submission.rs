@@ -1,4 +1,7 @@
 //! Sends a directory as the next deployment of its set.
+//!
+//! If the server has no deployments, or the request is too large, fleetctl applies the directory
+//! *piecemeal*: it compares the units itself, and changes them in separate requests.
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -36,9 +39,13 @@ pub(crate) struct Submission<'a> {
 impl<'a> Submission<'a> {
     pub(crate) async fn new(client: &'a Client, mut request: ApplyRequest) -> anyhow::Result<Self> {
         let cluster = client.capabilities().await.context(FAILED)?;
-        let needs_backups = !cluster.has(DATA_STEPS)
-            && earlier_release::sets::adapt(&mut request, cluster)
-                .map_err(|unsupported| Refusal(vec![unsupported.0]))?;
+        let needs_backups = if cluster.has(DATA_STEPS) {
+            false
+        } else {
+            // this also removes the fields of the request that the earlier release does not know
+            earlier_release::sets::adapt(&mut request, cluster)
+                .map_err(|unsupported| Refusal(vec![unsupported.0]))?
+        };
         Ok(Submission {
             client,
             request,
@@ -64,14 +71,16 @@ impl<'a> Submission<'a> {
         match client.apply_set(set, &self.request).await {
             Ok(plan) => {
                 let plan = self.begun.get_or_init(|| plan);
-                Ok(deployment::follow(client, plan, blocking).await?
-                    && start_skipped(client, &plan.skipped, blocking).await?)
+                if !deployment::follow(client, plan, blocking).await? {
+                    return Ok(false);
+                }
+                start_skipped(client, &plan.skipped, blocking).await
             }
             Err(error) => {
                 let mut comparison = self.piecemeal(set, error).await?;
                 let plan = comparison.preview()?;
-                // without a deployment no cluster makes the backups; with `needs_backups` they are
-                // done
+                // The cluster makes backups only as part of a deployment. Request them here, unless
+                // that was done above.
                 if !self.needs_backups && self.request.backups == Some(BackupPolicy::Require) {
                     earlier_release::sets::back_up(client, &plan).await?;
                 }
@@ -86,7 +95,9 @@ impl<'a> Submission<'a> {
     pub(crate) async fn into_outcome(self) -> Option<Plan> {
         let mut plan = self.begun.into_inner()?;
         let planned = &mut plan.deployment;
-        if planned.number > 0
+        // a plan that was applied piecemeal has no number
+        let is_recorded = planned.number > 0;
+        if is_recorded
             && !planned.has_ended()
             && let Ok(mut latest) = self.client.deployment(&planned.set, planned.number).await
         {
@@ -109,8 +120,7 @@ impl<'a> Submission<'a> {
         error: ClientError,
     ) -> anyhow::Result<Comparison<'a>> {
         let is_divisible = !self.request.canary && self.request.namespace.is_none();
-        // earlier releases could apply a directory beyond the server's size limit, so this must
-        // work
+        // earlier releases of fleetctl accepted directories of any size, so these must still work
         let is_too_large = error.code() == Some(413);
         match error {
             _ if is_divisible && (error.is_unsupported() || is_too_large) => {

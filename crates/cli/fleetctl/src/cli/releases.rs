@@ -1,7 +1,17 @@
 //! Compares the command line with that of each release.
 //!
 //! `tests/command-lines/RELEASE.txt` has a line for each command, option and argument (`#1`) that the
-//! release has added or changed. Its words say what a script may rely on.
+//! release has added or changed. A line has the form `SUBJECT: WORD...`, such as
+//! `fleetctl events --lines: -n default=50 value`. Its words say what a script may rely on:
+//!
+//! | word | meaning |
+//! |---|---|
+//! | `-n`, `--name`, `alias=name` | another spelling |
+//! | `flag`, `value`, `values` | none, one or several of the next arguments are its values |
+//! | `bare` | the value may be left out |
+//! | `=json` | one of the permitted values; without such words, any value is permitted |
+//! | `alone` | the command needs no subcommand |
+//!
 //! `UPDATE=1 cargo test -p fleetctl --bins releases` writes the file of the present version only.
 
 #![allow(clippy::unwrap_used)]

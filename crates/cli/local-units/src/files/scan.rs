@@ -30,6 +30,7 @@ struct Listing {
     /// Directories and links.
     entries: BTreeMap<String, Entry>,
     files: Vec<ListedFile>,
+    /// The paths of the files that only their owner may read on this computer.
     private: Vec<String>,
 }
 
@@ -40,6 +41,7 @@ pub(super) struct Selection {
     pub(super) directory: PathBuf,
     /// Valid paths below it.
     pub(super) paths: Vec<String>,
+    /// What the build of an image excludes. It has the default value for other units.
     pub(super) context: BuildContext,
     /// `Project=`.
     pub(super) project: Option<PathBuf>,
@@ -77,8 +79,7 @@ pub(super) fn scan(
     // Read the directory of `Project=`, unless there is a copy at `PROJECT_PATH`, as in an export.
     // The loop below lists such a copy like any other path.
     if let Some(project) = project
-        .as_ref()
-        .filter(|_| !root.join(PROJECT_PATH).exists())
+        && !root.join(PROJECT_PATH).exists()
     {
         named.remove(PROJECT_PATH);
         listing.add_project(project, top)?;
@@ -87,27 +88,20 @@ pub(super) fn scan(
         let source = locate(&root, path)?;
         // With `Files=app app/dist`, the second path is usually listed already. If `.fleetignore`
         // has excluded it from `app`, naming it adds it.
-        let is_listed = listing.entries.contains_key(*path)
-            || listing.files.iter().any(|file| file.path == *path);
-        if !is_listed {
-            let parents = path.match_indices('/').map(|(end, _)| &path[..end]);
-            let is_below_link = parents
-                .clone()
-                .any(|parent| matches!(listing.entries.get(parent), Some(Entry::Link(_))));
-            if is_below_link {
-                continue;
-            }
-            listing
-                .entries
-                .extend(parents.map(|parent| (parent.to_owned(), Entry::Directory)));
-            listing.add_all(path, source, |path, is_directory| {
-                Ok(context.excludes(path, is_directory)
-                    || excludes.excludes(&directory.join(path), is_directory)?)
-            })?;
+        if listing.contains(path) || listing.is_below_link(path) {
+            continue;
         }
+        for parent in parents(path) {
+            listing.entries.insert(parent.to_owned(), Entry::Directory);
+        }
+        listing.add_all(path, source, |path, is_directory| {
+            Ok(context.excludes(path, is_directory)
+                || excludes.excludes(&directory.join(path), is_directory)?)
+        })?;
     }
-    // adapt Python's compiled modules, except in the build context of an image
-    if *context == BuildContext::default() && !summaries.keeps_modules {
+    // replace Python's compiled modules with copies that stay valid on the machines
+    let is_build_context = *context != BuildContext::default();
+    if !is_build_context && !summaries.keeps_modules {
         summaries.adapt_modules(&mut listing.files)?;
     }
     summaries.read(&listing.files)?;
@@ -135,7 +129,20 @@ fn locate(root: &Path, path: &str) -> anyhow::Result<PathBuf> {
     Ok(source)
 }
 
+/// Returns `a` and `a/b` for `a/b/c`.
+fn parents(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(move |(end, _)| &path[..end])
+}
+
 impl Listing {
+    fn contains(&self, path: &str) -> bool {
+        self.entries.contains_key(path) || self.files.iter().any(|file| file.path == path)
+    }
+
+    /// Whether a parent of `path` is listed as a link, which cannot have entries of its own.
+    fn is_below_link(&self, path: &str) -> bool {
+        parents(path).any(|parent| matches!(self.entries.get(parent), Some(Entry::Link(_))))
+    }
     /// Adds the files of a project. Always leaves out `.git`, `.env`, and the applied directory
     /// `units` with its credentials, whatever `.fleetignore` says.
     fn add_project(&mut self, project: &Path, units: &Path) -> anyhow::Result<()> {

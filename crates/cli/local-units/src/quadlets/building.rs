@@ -73,50 +73,17 @@ impl Build<'_> {
     /// Fails if `secret` is inside the project, and the engine's ignore file does not exclude it.
     /// `COPY . .` would put it into the image, which every user of the cluster can read.
     fn ensure_ignored(&self, recipe: &str, secret: &Path) -> Result<()> {
-        let (project, found) = (
-            self.project.canonicalize()?,
-            secret.canonicalize().unwrap_or_default(),
-        );
+        let project = self.project.canonicalize()?;
+        let Ok(found) = secret.canonicalize() else {
+            return Ok(());
+        };
         let Ok(inner) = found.strip_prefix(&project) else {
             return Ok(());
         };
-        // in the order of buildah's `ContainerIgnoreFile`
-        let names = [
-            format!("{recipe}.dockerignore"),
-            format!("{recipe}.containerignore"),
-            ".containerignore".to_owned(),
-        ];
-        let name = names
-            .into_iter()
-            .filter(|name| self.engine == "podman" || name.ends_with(".dockerignore"))
-            .find(|name| project.join(name).exists())
-            .unwrap_or_else(|| ".dockerignore".to_owned());
+        let name = self.ignore_file(&project, recipe);
         let text =
             local_file::read_found(&project.join(&name), MAX_SOURCE_BYTES).unwrap_or_default();
-        // unlike git, the engines anchor each pattern at the top, and the last one that matches any parent decides
-        let mut is_ignored = false;
-        for line in unitfile::decode_lossy(&text).lines() {
-            // Skip patterns that would match here, but not in the engine: the engines expand no
-            // braces, and podman keeps a slash that follows a space.
-            if line.contains('{') || line.contains(" /") && !line.contains('!') {
-                continue;
-            }
-            let line = line.trim();
-            let pattern = line
-                .trim_start_matches('!')
-                .trim_start_matches("./")
-                .trim_matches('/');
-            let mut rule = GitignoreBuilder::new(".");
-            if rule.add_line(None, &format!("/{pattern}")).is_ok()
-                && !pattern.is_empty()
-                && rule
-                    .build()?
-                    .matched_path_or_any_parents(inner, false)
-                    .is_ignore()
-            {
-                is_ignored = !line.starts_with('!');
-            }
-        }
+        let is_ignored = engine_ignores(&unitfile::decode_lossy(&text), inner)?;
         let inner = inner.display();
         ensure!(
             is_ignored,
@@ -124,4 +91,53 @@ impl Build<'_> {
         );
         Ok(())
     }
+
+    /// The name of the only ignore file that the engine reads. The file need not exist.
+    fn ignore_file(&self, project: &Path, recipe: &str) -> String {
+        // in the order of buildah's `ContainerIgnoreFile`
+        let names = [
+            format!("{recipe}.dockerignore"),
+            format!("{recipe}.containerignore"),
+            ".containerignore".to_owned(),
+        ];
+        names
+            .into_iter()
+            .filter(|name| self.engine == "podman" || name.ends_with(".dockerignore"))
+            .find(|name| project.join(name).exists())
+            .unwrap_or_else(|| ".dockerignore".to_owned())
+    }
+}
+
+/// Whether the `rules` of an ignore file exclude `path`.
+///
+/// Unlike git, the engines anchor each pattern at the top: `credentials` does not exclude
+/// `units/credentials`. The last pattern that matches the path or a parent decides: a later
+/// `!units` includes `units/credentials` again.
+fn engine_ignores(rules: &str, path: &Path) -> Result<bool> {
+    let mut is_ignored = false;
+    for line in rules.lines() {
+        // Skip patterns that would match here, but not in the engine: the engines expand no braces,
+        // and podman keeps a slash that follows a space.
+        let has_braces = line.contains('{');
+        let excludes_with_kept_slash = line.contains(" /") && !line.contains('!');
+        if has_braces || excludes_with_kept_slash {
+            continue;
+        }
+        let line = line.trim();
+        let pattern = line
+            .trim_start_matches('!')
+            .trim_start_matches("./")
+            .trim_matches('/');
+        let mut rule = GitignoreBuilder::new(".");
+        if rule.add_line(None, &format!("/{pattern}")).is_ok()
+            && !pattern.is_empty()
+            && rule
+                .build()?
+                .matched_path_or_any_parents(path, false)
+                .is_ignore()
+        {
+            is_ignored = !line.starts_with('!');
+        }
+    }
+    Ok(is_ignored)
 }

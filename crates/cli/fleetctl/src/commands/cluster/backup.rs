@@ -65,6 +65,22 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
         );
         return write(client, options, &recipients, &stream).await;
     }
+    write_atomically(client, options, &recipients).await?;
+    if recipients.is_empty() {
+        output::print(&format!("Backup written to {path}"));
+    } else {
+        output::print(&format!("Encrypted backup written to {path}"));
+    }
+    Ok(())
+}
+
+/// Writes the backup to a temporary file, and renames that file when it is complete.
+async fn write_atomically(
+    client: &Client,
+    options: &Options,
+    recipients: &[Recipient],
+) -> anyhow::Result<()> {
+    let path = options.file.display();
     ensure!(
         options.force || !options.file.exists(),
         "{path} exists; --force replaces it"
@@ -81,7 +97,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     // temporary files have mode 0600
     let file = NamedTempFile::new_in(directory.unwrap_or(Path::new(".")));
     let file = file.with_context(cannot_write)?;
-    write(client, options, &recipients, file.as_file()).await?;
+    write(client, options, recipients, file.as_file()).await?;
     file.as_file().sync_all().with_context(cannot_write)?;
     if recipients.is_empty()
         && options
@@ -93,6 +109,7 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
             "{path} is not encrypted: give a public key with --recipient."
         )));
     }
+    // with `--strict`, a backup that has caused a warning must not replace the previous file
     warnings::check(&[])?;
     let persisted = if options.force {
         file.persist(&options.file)
@@ -102,11 +119,6 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     persisted
         .map_err(|failure| failure.error)
         .with_context(cannot_write)?;
-    if !recipients.is_empty() {
-        output::print(&format!("Encrypted backup written to {path}"));
-        return Ok(());
-    }
-    output::print(&format!("Backup written to {path}"));
     Ok(())
 }
 
@@ -170,8 +182,7 @@ async fn read_records(
     // list the manifests before and after, because versions may come and go in between
     let before = list_manifests(client, options).await;
     let records = client.backup().await.context("Unable to get a backup")?;
-    let after = list_manifests(client, options).await;
-    let all = before.unwrap_or_default().into_iter().chain(match after {
+    let after = match list_manifests(client, options).await {
         Ok(manifests) => manifests,
         // without a leader, the records are all that can be saved
         Err(ClientError::Api { code: 503, message }) => {
@@ -181,9 +192,13 @@ async fn read_records(
             Vec::new()
         }
         Err(error) => return Err(error).context("Unable to list the files of units"),
-    });
-    let all = BTreeMap::from_iter(all.map(|copies| (copies.manifest, copies))).into_values();
-    let (lost, available): (Vec<_>, _) = all.partition(|copies| copies.machines.is_empty());
+    };
+    // for a manifest in both lists, the later entry counts
+    let listed = before.unwrap_or_default().into_iter().chain(after);
+    let by_digest = BTreeMap::from_iter(listed.map(|copies| (copies.manifest, copies)));
+    let (lost, available): (Vec<_>, _) = by_digest
+        .into_values()
+        .partition(|copies| copies.machines.is_empty());
     for manifest in lost {
         warnings::warn(&WarningKind::BackupIncomplete.says(format!(
             "the backup lacks the {}: no machine that is online has them.",

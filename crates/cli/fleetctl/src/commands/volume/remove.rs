@@ -1,4 +1,7 @@
 //! `fleetctl volume remove`: the one command that deletes data.
+//!
+//! A volume may have several directories on one machine: moves, restores and failovers *set aside*
+//! the previous data under another path. Each [`Volume`] of the API is one such directory.
 
 use std::collections::BTreeSet;
 
@@ -58,11 +61,13 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
     if !options.yes {
         confirm::ask("Delete this data for good?")?;
     }
-    for (volume, machine) in BTreeSet::from_iter(
+    // one request covers all selected directories of the volume on one machine
+    let requests = BTreeSet::from_iter(
         selected
             .iter()
             .map(|volume| (&volume.name, &volume.machine_id)),
-    ) {
+    );
+    for (volume, machine) in requests {
         let action = VolumeAction::Remove {
             volume: volume.clone(),
             old: options.old,
@@ -86,10 +91,8 @@ pub(super) async fn run(client: &Client, options: &Options) -> anyhow::Result<()
 
 /// Returns the directories to remove.
 async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume>> {
-    let (text, mut all) = (
-        options.volume.trim_end_matches('/'),
-        volumes::list_with_sizes(client).await?.volumes,
-    );
+    let text = options.volume.trim_end_matches('/');
+    let mut all = volumes::list_with_sizes(client).await?.volumes;
     // only a directory that was set aside has a `path`
     if let Some(old) = all.iter().find(|volume| volume.path == text) {
         bail!(
@@ -97,25 +100,22 @@ async fn select(client: &Client, options: &Options) -> anyhow::Result<Vec<Volume
             old.name
         );
     }
-    all.retain(|volume| volume.name == text && (!options.old || !volume.path.is_empty()));
+    all.retain(|volume| volume.name == text);
+    if options.old {
+        all.retain(|volume| !volume.path.is_empty());
+    }
     if let Some(machine) = &options.machine {
-        // a removed machine is unknown to the cluster, but its ID may still be in the list of
-        // volumes
-        let found = machines::find_known(client, machine)
-            .await
-            .map(|known| known.id);
         let is_listed = !machine.is_empty()
             && all
                 .iter()
                 .any(|volume| volume.machine_id.starts_with(machine));
-        let id = found.or_else(|error| {
-            if is_listed {
-                Ok(machine.clone())
-            } else {
-                Err(error)
-            }
-        })?;
-        all.retain(|volume| volume.machine_id.starts_with(&id));
+        let id_prefix = match machines::find_known(client, machine).await {
+            Ok(known) => known.id,
+            // the cluster does not know a removed machine, but may still list its volumes
+            Err(_) if is_listed => machine.clone(),
+            Err(error) => return Err(error),
+        };
+        all.retain(|volume| volume.machine_id.starts_with(&id_prefix));
     }
     let missing = if options.old {
         "nothing of it was set aside"
